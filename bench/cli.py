@@ -19,8 +19,8 @@ from pathlib import Path
 
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 
-from skep.api.routes import create_api
-from skep.api.server import ApiServer
+from skep.api.app import create_api
+from skep.api.listeners.server import ApiServer
 
 ROUNDS = 31
 RATIO_MAX = 2.0

@@ -25,12 +25,12 @@ from tests.sim.loop import InlineThreads, run
 from bench.scale import resident_mib
 from bench.simulated import SimulatedFront
 from bench.table import Row, told
-from skep import logs
-from skep.api.routes import create_api
-from skep.daemon import keep_pauses_short
+from skep.api.app import create_api
 from skep.model.engine import Service, Task
 from skep.model.stack_objects import ClusterObject, ObjectKind
+from skep.server.daemon import keep_pauses_short
 from skep.specs.hidden_values import looks_secret
+from skep.system import logs
 
 WARM_UP, DEPLOYS, SMALL = 60, 160, 10
 GROWTH_MAX_KIB = 10.0

@@ -15,13 +15,11 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.clock import SystemClock
-from skep.controller.clusters import ClusterRegistry
+from skep.controller.clusters.event_watch import Wakeups
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
-from skep.controller.engines import StaticClusters
-from skep.controller.event_watch import Wakeups
 from skep.docker.engine import DockerEngines
-from skep.logs import configure
 from skep.model.machine import InstanceSpec
 from skep.plugins.file import FileInstances
 from skep.plugins.flavors.vanilla import VanillaFlavor
@@ -30,6 +28,8 @@ from skep.plugins.simulator import SimulatorInstances
 from skep.specs.parse import SourceFile
 from skep.store.sqlite import SqliteStore
 from skep.store.state_dir import KEY_FILE, StoredSecrets
+from skep.system.clock import SystemClock
+from skep.system.logs import configure
 
 ROUNDS = 5
 MANY, FEW = 500, 20

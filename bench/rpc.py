@@ -17,10 +17,10 @@ from pathlib import Path
 
 from bench.group import told, until
 from skep.infrakit.remote_plugins import PluginFolder
-from skep.logs import configure
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, InstanceSpec
 from skep.model.spec import Allocation
+from skep.system.logs import configure
 
 ROUNDS = 5
 MANY = 500

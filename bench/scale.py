@@ -28,11 +28,11 @@ from tests.sim.large import REPLICAS, RESYNC_S, SETTLE_S, LargeCluster, apply, d
 from tests.sim.loop import run
 
 from bench.table import Row, told
-from skep import logs
 from skep.controller.control_plane import ControlPlane
-from skep.controller.rounds import PAGE
-from skep.daemon import keep_pauses_short
+from skep.controller.loop.rounds import PAGE
 from skep.model.spec import Key, Kind
+from skep.server.daemon import keep_pauses_short
+from skep.system import logs
 
 SIZES = (1_000, 10_000)
 CHANGES = 200

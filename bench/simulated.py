@@ -14,16 +14,16 @@ from tests.sim.controller import PlainSecrets
 from tests.sim.loop import SimClock
 from tests.sim.world import World as Simulated
 
+from skep.api.app import create_api
 from skep.api.control_plane_api import ImageName, Info
-from skep.api.routes import create_api
-from skep.api.server import ApiServer
-from skep.controller.clusters import ClusterRegistry
+from skep.api.listeners.server import ApiServer
+from skep.controller.clusters.event_watch import Wakeups
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
-from skep.controller.engines import StaticClusters
-from skep.controller.event_watch import Wakeups
-from skep.daemon import collect_while_busy, keep_pauses_short
 from skep.model.engine import StaticCluster
 from skep.plugins.registry import PluginRegistry
+from skep.server.daemon import collect_while_busy, keep_pauses_short
 from skep.store.sqlite import SqliteStore
 
 SOCKET = "skep.sock"

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from skep.logs import log
+from skep.system.logs import log
 
 
 @contextmanager

@@ -11,7 +11,7 @@ from tests import house
 ROOT = Path(__file__).parent.parent
 SRC = ROOT / "src"
 STDLIB = frozenset(sys.stdlib_module_names)
-HEAVY = ("aiohttp", "aiodocker", "pydantic", "fastapi", "uvicorn", "ruamel", "apsw", "rich", "skep.daemon")
+HEAVY = ("aiohttp", "aiodocker", "pydantic", "fastapi", "uvicorn", "ruamel", "apsw", "rich", "skep.server.daemon")
 
 
 def _published() -> list[Path]:
@@ -103,10 +103,10 @@ def test_the_client_path_imports_nothing_heavy() -> None:
         ("docker/engine", "from skep.controller.loop import Loop"),
         ("docker/engine", "from skep.planner import planner"),
         ("plugins/docker", "from skep.docker.engine import DockerEngine"),
-        ("api/http", "from skep.daemon import run"),
+        ("api/http", "from skep.server.daemon import run"),
         ("cli/apply", "from skep.model.spec import Key"),
-        ("cli/apply", "def late():\n    from skep.daemon import run"),
-        ("cli/server", "from skep.daemon import run"),
+        ("cli/apply", "def late():\n    from skep.server.daemon import run"),
+        ("cli/server", "from skep.server.daemon import run"),
         ("cli/server", "def late():\n    from skep.docker.engine import DockerEngine"),
         ("cli/certs", "from skep.certificates.ca import make_ca"),
         ("cli/certs", "def late():\n    from skep.controller.loop import Loop"),
@@ -135,7 +135,7 @@ def test_a_forbidden_import_is_found(tmp_path: Path, module: str, line: str) -> 
         ("docker/engine", "import aiodocker\nfrom skep.ports import Engine"),
         ("cli/apply", "import click, json\nfrom skep.cli.client import call\nfrom skep import __version__"),
         ("cli/apply", "def late():\n    from rich.table import Table"),
-        ("cli/server", "def serve():\n    from skep.daemon import run"),
+        ("cli/server", "def serve():\n    from skep.server.daemon import run"),
         ("cli/certs", "def ca():\n    from skep.certificates.ca import make_ca"),
         ("daemon", "from skep.docker.engine import DockerEngine"),
     ],

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from ruamel.yaml import YAML
 
-from skep.state_manager import main
+from skep.server.state_manager import main
 
 ROOT = Path(__file__).parent.parent
 

@@ -8,7 +8,7 @@ from collections import defaultdict
 from tests.workers import IN_PARTS, LONGEST_FIRST, ONE_WORLD, TESTS, group, rank
 
 ROOT = TESTS.parent
-TWO_FILES = "tests/controller/test_engine_loss.py", "tests/planner/test_forecast.py"
+TWO_FILES = "tests/controller/test_engine_loss.py", "tests/planner/explain/test_forecast.py"
 
 
 def test_files_of_one_world_are_one_group_and_functions_of_some_are_groups() -> None:

@@ -10,7 +10,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
 
-from skep.logs import log
 from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
@@ -29,6 +28,7 @@ from skep.model.service_update import disturbs_others, may_disturb
 from skep.model.state import Phase
 from skep.ports import Advance, Clock, Clusters, Engine
 from skep.service_updates import send_update
+from skep.system.logs import log
 
 # --- Moving replicas off a node
 

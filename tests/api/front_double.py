@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from skep.api.control_plane_api import ImageName, Info, LogStream
-from skep.controller.overview.feed import Feed
+from skep.controller.status.overview.feed import Feed
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.leadership import LeaderView

@@ -13,9 +13,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from skep.api.routes import create_api
-from skep.api.server import ApiServer
-from skep.api.tls import Certificates, ServerFiles, TlsServer
+from skep.api.app import create_api
+from skep.api.listeners.server import ApiServer
+from skep.api.listeners.tls import Certificates, ServerFiles, TlsServer
 from skep.model.views import ApplyOptions, ChangeView
 from skep.specs.parse import SourceFile, parse
 from tests.api.front_double import WORKLOAD, FrontDouble

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from skep.api.access import LoopbackServer
+from skep.api.app import create_api
 from skep.api.control_plane_api import ControlPlaneApi
-from skep.api.routes import create_api
-from skep.api.server import ApiServer, ServerTimeouts
+from skep.api.listeners.server import ApiServer, ServerTimeouts
 
 DEADLINE_S = 30
 

@@ -12,8 +12,8 @@ import pytest
 from fastapi import FastAPI
 from starlette.types import Message
 
-from skep.api.metrics import MetricsSample
-from skep.api.routes import OPEN, create_api
+from skep.api.app import OPEN, create_api
+from skep.api.routes.metrics import MetricsSample
 from skep.api.schemas import ENCODED_AT_ONCE
 from skep.model.state import Event
 from tests.api.front_double import FrontDouble
@@ -100,7 +100,7 @@ def test_other_requests_run_while_metrics_are_written(server: Running, monkeypat
         assert answered.wait(DEADLINE_S)
         return b""
 
-    monkeypatch.setattr("skep.api.metrics.exposition", write_until_answered)
+    monkeypatch.setattr("skep.api.routes.metrics.exposition", write_until_answered)
     with ThreadPoolExecutor(1) as pool:
         scrape = pool.submit(server.ask, "GET", "/metrics")
         assert writing.wait(DEADLINE_S)

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.metrics import MetricsSample, exposition
-from skep.api.routes import create_api
+from skep.api.app import create_api
+from skep.api.routes.metrics import MetricsSample, exposition
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running, running
 from tests.api.whole import WholeFront

@@ -13,10 +13,11 @@ from starlette.exceptions import HTTPException
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
-from skep.api import limits, tls
+from skep.api import limits
 from skep.api.bodies import VALUES_MAX, strict_json
 from skep.api.limits import STACK_BYTES_MAX, BodyLimit, Client, connection_fault
-from skep.api.server import PIPELINE_MAX
+from skep.api.listeners import tls
+from skep.api.listeners.server import PIPELINE_MAX
 from tests.api.front_double import FrontDouble
 from tests.api.running import DEADLINE_S, Running
 from tests.api.tls_certificates import Subject

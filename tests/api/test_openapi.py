@@ -11,8 +11,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from schemathesis.checks import CHECKS, load_all_checks
 
-from skep.api.events import WAIT_S_MAX
-from skep.api.routes import create_api
+from skep.api.app import create_api
+from skep.api.routes.events import WAIT_S_MAX
 from skep.specs.schema import documented
 from skep.specs.workload import WorkloadDocument
 from tests.api.front_double import FrontDouble

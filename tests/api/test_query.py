@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from skep.api.routes import OPEN, create_api
+from skep.api.app import OPEN, create_api
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import Running, running
 

@@ -14,13 +14,13 @@ from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
 from skep.api.access import Credential
+from skep.api.app import create_api
 from skep.api.revocations import RevocationGuard, Revocations
-from skep.api.routes import create_api
 from skep.store.memory import MemoryStore
 from skep.store.replicated import ReplicatedStore
 from tests.api.front_double import FrontDouble
+from tests.api.routes.test_exec import OPTIONS, PATH, start
 from tests.api.running import DEADLINE_S, Answer
-from tests.api.test_exec import OPTIONS, PATH, start
 from tests.api.tls_certificates import DAY, Subject
 from tests.api.tls_running import tls_running
 from tests.fakes.store_driver import FakeReplicas

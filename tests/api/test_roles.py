@@ -8,7 +8,7 @@ from fastapi.routing import iter_route_contexts
 from starlette.routing import WebSocketRoute
 
 from skep.api.access import VIEWER_ROUTES, WEBSOCKET, Role, TlsPeer
-from skep.api.routes import create_api
+from skep.api.app import create_api
 from tests.api.front_double import FrontDouble
 from tests.api.tls_certificates import Subject
 from tests.api.tls_running import tls_running

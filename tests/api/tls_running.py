@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from skep.api.app import create_api
 from skep.api.control_plane_api import ControlPlaneApi
-from skep.api.routes import create_api
-from skep.api.tls import Certificates, ServerFiles, TlsServer
+from skep.api.listeners.tls import Certificates, ServerFiles, TlsServer
 from tests.api.running import DEADLINE_S, Answer
 from tests.api.tls_certificates import CLIENT, SERVER, Pair, Subject, TestAuthority
 

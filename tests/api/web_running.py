@@ -7,10 +7,10 @@ from contextlib import closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 
+from skep.api.app import create_api
 from skep.api.control_plane_api import ControlPlaneApi
-from skep.api.routes import create_api
-from skep.api.server import ApiServer
-from skep.api.web_server import WebServer
+from skep.api.listeners.server import ApiServer
+from skep.api.listeners.web_server import WebServer
 from tests.api.running import DEADLINE_S, Answer, Running
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from skep.certificates.folder import CertificateFolder
-from skep.files import lock_folder
+from skep.system.files import lock_folder
 from tests.certificates.samples import NOW_S, client, content, with_ca
 
 

@@ -11,14 +11,14 @@ import pytest
 from skep.cli.output import Table
 from skep.cli.resources import description
 from skep.cli.tables import replicas, state_of
-from skep.controller.reconciler import LastReconcile
-from skep.controller.replica_views import Now
-from skep.controller.revisions import begin
-from skep.controller.views import described, key_view
+from skep.controller.loop.reconciler import LastReconcile
+from skep.controller.repository.revisions import begin
+from skep.controller.status.replica_views import Now
+from skep.controller.status.views import described, key_view
 from skep.model.spec import Port, WorkloadSpec
 from skep.model.state import Ledger, Record
 from skep.model.views import KeyView
-from skep.planner.conditions import conditions
+from skep.planner.explain.conditions import conditions
 from skep.planner.planner import plan
 from skep.store.documents import Pause, SpecDocument
 from tests.api.bodies import as_json

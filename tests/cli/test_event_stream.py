@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from skep import blocking_http
 from skep.cli.client import Client
 from skep.cli.event_stream import EventStream, split_events
 from skep.cli.output import ConnectionLost, NoServer, Refusal
+from skep.system import blocking_http
 from tests.api.running import Running
 
 HEAD = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"

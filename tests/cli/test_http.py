@@ -16,7 +16,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from skep.blocking_http import ResponseError, quoted, read_answer, read_json, write_json, write_request
+from skep.system.blocking_http import ResponseError, quoted, read_answer, read_json, write_json, write_request
 
 SRC = str(Path(__file__).parents[2] / "src")
 HEADS = (b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n", b"HTTP/1.0 404 Not Found\r\n", b"HTTP/1.1 503\r\n")
@@ -139,7 +139,7 @@ def test_what_is_no_json_is_a_value_error(text: bytes) -> None:
 
 def test_what_is_no_json_is_told_also_while_the_module_json_is_not_loaded() -> None:
     """As in a command: there the scanner in C has no error of its own to raise."""
-    said = f"import sys; sys.path.insert(0, {SRC!r}); from skep.blocking_http import read_json"
+    said = f"import sys; sys.path.insert(0, {SRC!r}); from skep.system.blocking_http import read_json"
     said += "; assert 'json' not in sys.modules"
     tried = "\ntry: read_json(b'{\"a\" 1}')\nexcept ValueError: print('no JSON')"
     ran = subprocess.run([sys.executable, "-I", "-S", "-c", said + tried], capture_output=True, text=True, check=False)

@@ -11,7 +11,7 @@ from skep.cli.output import Failure, ServerErrors, Table, age, localised, moment
 from skep.cli.tables import ADVICE, PROBLEM_STATES, READY, REASON_STATES, REPLICAS
 from skep.controller.control_plane import UNOBSERVED
 from skep.model.errors import RefusedError, UnavailableError
-from skep.planner.messages import UNCOUNTED, UNREADABLE, UNSEEN
+from skep.planner.explain.messages import UNCOUNTED, UNREADABLE, UNSEEN
 from skep.settings import load
 
 

@@ -17,9 +17,9 @@ import pytest
 from ruamel.yaml import YAML
 
 from skep.cli.client import state_dir
-from skep.discovery import SOCKET_NAME
 from skep.model.state import Event
 from skep.settings import SETTINGS, load
+from skep.system.discovery import SOCKET_NAME
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import Running
 from tests.cli.shell import PROGRAM, Shell

@@ -12,8 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.api import gateway
-from skep.blocking_http import Response
+from skep.api.peers import gateway
 from skep.cli import event_polls, server_list, wait, workload_logs
 from skep.cli.client import UNKNOWN_OUTCOME, find_client
 from skep.cli.event_stream import EventStream
@@ -21,6 +20,7 @@ from skep.cli.output import ConnectionLost, Failure
 from skep.cli.top.feed import Feed
 from skep.cli.top.screen import Screen
 from skep.cli.top.text import text_of
+from skep.system.blocking_http import Response
 from tests.api.front_double import FrontDouble
 from tests.api.running import DEADLINE_S, Running
 from tests.api.tls_certificates import Pair, Subject, TestAuthority

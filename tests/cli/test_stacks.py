@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from skep.cli import click_parser, commands, stack_files, stack_tables, tables, wait
-from skep.controller.dry_runs import STACK_REMOVED
+from skep.controller.commands.dry_runs import STACK_REMOVED
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, StackSpec
 from skep.model.state import Condition, ConditionType, Event

@@ -17,11 +17,11 @@ from skep.cli.commands import duration
 from skep.cli.output import Failure, NoServer
 from skep.cli.tables import advice
 from skep.cli.wait import Goal, judge, rival, wait, wait_for
-from skep.durations import duration_text
+from skep.model.durations import duration_text
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView
-from skep.planner.container_spec import OUT_OF_MEMORY
+from skep.planner.render.container_spec import OUT_OF_MEMORY
 from tests.api.bodies import as_json
 from tests.api.front_double import GROUP, PAUSED, WORKLOAD, FrontDouble
 from tests.api.running import Running, running

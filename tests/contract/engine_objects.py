@@ -11,7 +11,7 @@ from skep.model.errors import ConflictError, NotFoundError, RejectedError, Unava
 from skep.model.json import JsonObject
 from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind
 from skep.model.views import ObjectPlanView
-from skep.planner.stack_objects import Inventory, network_change
+from skep.planner.stacks.objects import Inventory, network_change
 from tests.conditions import until
 from tests.contract.engine_bed import WITHIN_S, Bed, Check, name
 from tests.contract.engine_swarm import found, service_spec

@@ -14,7 +14,6 @@ from typing import Any
 
 import pytest
 
-from skep.clock import SystemClock
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
 from skep.infrakit.plugin_server import answer_on, plugin_socket
@@ -28,6 +27,7 @@ from skep.plugins.simulator import SimulatorInstances
 from skep.plugins.vagrant.instances import VagrantInstances
 from skep.plugins.vagrant.process import Vagrant
 from skep.ports import Bootable, HoldsImages, Reachable, Startable, Watchable
+from skep.system.clock import SystemClock
 from tests.engines import newer
 from tests.engines.host import HostEngine
 from tests.fakes.clouds import CLOUDS

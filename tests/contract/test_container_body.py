@@ -9,18 +9,18 @@ from typing import Any
 
 import pytest
 
-from skep.clock import SystemClock
-from skep.controller.adoption import Adoptions
-from skep.controller.container_workloads import ContainerBackend
-from skep.controller.engines import StaticClusters
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.workloads.containers.adoption import Adoptions
+from skep.controller.workloads.containers.backend import ContainerBackend
 from skep.docker.engine import DockerEngine, DockerEngines
 from skep.docker.node_image import build_example_image
 from skep.model.engine import StaticCluster
 from skep.model.errors import NoImageError, RejectedError
 from skep.model.spec import Device, Gpus, HealthCheck, Mount, Port, Resources, WorkloadSpec
 from skep.model.state import Limits, Member, Phase, Record
-from skep.planner.container_spec import matches_body, render
+from skep.planner.render.container_spec import matches_body, render
 from skep.store.memory import MemoryStore
+from skep.system.clock import SystemClock
 from tests.controller.lab import creation, document_of
 from tests.engines.host import HostEngine
 from tests.sim.controller import PlainSecrets

@@ -10,7 +10,6 @@ from random import Random
 
 import pytest
 
-from skep.clock import SystemClock
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
 from skep.plugins.docker.instances import DockerInstances
@@ -18,6 +17,7 @@ from skep.ports import SharedStore
 from skep.store.backup import read_store
 from skep.store.replicated import ReplicatedStore
 from skep.store.swarm import SwarmDriver
+from skep.system.clock import SystemClock
 from tests.cli.shell import PROGRAM
 from tests.contract import engine_containers, engine_local, engine_objects, engine_swarm, test_store
 from tests.contract.engine_bed import Bed, Check, name, swarm_of_two

@@ -8,7 +8,6 @@ from random import Random
 
 import pytest
 
-from skep.clock import SystemClock
 from skep.docker.engine import DockerEngines
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import NULL, RawJson
@@ -18,6 +17,7 @@ from skep.model.state import Health, Phase
 from skep.plugins.docker.instances import DockerInstances
 from skep.plugins.flavors.swarm import SwarmFlavor
 from skep.ports import Clock, DrainRequest, Engine, Engines, FlavorPlugin
+from skep.system.clock import SystemClock
 from tests.conditions import until
 from tests.engines.host import HostEngine
 from tests.fakes.clusters import FakeClusters, Machines

@@ -10,7 +10,6 @@ from random import Random
 
 import pytest
 
-from skep.clock import SystemClock
 from skep.infrakit.plugin_server import answer_on, plugin_socket
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.infrakit.rpc_server import flavor_methods, rpc_app
@@ -25,6 +24,7 @@ from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.flavors.zookeeper import ZookeeperFlavor
 from skep.plugins.registry import PluginRegistry
 from skep.ports import DrainRequest, FlavorPlugin
+from skep.system.clock import SystemClock
 from tests.fakes.clusters import FakeClusters
 from tests.fakes.kernel import QUICK
 from tests.sim.world import World

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from skep.clock import SystemClock
-from skep.controller.container_inventory import CLASSIC_AGE_S
+from skep.controller.workloads.containers.inventory import CLASSIC_AGE_S
 from skep.docker.engine import DockerEngine, DockerEngines
 from skep.docker.node_image import build_example_image
 from skep.model.engine import ClusterKind, Container, StaticCluster
 from skep.ports import Clock, Engine, Engines
+from skep.system.clock import SystemClock
 from tests.contract.engine_bed import swarm_of_two
 from tests.contract.workload_bed import IMAGE, OTHER_IMAGE, STATE_LABEL, Bed, Check, Replica, engine_bed
 from tests.contract.workload_descriptions import DESCRIPTION_CHECKS

@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager, suppress
 from hashlib import sha256
 from typing import Any, cast
 
-from skep.controller.container_inventory import CLASSIC_AGE_S
-from skep.controller.ownership import PREFIX
+from skep.controller.workloads.containers.inventory import CLASSIC_AGE_S
+from skep.controller.workloads.ownership import PREFIX
 from skep.model.engine import ClusterKind, Service
 from skep.model.errors import SkepError
 from skep.model.spec import Key, Kind

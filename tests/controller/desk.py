@@ -3,15 +3,15 @@
 from collections.abc import Sequence
 from random import Random
 
-from skep.controller.admission import ClusterKinds, ConflictCheck, SafetyCheck, Validator
-from skep.controller.clusters import ClusterRegistry, Topology
-from skep.controller.commands import Commands
-from skep.controller.engines import StaticClusters
-from skep.controller.hosts.backend import HostGroups
-from skep.controller.hosts.group import HostParts
-from skep.controller.hosts.roster import Roster
-from skep.controller.preview import EffectPredictor
-from skep.controller.repository import EventLog, SpecCatalog
+from skep.controller.admission.preview import EffectPredictor
+from skep.controller.admission.validation import ClusterKinds, ConflictCheck, SafetyCheck, Validator
+from skep.controller.clusters.registry import ClusterRegistry, Topology
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.commands.commands import Commands
+from skep.controller.groups.hosts.backend import HostGroups
+from skep.controller.groups.hosts.group import HostParts
+from skep.controller.groups.hosts.roster import Roster
+from skep.controller.repository.specs import EventLog, SpecCatalog
 from skep.model.engine import StaticCluster
 from skep.model.spec import Key
 from skep.model.state import Record

@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
 
-from skep.controller.engines import StaticClusters
+from skep.controller.clusters.static import StaticClusters
 from skep.model.engine import ClusterSnapshot, EngineInfo, EngineState, StaticCluster
 from skep.model.errors import UnavailableError
 from tests.sim.loop import SimClock, run

@@ -6,12 +6,12 @@ from contextlib import contextmanager
 from dataclasses import replace
 from random import Random
 
-from skep.controller.adoption import Adoptions
-from skep.controller.backend import Resolved
-from skep.controller.container_workloads import ContainerBackend
-from skep.controller.containers import ContainerActuator
-from skep.controller.engines import StaticClusters
-from skep.controller.ownership import Lives, OwnerProbes
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.loop.backend import Resolved
+from skep.controller.workloads.containers.actuator import ContainerActuator
+from skep.controller.workloads.containers.adoption import Adoptions
+from skep.controller.workloads.containers.backend import ContainerBackend
+from skep.controller.workloads.ownership import Lives, OwnerProbes
 from skep.model.engine import Container, EngineInfo, Image, StaticCluster
 from skep.model.lookups import LookupFailure
 from skep.model.plan import ActionKind, Reason

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.adoption import Adoptions
+from skep.controller.workloads.containers.adoption import Adoptions
 from skep.model.errors import NotReadyError, StaleTermError
 from skep.model.spec import Key, Kind
 from skep.model.state import Adopted

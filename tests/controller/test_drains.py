@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.reconciler import is_awaited
+from skep.controller.loop.reconciler import is_awaited
 from skep.model.plan import ActionKind, Reason
 from skep.model.state import Entry, Ledger
 from tests.planner.notation import cattle, observed

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.controller.engines import Brake, Loss, Silence, due_s, judge
+from skep.controller.clusters.static import Brake, Loss, Silence, due_s, judge
 
 NOW_S = 1000.0
 NEVER = Brake()

@@ -4,16 +4,16 @@ from typing import Literal
 
 import pytest
 
-from skep.controller.reconciler import FailedRollouts
-from skep.controller.repository import RecordRepository
-from skep.controller.revisions import as_settled
+from skep.controller.loop.reconciler import FailedRollouts
+from skep.controller.repository.revisions import as_settled
+from skep.controller.repository.specs import RecordRepository
 from skep.model.errors import StaleTermError, UnavailableError
 from skep.model.plan import ActionKind
 from skep.model.state import Desired, Failure, Ledger, Limits, Record
 from skep.store.documents import SpecDocument
 from skep.store.memory import MemoryStore
+from tests.controller.commands.test_commands import at_a_desk
 from tests.controller.desk import Desk
-from tests.controller.test_commands import at_a_desk
 from tests.controller.values import WEB
 from tests.sim.controller import workload
 from tests.sim.loop import SimClock

@@ -9,7 +9,7 @@ from skep.docker.engine import DockerEngine
 from skep.docker.routes import Access, DockerContext, may_exist, read_context
 from skep.model.engine import TlsFiles
 from skep.model.errors import UnavailableError
-from skep.ssh import Ssh
+from skep.system.ssh.connections import Ssh
 from tests.docker.docker_settings import write_context
 from tests.engines.certificates import Authority
 from tests.fakes.http_server import say, serving, serving_tcp

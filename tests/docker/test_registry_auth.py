@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from skep.clock import SystemClock
 from skep.docker.registry_auth import ANONYMOUS, DOCKER_HUB, Logins, credentials, registry_of
+from skep.system.clock import SystemClock
 
 IMAGE = "registry.example.com:5000/team/web:1"
 REGISTRY = "registry.example.com:5000"

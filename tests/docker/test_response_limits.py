@@ -8,8 +8,8 @@ import pytest
 
 from skep.docker import connection
 from skep.docker.engine import DockerEngine
-from skep.http_client import MIB
 from skep.model.errors import TEXT_MAX, NoImageError, RejectedError, SkepError, UnavailableError
+from skep.system.http_client import MIB
 from tests.fakes.http_server import Answer, say, serving
 
 HEAD = b"HTTP/1.1 %s\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n"

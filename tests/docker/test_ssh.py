@@ -13,7 +13,7 @@ from skep.docker.routes import Access
 from skep.docker.tunnels import dial_command
 from skep.model.errors import UnavailableError
 from skep.specs.endpoints import SshTarget, ssh_endpoint, ssh_target
-from skep.ssh import Ssh, as_root
+from skep.system.ssh.connections import Ssh, as_root
 from tests.conditions import until
 from tests.fakes.http_server import say, serving
 

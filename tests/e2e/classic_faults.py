@@ -10,8 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 
-from skep.clock import SystemClock
 from skep.docker.engine import DockerEngines
+from skep.system.clock import SystemClock
 from tests.e2e.lasting_faults import LOOK_S, Place
 from tests.e2e.machine import docker
 from tests.e2e.proxied import IMAGE, ProxiedSkep, workload

@@ -7,7 +7,7 @@ import subprocess
 from hashlib import sha256
 from tempfile import TemporaryFile
 
-from skep.controller.exec_sessions import LEFT_RUNNING
+from skep.controller.operations.exec_sessions import LEFT_RUNNING
 from tests.cli.terminal import ESC, Terminal
 from tests.e2e.skep import SKEP, Skep
 from tests.e2e.waiting import WITHIN_S, eventually

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.controller.service_undo import SERVED_LABEL
+from skep.controller.workloads.swarm.undo import SERVED_LABEL
 from tests.e2e.machine import docker
 from tests.e2e.specs import QUICKSTART_CENSUS
 from tests.e2e.waiting import eventually, phase

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.controller.exec_sessions import LEFT_RUNNING
+from skep.controller.operations.exec_sessions import LEFT_RUNNING
 from tests.e2e import exec_checks
 from tests.e2e.conftest import MakeSkep
 from tests.e2e.exec_checks import last_outcome, shell

@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.clock import SystemClock
 from skep.docker.engine import DockerEngines
+from skep.system.clock import SystemClock
 from tests.e2e.state_manager import (
     BIN,
     BUNDLE,

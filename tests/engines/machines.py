@@ -8,12 +8,12 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.clock import SystemClock
 from skep.docker.engine import DockerEngine, DockerEngines
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
 from skep.plugins.docker.instances import DockerInstances
+from skep.system.clock import SystemClock
 from tests.conditions import until
 from tests.engines.host import HostEngine
 

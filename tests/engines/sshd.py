@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.ssh import Ssh
+from skep.system.ssh.connections import Ssh
 from tests.engines.host import EngineMissingError
 
 READY_WITHIN_S = 90

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from skep.model.engine import Container, EngineEvent, EngineInfo, Image, Node, Service, Task
-from skep.planner.service_spec import STATE_LABEL
+from skep.planner.render.service_spec import STATE_LABEL
 from skep.ports import Clock
 
 DIGEST = "sha256:" + "1" * 64

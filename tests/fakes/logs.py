@@ -8,15 +8,15 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, cast
 
-from skep.clock import SystemClock
-from skep.controller.logs.connections import LogConnections
-from skep.controller.logs.stream import WorkloadLogs
-from skep.controller.node_engines import NoNodeEndpointError, Replica, Replicas
+from skep.controller.operations.logs.connections import LogConnections
+from skep.controller.operations.logs.stream import WorkloadLogs
+from skep.controller.operations.node_engines import NoNodeEndpointError, Replica, Replicas
 from skep.docker.connection import Connection, Request
 from skep.docker.logs import LogCalls
 from skep.model.errors import NotFoundError, SkepError
 from skep.model.logs import SECOND_NS
 from skep.ports import Clock
+from skep.system.clock import SystemClock
 
 EPOCH_NS = 1_800_000_000 * SECOND_NS
 """2027-01-15T08:00:00Z."""

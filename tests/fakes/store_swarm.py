@@ -8,12 +8,12 @@ from copy import copy
 from random import Random
 from typing import TypeVar
 
-from skep.clock import SystemClock
 from skep.model.errors import SkepError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind
 from skep.store.replicated import ReplicatedStore
 from skep.store.swarm import Position, SwarmDriver
+from skep.system.clock import SystemClock
 from tests.fakes.host import Host
 from tests.fakes.kernel import Faults, Kernel, Timings
 from tests.fakes.store_driver import Fault

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from skep.clock import SystemClock
 from skep.infrakit.manager import Manager
 from skep.infrakit.manager_state import FileGroupStore, FileLeadership
 from skep.model.errors import RejectedError
+from skep.system.clock import SystemClock
 from tests.fakes.groups import FakeGroups, FakeGroupStore, group
 from tests.infrakit.manager_site import POLL_S, Site
 from tests.sim.loop import run

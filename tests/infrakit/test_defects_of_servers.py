@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.unix_sockets import listen_unix
+from skep.api.listeners.unix_sockets import listen_unix
 from skep.infrakit.rpc_server import flavor_methods, instance_methods, rpc_app
 from skep.model.errors import RefusedError
 from skep.plugins.flavors.vanilla import VanillaFlavor

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from skep.http_client import MIB
 from skep.infrakit import rpc_client, rpc_messages
 from skep.infrakit.codec import MESSAGE_MAX
 from skep.infrakit.remote_plugins import PluginFolder
@@ -18,6 +17,7 @@ from skep.model.machine import Attachment, CommittedGroup, InstanceDescription, 
 from skep.model.spec import Allocation
 from skep.model.state import Health, Phase
 from skep.ports import DrainRequest
+from skep.system.http_client import MIB
 from tests.conditions import until
 from tests.infrakit.foreign_plugin import PluginDouble, RawAnswerError, RefusalError, http, implements, listening
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from skep.api.unix_sockets import user
+from skep.api.listeners.unix_sockets import user
 from skep.infrakit import rpc_messages
 from skep.infrakit.codec import decode_answer
 from skep.infrakit.rpc_server import flavor_methods, group_methods, instance_methods, rpc_app

@@ -7,7 +7,7 @@ import pytest
 
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup
-from tests.controller.test_machine_identity import CATTLE, DATA
+from tests.controller.clusters.test_machine_identity import CATTLE, DATA
 from tests.fakes.foreign import tagged
 from tests.infrakit.site import Site, simulated
 

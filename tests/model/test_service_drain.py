@@ -8,7 +8,7 @@ import pytest
 from skep.model.engine import Service
 from skep.model.json import Json
 from skep.model.service_drain import OWN_LABELS, is_settled, leaving, may_go_first, nodes_left, returned
-from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
+from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 
 LABELS = {CONTROLLER_LABEL: "skep", WORKLOAD_LABEL: "web", "team": "blue"}
 UPDATE = {"Parallelism": 2, "Order": "start-first", "FailureAction": "pause"}

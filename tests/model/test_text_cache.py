@@ -4,7 +4,7 @@ import gc
 import json
 import weakref
 
-from skep.controller.repository import Author, SpecCatalog
+from skep.controller.repository.specs import Author, SpecCatalog
 from skep.model.spec import Key, Kind
 from skep.model.text_cache import RECENT_BYTES, keep, recent, while_kept
 from skep.store.documents import spec_of

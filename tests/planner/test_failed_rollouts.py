@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.state import ConditionType, Desired, Limits, Member, Observed
-from skep.planner.conditions import conditions, is_converged, next_progress
+from skep.planner.explain.conditions import conditions, is_converged, next_progress
 from skep.planner.planner import plan
 from skep.planner.rollout import why_failed
 from tests.planner.notation import NUMBERED_LIMITS, OLD, ledger, numbered, observed, service

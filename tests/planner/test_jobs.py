@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.plan import NoteKind
 from skep.model.state import Desired, Health, Ledger, Member, Observed
-from skep.planner.conditions import conditions, is_converged
+from skep.planner.explain.conditions import conditions, is_converged
 from skep.planner.invariants import check_plan
 from skep.planner.members import record_completions, remaining
 from skep.planner.planner import plan

@@ -8,11 +8,11 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.clock import SystemClock
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.plugins.terraform.instances import TerraformInstances
 from skep.plugins.terraform.program import DEFAULT_TIMEOUTS, Timeouts
+from skep.system.clock import SystemClock
 
 FAKE = Path(__file__).parent.parent / "fakes" / "terraform.py"
 REAL = tuple(name for name in ("terraform", "tofu") if shutil.which(name))

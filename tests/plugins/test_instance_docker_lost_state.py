@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.clock import SystemClock
 from skep.model.state import Life
 from skep.plugins.docker.instances import DockerInstances
+from skep.system.clock import SystemClock
 from tests.engines.host import HostEngine
 from tests.engines.machines import Machines, open_machines, spec
 

@@ -6,9 +6,9 @@ import tempfile
 from pathlib import Path
 from unittest.mock import Mock
 
-from skep.clock import SystemClock
 from skep.plugins.docker.containers import EngineEndpoints
 from skep.plugins.docker.machine import Folder
+from skep.system.clock import SystemClock
 
 MACHINE = "skep-me-0123456789ab"
 

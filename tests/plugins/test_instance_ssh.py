@@ -12,7 +12,7 @@ from skep.model.hosts import Install
 from skep.model.json import RawJson
 from skep.plugins.ssh.instances import SshInstances
 from skep.plugins.ssh.scripts import install_script
-from skep.ssh import Completed
+from skep.system.ssh.connections import Completed
 
 
 class Shell:

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from skep.clock import SystemClock
 from skep.model.errors import InvalidError, RefusedError, RejectedError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.state import Life
 from skep.plugins.terraform.instances import TerraformInstances
+from skep.system.clock import SystemClock
 from tests.conditions import until
 from tests.log_lines import capture_logs
 from tests.plugins.terraform_programs import INIT, PROGRAMS, SECRET, Bench, bench, only, provisioner, spec

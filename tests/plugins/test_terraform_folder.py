@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.clock import SystemClock
 from skep.model.errors import RefusedError
 from skep.plugins.terraform.folder import TerraformFolder, names_of_others, writable_by_others
+from skep.system.clock import SystemClock
 
 
 def test_what_is_gone_since_it_was_listed_is_nobodys(tmp_path: Path) -> None:

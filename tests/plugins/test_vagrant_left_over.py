@@ -22,7 +22,7 @@ from tests.plugins.vagrant_machines import HandClock, lives, names, spec
 MAKER = """
 import asyncio, sys
 from pathlib import Path
-from skep.clock import SystemClock
+from skep.system.clock import SystemClock
 from skep.plugins.vagrant.instances import VagrantInstances
 from skep.plugins.vagrant.process import Vagrant
 from tests.plugins.vagrant_machines import spec

@@ -8,10 +8,10 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field
 from random import Random
 
-from skep.controller.clusters import ClusterRegistry
+from skep.controller.clusters.event_watch import Wakeups
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
-from skep.controller.engines import StaticClusters
-from skep.controller.event_watch import Wakeups
 from skep.model.engine import StaticCluster
 from skep.model.errors import StaleTermError
 from skep.model.views import KeyView

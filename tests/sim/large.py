@@ -8,13 +8,13 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 from random import Random
 
-from skep.controller.clusters import ClusterRegistry
+from skep.controller.clusters.event_watch import Wakeups
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
-from skep.controller.engines import StaticClusters
-from skep.controller.event_watch import Wakeups
 from skep.model.engine import StaticCluster
 from skep.model.spec import Key, Kind
-from skep.planner.service_spec import STATE_LABEL
+from skep.planner.render.service_spec import STATE_LABEL
 from skep.plugins.registry import PluginRegistry
 from skep.ports import Versioned
 from skep.specs.parse import SourceFile

@@ -5,6 +5,7 @@ A mutant is a separate copy of skep.planner under its own name, so the real plan
 
 import importlib.util
 import itertools
+import re
 import sys
 import types
 from dataclasses import dataclass
@@ -14,7 +15,7 @@ import skep.planner
 from tests.sim.planner_world import Planner
 
 ORDER = (
-    *("members", "quorum", "constraints", "placement", "restarts", "probation", "data_holds", "draft"),
+    *("members", "quorum", "placement", "restarts", "probation", "data_holds", "draft"),
     *("replicas", "rollout", "health", "hosts", "planner"),
 )
 """Load order: each module imports only earlier ones."""
@@ -63,7 +64,8 @@ def _load(package: str, name: str, mutant: Mutant) -> types.ModuleType:
         source = source.replace(mutant.old, mutant.new)
     module = types.ModuleType(f"{package}.{name}")
     sys.modules[module.__name__] = module
-    exec(compile(source.replace("skep.planner", package), f"{package}/{name}.py", "exec"), module.__dict__)
+    source = re.sub(r"skep\.planner(?!\.render)", package, source)  # `render/` has no mutants, and is shared
+    exec(compile(source, f"{package}/{name}.py", "exec"), module.__dict__)
     return module
 
 

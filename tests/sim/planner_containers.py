@@ -7,11 +7,11 @@ import random
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.controller.ledger import Observation, Outcome, advance, begin, forgive, settle
+from skep.controller.repository.ledger import Observation, Outcome, advance, begin, forgive, settle
 from skep.model.errors import NoImageError, RejectedError, UnavailableError
 from skep.model.plan import REMOVALS, Action, ActionKind, Plan
 from skep.model.state import Desired, Entry, Health, Ledger, Life, Member, Observed, Phase
-from skep.planner.conditions import is_converged
+from skep.planner.explain.conditions import is_converged
 from skep.planner.health import HealthTimers
 from skep.planner.invariants import check_plan
 from tests.sim.planner_world import BrokenPromiseError, Planner

@@ -9,7 +9,8 @@ from collections.abc import Awaitable, Callable
 from random import Random
 from unittest.mock import patch
 
-from skep.controller import election, late_calls
+from skep.controller.leadership import election
+from skep.controller.loop import late_calls
 from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.spec import Key

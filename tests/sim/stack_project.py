@@ -10,9 +10,9 @@ from skep.model.engine import LIVE
 from skep.model.spec import StackSpec
 from skep.model.stack_objects import ObjectKind
 from skep.model.views import ApplyOptions, PlanView, StackPlanView
-from skep.planner.service_spec import Names
-from skep.planner.stack_objects import data_of
-from skep.planner.stack_service import with_ids
+from skep.planner.render.service_spec import Names
+from skep.planner.render.stack_service import with_ids
+from skep.planner.stacks.objects import data_of
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from tests.fakes.swarm import SimSwarm

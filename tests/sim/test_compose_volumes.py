@@ -7,7 +7,7 @@ import pytest
 from skep.model.errors import InvalidError
 from skep.model.json import JsonObject, object_at
 from skep.model.views import DryRun
-from skep.planner.anonymous_volumes import is_named_by_docker
+from skep.planner.render.anonymous_volumes import is_named_by_docker
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.stack_files import SHOP
 from tests.sim.test_stacks_on_engine import deploy, view, web

@@ -11,7 +11,7 @@ from skep.model.overview import Attention
 from skep.model.spec import Key
 from skep.model.views import ApplyOptions, DryRun
 from skep.model.volumes import with_volumes, without_pins
-from skep.planner.volume_sites import pin_to
+from skep.planner.volumes.sites import pin_to
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore
 from tests.fakes.instances import Machine

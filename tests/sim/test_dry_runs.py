@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.stack_services import RECENT_IMAGE_S
+from skep.controller.workloads.swarm.stack_services import RECENT_IMAGE_S
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, SkepError
 from skep.model.spec import Key, Kind
 from skep.model.views import ApplyOptions, ChangeView, DryRun, PlanView

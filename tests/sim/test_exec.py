@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from skep.controller.control_plane import ControlPlane
-from skep.controller.exec_sessions import LEFT_RUNNING, SESSIONS_MAX
-from skep.controller.node_engines import NoNodeEndpointError
+from skep.controller.operations.exec_sessions import LEFT_RUNNING, SESSIONS_MAX
+from skep.controller.operations.node_engines import NoNodeEndpointError
 from skep.model.engine import StaticCluster
 from skep.model.errors import DisconnectedError, NotFoundError, RefusedError, RejectedError, UnavailableError
 from skep.model.exec import ExecRequest, ExecTarget

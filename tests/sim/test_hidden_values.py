@@ -14,8 +14,8 @@ import pytest
 from starlette.types import ASGIApp, Message
 
 from skep.api.access import VIEWER_ROUTES
+from skep.api.app import create_api
 from skep.api.control_plane_api import Info
-from skep.api.routes import create_api
 from skep.controller.control_plane import ControlPlane
 from skep.docker.decode import TaskAnswer, read_task
 from skep.model.engine import Task

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from skep.controller.backend import Resolved
-from skep.controller.group_images import PATIENCE_S
-from skep.controller.services import NODES_WAIT_S, ServiceBackend
+from skep.controller.loop.backend import Resolved
+from skep.controller.workloads.swarm.backend import NODES_WAIT_S, ServiceBackend
+from skep.controller.workloads.swarm.group_images import PATIENCE_S
 from skep.model.engine import Image
 from skep.model.images import alias
 from skep.model.state import ConditionType

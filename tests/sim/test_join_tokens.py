@@ -2,10 +2,10 @@
 
 import pytest
 
-from skep.controller.join_tokens import AGE_MAX_S, QUIET_S, TokenRotation
+from skep.controller.clusters.join_tokens import AGE_MAX_S, QUIET_S, TokenRotation
 from skep.model.engine import JoinTokens
 from skep.model.state import Role
-from tests.controller.test_clusters import ADDRESSES, Town, in_town
+from tests.controller.clusters.test_clusters import ADDRESSES, Town, in_town
 from tests.sim.controller import Simulation, group, simulation, workers
 from tests.sim.loop import run
 

@@ -7,11 +7,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from random import Random
 
-from skep.clock import SystemClock
-from skep.controller.clusters import ClusterRegistry
+from skep.controller.clusters.event_watch import Wakeups
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
-from skep.controller.engines import StaticClusters
-from skep.controller.event_watch import Wakeups
 from skep.docker.engine import DockerEngines
 from skep.model.errors import RejectedError
 from skep.model.machine import InstanceSpec
@@ -24,6 +23,7 @@ from skep.plugins.simulator import SimulatorInstances
 from skep.ports import Clock
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore
+from skep.system.clock import SystemClock
 from tests.conditions import until
 from tests.sim.controller import PlainSecrets, texts
 from tests.sim.loop import SimClock, run

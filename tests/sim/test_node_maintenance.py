@@ -428,7 +428,7 @@ def test_a_drain_does_not_wait_for_ever_for_a_group(
     monkeypatch: pytest.MonkeyPatch, force: bool, availability: str
 ) -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
-        monkeypatch.setattr("skep.controller.reconciler.is_awaited", lambda *_: True)
+        monkeypatch.setattr("skep.controller.loop.reconciler.is_awaited", lambda *_: True)
         await core.drain(node.name, "", "ada", force=force)
         assert (await outcome(sim, core, node)).availability == availability
 

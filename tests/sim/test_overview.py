@@ -9,15 +9,15 @@ import pytest
 
 from skep.cli.top import state as top
 from skep.controller.control_plane import ControlPlane
-from skep.controller.overview import monitor
-from skep.controller.overview.feed import LISTS
-from skep.controller.overview.readers import ClusterReader
-from skep.controller.overview.replicas import _task_step
+from skep.controller.status.overview import monitor
+from skep.controller.status.overview.feed import LISTS
+from skep.controller.status.overview.readers import ClusterReader
+from skep.controller.status.overview.replicas import _task_step
 from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.overview import Attention, Overview, OverviewChange
 from skep.model.spec import Key, Kind
-from skep.planner.problems import Causes
+from skep.planner.explain.problems import Causes
 from tests.cli.top.overviews import as_json
 from tests.fakes.engine import FakeEngine
 from tests.log_lines import capture_logs

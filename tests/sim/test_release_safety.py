@@ -7,7 +7,7 @@ import pytest
 
 from skep.model.json import object_at
 from skep.model.views import ApplyOptions
-from skep.planner.service_spec import FIRST_FORMAT, FORMAT
+from skep.planner.render.service_spec import FIRST_FORMAT, FORMAT
 from skep.specs.parse import SourceFile
 from tests.sim.container_farm import HOUR_S
 from tests.sim.controller import Simulation, managers, simulation, texts, workers
@@ -308,8 +308,8 @@ def test_the_canary_sees_the_name_of_the_workload() -> None:
 @pytest.mark.parametrize("format", range(FIRST_FORMAT, FORMAT + 1))
 def test_an_upgrade_leaves_a_released_service_alone(format: int, monkeypatch: pytest.MonkeyPatch) -> None:
     spec = {**STRICT, "StopGrace": 1.5}  # The formats render this differently.
-    monkeypatch.setattr("skep.controller.services.FORMAT", format)
-    monkeypatch.setattr("skep.planner.service_spec.needs_canary", lambda *_, **__: False)
+    monkeypatch.setattr("skep.controller.workloads.swarm.backend.FORMAT", format)
+    monkeypatch.setattr("skep.planner.render.service_spec.needs_canary", lambda *_, **__: False)
     before: list[object] = []
 
     def state(sim: Simulation) -> list[object]:

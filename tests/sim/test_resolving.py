@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from skep.controller.image_digests import pin
+from skep.controller.repository.image_digests import pin
 from skep.model.engine import Image
 from skep.model.state import Record
 from skep.model.views import ApplyOptions

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller import rounds
 from skep.controller.control_plane import ControlPlane
-from skep.controller.views import ViewCache
+from skep.controller.loop import rounds
+from skep.controller.status.views import ViewCache
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.state import FEW_ENGINES
 from tests.sim.large import REPLICAS, RESYNC_S, SETTLE_S, LargeCluster, apply, delete, name_of

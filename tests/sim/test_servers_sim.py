@@ -4,10 +4,10 @@ import os
 
 import pytest
 
-from skep.controller import election
-from skep.controller.group_homes import GroupHomes
-from skep.controller.late_calls import LateCalls
-from skep.controller.term import TermStore
+from skep.controller.groups.homes import GroupHomes
+from skep.controller.leadership import election
+from skep.controller.leadership.term import TermStore
+from skep.controller.loop.late_calls import LateCalls
 from tests.sim.seeds import batches
 from tests.sim.servers import Fleet
 from tests.sim.servers_run import run_seed

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller import rounds
+from skep.controller.clusters.static import PATIENCE_S
 from skep.controller.control_plane import ControlPlane
-from skep.controller.engines import PATIENCE_S
+from skep.controller.loop import rounds
 from skep.model.engine import Container, EngineEvent, Node, Service
 from skep.model.errors import RefusedError, UnavailableError
 from tests.sim.large import LargeCluster, apply, delete, name_of

@@ -14,7 +14,7 @@ from skep.model.json import list_at, value_at
 from skep.model.spec import Key, Kind
 from skep.model.stack import Dependency, StackService
 from skep.model.views import ApplyOptions, KeyView
-from skep.planner.service_spec import image_of
+from skep.planner.render.service_spec import image_of
 from skep.specs.parse import SourceFile
 from tests.fakes.kernel import Faults
 from tests.fakes.swarm import SimSwarm

@@ -8,8 +8,8 @@ from unittest.mock import patch
 
 import pytest
 
+from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.survey import Surveyor
-from skep.controller.stacks.workloads import workloads_of
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RefusedError
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.views import ApplyOptions, FieldView, StackTotalsView, UnmanagedStackView

@@ -10,7 +10,7 @@ from skep.model.engine import PinnedImage
 from skep.model.images import unaliased
 from skep.model.stack import StackService
 from skep.model.views import ApplyOptions, KeyView
-from skep.planner.stack_service import desired_spec
+from skep.planner.render.stack_service import desired_spec
 from skep.specs.stack_service import workload_of
 from skep.store.memory import MemoryStore
 from tests.fakes.services import Orchestrator

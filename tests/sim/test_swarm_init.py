@@ -4,9 +4,9 @@ import contextlib
 
 import pytest
 
-from skep.controller.join_tokens import TokenRotation
-from skep.controller.machine_groups import Group, GroupActuator
-from skep.controller.machine_identity import GROUP_TAG
+from skep.controller.clusters.join_tokens import TokenRotation
+from skep.controller.clusters.machine_identity import GROUP_TAG
+from skep.controller.groups.backend import Group, GroupActuator
 from skep.model.errors import NotReadyError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceSpec

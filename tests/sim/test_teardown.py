@@ -2,12 +2,12 @@
 
 import pytest
 
-from skep.controller.engines import StaticClusters
-from skep.controller.running_owners import refuse_running_owners
+from skep.controller.clusters.static import StaticClusters
 from skep.controller.stacks.cluster import remove_all_objects
-from skep.daemon import remove_workloads
+from skep.controller.workloads.running_owners import refuse_running_owners
 from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError, UnavailableError
+from skep.server.daemon import remove_workloads
 from tests.sim.controller import Simulation, simulation, workload
 from tests.sim.loop import run
 from tests.sim.stack_files import request, service, shop, with_config

@@ -8,7 +8,6 @@ from hypothesis import HealthCheck as Noise
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from skep.blocking_http import read_json
 from skep.cli.output import json_lines, yaml_lines
 from skep.model.errors import InvalidError
 from skep.model.json import RawJson
@@ -31,6 +30,7 @@ from skep.model.spec import (
 )
 from skep.specs.canonical import from_json, is_same, to_json
 from skep.specs.parse import SourceFile, parse
+from skep.system.blocking_http import read_json
 
 NAMES = st.from_regex(r"[a-zA-Z0-9]([-_.a-zA-Z0-9]{0,10}[a-zA-Z0-9])?", fullmatch=True)
 TEXTS = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), max_size=8)

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from skep.controller.revisions import changes, shown_spec
+from skep.controller.repository.revisions import changes, shown_spec
 from skep.model.errors import InvalidError
 from skep.model.spec import Mount, Port, StackSpec, WorkloadSpec
 from skep.model.stack import StackContents, StackData, StackService
-from skep.planner.service_spec import Names, config_names, render
+from skep.planner.render.service_spec import Names, config_names, render
 from skep.specs.canonical import from_json, hidden_faults, shown_text, to_json
 from skep.specs.parse import SourceFile, parse
 from skep.specs.stack_service import workload_of

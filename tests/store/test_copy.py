@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from skep import store_commands
 from skep.model.errors import RefusedError, UnavailableError
 from skep.model.leadership import Candidate, Home, Host, Lease
 from skep.model.spec import Allocation, GroupSpec, PluginRef
 from skep.ports import SharedStore, Store
+from skep.server import store_commands
 from skep.settings import Settings
 from skep.specs.canonical import to_json
 from skep.store import copy
@@ -80,7 +80,7 @@ def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("SKEP_STATE_DIR", str(tmp_path / "s"))
     monkeypatch.setenv("SKEP_ENGINE", f"unix://{tmp_path}/none.sock")
     monkeypatch.setattr(store_commands, "configure", lambda level, format: None)
-    monkeypatch.setattr("skep.daemon.configure", lambda level, format: None)
+    monkeypatch.setattr("skep.server.daemon.configure", lambda level, format: None)
     return tmp_path / "s"
 
 
@@ -326,7 +326,7 @@ def test_down_empties_a_shared_store_unless_a_server_leads(shared: Shared, monke
     async def no_machines(settings: Settings) -> None:
         return None
 
-    monkeypatch.setattr("skep.daemon._host_with_machines", no_machines)
+    monkeypatch.setattr("skep.server.daemon._host_with_machines", no_machines)
     shared.put(STATE)
     shared.lead()
     assert "is in use by alpha" in refusal("down", "--store", ETCD)

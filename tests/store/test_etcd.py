@@ -11,15 +11,15 @@ from pathlib import Path
 
 import pytest
 
-from skep.clock import SystemClock
-from skep.controller.election import Election
-from skep.controller.term import Term
+from skep.controller.leadership.election import Election
+from skep.controller.leadership.term import Term
 from skep.docker.tls import tls_context
 from skep.model.engine import TlsFiles
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
 from skep.model.leadership import Candidate
 from skep.store.etcd import EtcdDriver
 from skep.store.replicated import ReplicatedStore
+from skep.system.clock import SystemClock
 from tests.conditions import until
 from tests.engines.certificates import Authority
 from tests.engines.etcd import Etcd, etcd_cluster, new_prefix

@@ -6,9 +6,9 @@ import json
 from collections.abc import Mapping
 from functools import partial
 
-from skep.controller.machine_identity import fingerprint as machines_fingerprint
+from skep.controller.clusters.machine_identity import fingerprint as machines_fingerprint
 from skep.model.spec import GroupSpec, WorkloadSpec
-from skep.planner import container_spec, service_spec
+from skep.planner.render import container_spec, service_spec
 from skep.specs.canonical import to_json
 from skep.specs.parse import SourceFile, parse
 from tests.upgrades.written import GROUPS, WORKLOADS

@@ -17,7 +17,7 @@ from typing import Any
 
 import apsw
 
-from skep.planner.service_spec import FORMAT
+from skep.planner.render.service_spec import FORMAT
 from tests.e2e.machine import ask
 from tests.e2e.skep import Skep
 from tests.e2e.waiting import eventually

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from skep.controller.machine_identity import fingerprint as machines_fingerprint
+from skep.controller.clusters.machine_identity import fingerprint as machines_fingerprint
 from skep.model.spec import GroupSpec, Rolling, WorkloadSpec
-from skep.planner import container_spec, service_spec
+from skep.planner.render import container_spec, service_spec
 from skep.specs.canonical import from_json, to_json
 from tests.fakes.tasks import with_defaults
 from tests.upgrades.golden import image_of, keyed_hash, made_of, names_of

@@ -3,7 +3,7 @@
 from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import replace
 
-from skep.controller.node_engines import Replica
+from skep.controller.operations.node_engines import Replica
 from skep.model.engine import Compute, Node
 from skep.model.exec import ExecRequest
 from skep.model.logs import SECOND_NS, LogLine, LogOptions

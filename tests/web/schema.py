@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from skep.api.routes import create_api
+from skep.api.app import create_api
 from tests.api.front_double import FrontDouble
 
 PATH = Path(__file__).parents[2] / "src/skep/web/core/schema.d.ts"

@@ -10,7 +10,7 @@ from typing import Any
 from playwright.sync_api import Page
 
 from skep.api.control_plane_api import Info
-from skep.controller.overview.feed import LISTS, Feed
+from skep.controller.status.overview.feed import LISTS, Feed
 from skep.model.overview import Overview
 from skep.model.state import Event
 from tests.api.front_double import FrontDouble

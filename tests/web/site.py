@@ -19,8 +19,8 @@ from unittest.mock import patch
 from playwright.sync_api import Page
 
 from skep.api.access import Role
-from skep.api.routes import create_api
-from skep.api.web_server import WebServer
+from skep.api.app import create_api
+from skep.api.listeners.web_server import WebServer
 from skep.controller.control_plane import ControlPlane
 from skep.model.overview import NodeSummary, Overview
 from skep.model.spec import Key, Kind, StackSpec

@@ -15,10 +15,10 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from skep.api import web_server
 from skep.api.access import Role
-from skep.api.server import ApiServer
-from skep.api.tls import Certificates, ServerFiles, TlsServer
+from skep.api.listeners import web_server
+from skep.api.listeners.server import ApiServer
+from skep.api.listeners.tls import Certificates, ServerFiles, TlsServer
 from skep.model.spec import Key, Kind
 from tests.cli.shell import Shell, exit_code
 from tests.web.browser import FLAGS, TIMEOUT_S, ConsoleErrors, visit

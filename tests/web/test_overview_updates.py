@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from skep.controller.overview.feed import LISTS
+from skep.controller.status.overview.feed import LISTS
 from skep.model.overview import (
     Attention,
     ClusterSummary,

@@ -12,8 +12,8 @@ import pytest
 from anyio.from_thread import BlockingPortal, start_blocking_portal
 from playwright.sync_api import Browser, expect
 
-from skep.api.tls import Certificates, ServerFiles, TlsServer
-from skep.controller.overview.feed import LISTS
+from skep.api.listeners.tls import Certificates, ServerFiles, TlsServer
+from skep.controller.status.overview.feed import LISTS
 from skep.model.errors import InvalidError
 from skep.settings import load
 from skep.specs.endpoints import https_origins

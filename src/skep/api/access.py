@@ -16,9 +16,9 @@ from typing import Any, NamedTuple
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.errors import Problem, problem_response
-from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on
-from skep.logs import log
+from skep.api.listeners.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on
 from skep.specs.endpoints import loopback_address
+from skep.system.logs import log
 
 ORIGIN, FETCH_SITE = b"origin", b"sec-fetch-site"
 """Headers that browsers add; a page can neither leave them out nor change them."""

@@ -15,7 +15,6 @@ from starlette.routing import compile_path
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from skep.api.schemas import answer
-from skep.logs import log
 from skep.model.errors import (
     ConflictError,
     Fault,
@@ -29,6 +28,7 @@ from skep.model.errors import (
     UnavailableError,
 )
 from skep.specs.validation import error_message
+from skep.system.logs import log
 
 # Any other error is a bug in skep and returns 500.
 STATUSES: dict[type[SkepError], int] = {

@@ -41,8 +41,8 @@ from skep.certificates.ca import (
     role_of,
     sign,
 )
-from skep.files import lock_folder, owner
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, SkepError, did_you_mean
+from skep.system.files import lock_folder, owner
 
 # --- Reading and writing files
 

@@ -7,10 +7,10 @@ from __future__ import annotations
 import os
 import sys
 
-from skep.blocking_http import quoted, write_json
 from skep.cli.commands import STACK_FLAG, STACK_OPTIONS
 from skep.cli.output import INDENT, Failure, Refusal, Table, emit, flush, plain, show
-from skep.user_text import decode
+from skep.model.user_text import decode
+from skep.system.blocking_http import quoted, write_json
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -27,7 +27,7 @@ def back_up(file: str, form: str, **flags: Flag) -> None:
     folder, target = _folder(flags), _absolute(file)
     with ServerErrors():
         if _names_a_store(flags):
-            from skep import store_commands  # noqa: PLC0415 - slow to import
+            from skep.server import store_commands  # noqa: PLC0415 - slow to import
 
             settings = settings_of(flags)
             source, done = str(settings.store), store_commands.back_up(settings, target)
@@ -52,7 +52,7 @@ def restore(file: str, force: bool, form: str, **flags: Flag) -> None:
     folder, source = _folder(flags), _absolute(file)
     with ServerErrors():
         if _names_a_store(flags):
-            from skep import store_commands  # noqa: PLC0415 - slow to import
+            from skep.server import store_commands  # noqa: PLC0415 - slow to import
 
             settings = settings_of(flags)
             target, done = str(settings.store), store_commands.restore(settings, source, force=force)

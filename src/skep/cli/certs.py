@@ -9,9 +9,9 @@ import os
 import sys
 import time
 
-from skep.blocking_http import quoted
 from skep.cli.client import Client, state_dir
 from skep.cli.output import Failure, Refusal, ServerErrors, Table, emit, flush, moment, plain, show
+from skep.system.blocking_http import quoted
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

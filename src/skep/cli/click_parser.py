@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import click
 
 import skep
-from skep.blocking_http import quoted
 from skep.cli.client import Client, find_client
 from skep.cli.commands import ALIASES, COMMANDS, SECTIONS, Command, Parameter
 from skep.cli.output import Failure, plain, say
 from skep.cli.tables import objects
+from skep.system.blocking_http import quoted
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -6,9 +6,9 @@ import os
 from _socket import AF_UNIX, SOCK_STREAM, socket
 from _thread import allocate_lock, start_new_thread
 
-from skep import discovery
-from skep.blocking_http import ResponseError, exchange, read_json, write_request
 from skep.cli.output import ConnectionLost, Failure, NoAccess, NoServer, Refusal, Stale, age
+from skep.system import discovery
+from skep.system.blocking_http import ResponseError, exchange, read_json, write_request
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from os import PathLike
     from typing import Any
 
-    from skep.blocking_http import Response
+    from skep.system.blocking_http import Response
 
 
 TIMEOUT_S = 30.0

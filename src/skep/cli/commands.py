@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 def seconds(text: str) -> float | None:
     """Parse a duration, or return None. Unlike specs, flags also accept days and a plain number of seconds."""
-    from skep.durations import GO_UNITS_S, is_decimal, parse_duration  # noqa: PLC0415 - few commands need it
+    from skep.model.durations import GO_UNITS_S, is_decimal, parse_duration  # noqa: PLC0415 - few commands need it
 
     return float(text) if is_decimal(text) else parse_duration(text, GO_UNITS_S | {"d": 86400.0})
 

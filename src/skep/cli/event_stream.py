@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from _socket import SHUT_RDWR, socket
 
-from skep.blocking_http import read_json, read_stream, write_request
 from skep.cli.client import stale_age_s
+from skep.system.blocking_http import read_json, read_stream, write_request
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import sys
 import time
 
-from skep.blocking_http import quoted
 from skep.cli import tables
 from skep.cli.client import is_outage
 from skep.cli.output import Failure, Table, emit, flush, plain, say, show_whole
-from skep.durations import duration_text
+from skep.model.durations import duration_text
+from skep.system.blocking_http import quoted
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

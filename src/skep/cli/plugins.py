@@ -8,8 +8,8 @@ import os
 import sys
 import time
 
-from skep import discovery
 from skep.cli.output import Failure, Table, did_you_mean, emit, say, show
+from skep.system import discovery
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ import threading
 from contextlib import suppress
 from queue import SimpleQueue
 
-from skep.discovery import DiscoveryError, find_socket, socket_fault
+from skep.system.discovery import DiscoveryError, find_socket, socket_fault
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

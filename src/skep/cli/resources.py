@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import sys
 
-from skep.blocking_http import quoted
 from skep.cli import tables
 from skep.cli.apply import report_changes, with_query, with_reason
 from skep.cli.output import Failure, did_you_mean, emit, plain, show, show_whole
+from skep.system.blocking_http import quoted
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -14,9 +14,9 @@ import click
 from skep.cli.apply import post_files, read_specs
 from skep.cli.client import Client, socket_path
 from skep.cli.output import Failure, NoServer, Refusal, ServerErrors, Table, emit, say, show, texts_of
-from skep.discovery import SYSTEM_STATE_DIR
+from skep.model.user_text import decode
 from skep.quick_imports import quick_imports
-from skep.user_text import decode
+from skep.system.discovery import SYSTEM_STATE_DIR
 
 # --- serve
 
@@ -59,7 +59,7 @@ def serve(**flags: Flag) -> None:
     """
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the server handles it
     with quick_imports():
-        from skep.daemon import serve as run  # noqa: PLC0415 - slow to import
+        from skep.server.daemon import serve as run  # noqa: PLC0415 - slow to import
 
     with ServerErrors():
         run(settings_of(flags))
@@ -113,7 +113,7 @@ def check(names: tuple[str, ...], stack: str | None, form: str, **flags: Flag) -
 
 
 def _check_store(settings: Any) -> None:
-    from skep.stores import check_shared  # noqa: PLC0415 - slow to import
+    from skep.server.stores import check_shared  # noqa: PLC0415 - slow to import
 
     check_shared(settings)
 
@@ -306,7 +306,7 @@ def down(form: str, **flags: Flag) -> None:
     Example:
       skep down
     """
-    from skep.daemon import tear_down  # noqa: PLC0415 - slow to import
+    from skep.server.daemon import tear_down  # noqa: PLC0415 - slow to import
 
     with ServerErrors():
         removed = tear_down(settings_of(flags))

@@ -10,15 +10,15 @@ from itertools import groupby
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING
 
-from skep.blocking_http import ResponseError, exchange, read_json, write_request
 from skep.cli.client import Client, UnusableError, stale_age_s
 from skep.cli.output import Failure, NoServer
+from skep.system.blocking_http import ResponseError, exchange, read_json, write_request
 
 if TYPE_CHECKING:
     from _socket import socket
     from collections.abc import Callable, Sequence
 
-    from skep.blocking_http import Response
+    from skep.system.blocking_http import Response
 
 HEAD_START_S = 1.0
 """After this time the next server is tried as well. The first to respond is used, so a slow one is not ruled out."""

@@ -15,10 +15,11 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
-from skep import discovery, user_text
 from skep.cli import client, relay
 from skep.cli.client import Client, UnusableError
 from skep.cli.output import Failure
+from skep.model import user_text
+from skep.system import discovery
 
 if TYPE_CHECKING:
     from skep.specs.endpoints import SshTarget

@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
-from skep.blocking_http import read_json, write_json
 from skep.cli.apply import STACK_START, STDIN, store
 from skep.cli.commands import split_commas
 from skep.cli.output import Failure, plain
 from skep.cli.stack_files import DEFAULT_NAMES, StackRequestFile, is_stack_file, load_stack
 from skep.cli.stacks import check_detach
+from skep.system.blocking_http import read_json, write_json
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from skep.cli.commands import split_commas
 from skep.cli.output import Failure, Refusal, emit, plain
-from skep.user_text import decode
+from skep.model.user_text import decode
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from skep.blocking_http import read_json, write_json
 from skep.cli import tables
 from skep.cli.output import INDENT, Table, localised, moment, plain
 from skep.cli.tables import service_state
+from skep.system.blocking_http import read_json, write_json
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

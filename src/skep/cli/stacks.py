@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import sys
 
-from skep.blocking_http import quoted
 from skep.cli import stack_tables, tables
 from skep.cli.apply import FILES_TIMEOUT_S, report_changes, report_plans, with_query, with_reason
 from skep.cli.output import Failure, Refusal, emit, flush, plain, say, show, show_whole
 from skep.cli.resources import path_of, volume_tables
+from skep.system.blocking_http import quoted
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -6,7 +6,6 @@ import sys
 import time
 
 import skep
-from skep.blocking_http import quoted
 from skep.cli import tables
 from skep.cli.output import (
     Failure,
@@ -26,6 +25,7 @@ from skep.cli.output import (
     show,
     soon,
 )
+from skep.system.blocking_http import quoted
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

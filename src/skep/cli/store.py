@@ -9,7 +9,7 @@ from skep.cli.server import Flag, settings_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from skep.store_commands import Moved
+    from skep.server.store_commands import Moved
 
 
 def copy(source: str, target: str, force: bool, form: str, **flags: Flag) -> None:
@@ -24,7 +24,7 @@ def copy(source: str, target: str, force: bool, form: str, **flags: Flag) -> Non
       skep store copy /var/lib/skep etcd://10.0.0.1,10.0.0.2,10.0.0.3 --store-tls /etc/skep/etcd
       skep store copy swarm://main /var/lib/skep --cluster main=unix:///var/run/docker.sock
     """
-    from skep.store_commands import copy_store  # noqa: PLC0415 - slow to import
+    from skep.server.store_commands import copy_store  # noqa: PLC0415 - slow to import
 
     with ServerErrors():
         done = copy_store(settings_of(flags), source, target, force=force)

@@ -69,10 +69,10 @@ STACK_ADVICE = {
 """Replaces `ADVICE` for a stack and its workloads, which cannot be applied or rolled back separately."""
 
 NOT_STARTED = "container cannot be started"
-"""Marks a crash loop without any output, as in planner/messages.py."""
+"""Marks a crash loop without any output, as in planner/explain/messages.py."""
 
 OUT_OF_MEMORY = "killed because it ran out of memory"
-"""Marks a crash loop that the output does not explain, as in planner/container_spec.py."""
+"""Marks a crash loop that the output does not explain, as in planner/render/container_spec.py."""
 
 MORE_MEMORY = "Raise Resources.Limits.Memory, or free memory on the nodes."
 
@@ -181,7 +181,7 @@ UNCOUNTED: tuple[str, ...] = (
     "the replica count is unknown",
     "cannot be counted",
 )
-"""Mark a condition of an object whose members were not listed, as in control_plane.py and planner/messages.py."""
+"""Mark a condition of an object whose members were not listed, as in control_plane.py and planner/explain/messages.py."""
 
 LIVES_ELSEWHERE = "lives on server"
 """Marks a service whose Swarm only another server reaches, as in model/leadership.py."""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from skep.blocking_http import quoted
 from skep.cli.output import Failure, Table, emit, flush, plain, show_whole
+from skep.system.blocking_http import quoted
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

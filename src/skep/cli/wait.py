@@ -15,13 +15,13 @@ from dataclasses import dataclass, replace
 from itertools import pairwise, takewhile
 from typing import TYPE_CHECKING, Any, Protocol
 
-from skep.blocking_http import quoted, read_json
 from skep.cli.apply import STACK_START, read_specs
 from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
 from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Stale, Table, localised, moment, plain
 from skep.cli.resources import key_named, similar_name, validate_key
 from skep.cli.tables import objects, rollback_detail, service_state, state_of, troubled_services
-from skep.durations import duration_text
+from skep.model.durations import duration_text
+from skep.system.blocking_http import quoted, read_json
 
 if TYPE_CHECKING:
     from skep.cli.tables import View

@@ -6,11 +6,11 @@ import sys
 import time
 from itertools import groupby
 
-from skep.blocking_http import write_json
 from skep.cli.client import OUTAGE_S_MAX, is_outage
 from skep.cli.event_stream import EventStream
 from skep.cli.output import INDENT, Failure, NoServer, Refusal, cut, is_colourful, moment, plain, printing
 from skep.cli.resources import path_of
+from skep.system.blocking_http import write_json
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -14,56 +14,64 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from skep.controller.admission import ClusterKinds, ConflictCheck, SafetyCheck, Validator
-from skep.controller.adoption import Adoptions
+from skep.controller.admission.preview import EffectPredictor, Preview, with_origin
+from skep.controller.admission.validation import ClusterKinds, ConflictCheck, SafetyCheck, Validator
+from skep.controller.admission.volume_checks import VolumeChecks, with_notes
 from skep.controller.aside import aside
-from skep.controller.backend import Backend, DrainScope
-from skep.controller.clusters import ClusterRegistry, Topology
-from skep.controller.commands import Commands
-from skep.controller.container_inventory import CLASSIC_AGE_S
-from skep.controller.container_workloads import ContainerBackend
-from skep.controller.data_guard import DataGuard
-from skep.controller.drain_queue import DrainQueue
-from skep.controller.engines import StaticClusters
-from skep.controller.event_watch import EventWatch, Wakeups
-from skep.controller.exec_sessions import ExecSessions
-from skep.controller.group_homes import GroupHomes
-from skep.controller.group_images import GroupImages
-from skep.controller.group_readiness import GroupReadiness, KeyState
-from skep.controller.history_views import history_view
-from skep.controller.hosts.backend import HostBackend, HostGroups
-from skep.controller.hosts.export import export
-from skep.controller.hosts.group import HostParts
-from skep.controller.hosts.roster import Roster
-from skep.controller.image_checks import ImageChecks
-from skep.controller.late_calls import LateCalls
-from skep.controller.logs.connections import LogConnections
-from skep.controller.logs.stream import MergedLog, SavedLog, WorkloadLogs
-from skep.controller.machine_groups import GroupBackend
-from skep.controller.machine_reach import MachineReach
-from skep.controller.memory_kills import MemoryKills
-from skep.controller.node_engines import NodeEngines, Replicas
-from skep.controller.nodes import Nodes
-from skep.controller.overview.monitor import Monitor
-from skep.controller.overview.readers import Sources
-from skep.controller.overview.replicas import ObjectState
-from skep.controller.ownership import OwnerProbes
-from skep.controller.preview import EffectPredictor, Preview, with_origin
-from skep.controller.quorum_recovery import Recovery
-from skep.controller.reconciler import Actions, LastReconcile, Reconciler
-from skep.controller.replica_views import Now
-from skep.controller.repository import EventLog, RecordRepository, SpecCatalog
-from skep.controller.revisions import attribution, complete_generations, shown_spec
-from skep.controller.services import MarkOfLogin, ServiceBackend, no_logins
-from skep.controller.stack_services import ClientLogins, RecentImages, StackServices, is_taken_over
+from skep.controller.clusters.event_watch import EventWatch, Wakeups
+from skep.controller.clusters.quorum_recovery import Recovery
+from skep.controller.clusters.registry import ClusterRegistry, Topology
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.commands.commands import Commands
+from skep.controller.groups.backend import GroupBackend
+from skep.controller.groups.data_guard import DataGuard
+from skep.controller.groups.homes import GroupHomes
+from skep.controller.groups.hosts.backend import HostBackend, HostGroups
+from skep.controller.groups.hosts.export import export
+from skep.controller.groups.hosts.group import HostParts
+from skep.controller.groups.hosts.roster import Roster
+from skep.controller.groups.machine_reach import MachineReach
+from skep.controller.loop.backend import Backend, DrainScope
+from skep.controller.loop.late_calls import LateCalls
+from skep.controller.loop.reconciler import Actions, LastReconcile, Reconciler
+from skep.controller.loop.worker import KeyReconciler, LazyReconciler, WorkerPool
+from skep.controller.operations.drain_queue import DrainQueue
+from skep.controller.operations.exec_sessions import ExecSessions
+from skep.controller.operations.logs.connections import LogConnections
+from skep.controller.operations.logs.stream import MergedLog, SavedLog, WorkloadLogs
+from skep.controller.operations.node_engines import NodeEngines, Replicas
+from skep.controller.operations.nodes import Nodes
+from skep.controller.operations.volumes import Volumes
+from skep.controller.repository.revisions import attribution, complete_generations, shown_spec
+from skep.controller.repository.specs import EventLog, RecordRepository, SpecCatalog
+from skep.controller.stacks.image_checks import ImageChecks
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
-from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view, with_error
-from skep.controller.volume_checks import VolumeChecks, with_notes
+from skep.controller.status.history_views import history_view
+from skep.controller.status.overview.monitor import Monitor
+from skep.controller.status.overview.readers import Sources
+from skep.controller.status.overview.replicas import ObjectState
+from skep.controller.status.replica_views import Now
+from skep.controller.status.views import (
+    ViewCache,
+    after_losses,
+    described,
+    formed_view,
+    key_view,
+    static_view,
+    with_error,
+)
 from skep.controller.volume_pins import Pins
-from skep.controller.volumes import Volumes
-from skep.controller.worker import KeyReconciler, LazyReconciler, WorkerPool
-from skep.controller.workloads import WorkloadBackend
+from skep.controller.workloads.backend import WorkloadBackend
+from skep.controller.workloads.containers.adoption import Adoptions
+from skep.controller.workloads.containers.backend import ContainerBackend
+from skep.controller.workloads.containers.inventory import CLASSIC_AGE_S
+from skep.controller.workloads.ownership import OwnerProbes
+from skep.controller.workloads.swarm.backend import MarkOfLogin, ServiceBackend, no_logins
+from skep.controller.workloads.swarm.group_images import GroupImages
+from skep.controller.workloads.swarm.group_readiness import GroupReadiness, KeyState
+from skep.controller.workloads.swarm.memory_kills import MemoryKills
+from skep.controller.workloads.swarm.stack_services import ClientLogins, RecentImages, StackServices, is_taken_over
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.exec import ExecRequest, ExecResult
 from skep.model.leadership import Host
@@ -97,7 +105,7 @@ from skep.store.documents import SpecDocument, spec_of
 if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
-    from skep.controller.dry_runs import DryRuns
+    from skep.controller.commands.dry_runs import DryRuns
     from skep.controller.stacks.reconciler import StackReconciler
     from skep.controller.stacks.requests import StackRequests
 
@@ -523,7 +531,7 @@ class ControlPlane:
         return await self._dry_runs().available(key)
 
     def _dry_runs(self) -> "DryRuns":
-        from skep.controller.dry_runs import DryRuns  # noqa: PLC0415 - not needed at start-up
+        from skep.controller.commands.dry_runs import DryRuns  # noqa: PLC0415 - not needed at start-up
 
         catalog, effects, awaits_apply = self._catalog, self._effects, self._awaits_apply
         preview = Preview(catalog, self._reconciler, effects, awaits_apply)

@@ -6,10 +6,10 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from skep.controller import service_pages
-from skep.controller.clusters import ClusterRegistry
-from skep.controller.repository import EventLog, SpecCatalog
-from skep.controller.stacks.workloads import wanted_workloads
+from skep.controller.clusters import service_pages
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.repository.specs import EventLog, SpecCatalog
+from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.model.engine import Node, Volume
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, SkepError, UnavailableError
 from skep.model.json import JsonObject
@@ -30,8 +30,8 @@ from skep.model.volumes import (
     volumes_on,
     with_volumes,
 )
-from skep.planner.service_spec import FINGERPRINT_LABEL
-from skep.planner.volume_pins import (
+from skep.planner.render.service_spec import FINGERPRINT_LABEL
+from skep.planner.volumes.pins import (
     Newcomer,
     ServicePins,
     Sightings,
@@ -40,7 +40,7 @@ from skep.planner.volume_pins import (
     pinned_by,
     service_pins,
 )
-from skep.planner.volume_sites import SwarmData, must_be_closed, pin_to, site_of, sites, successor
+from skep.planner.volumes.sites import SwarmData, must_be_closed, pin_to, site_of, sites, successor
 from skep.ports import Engine, Store
 from skep.store.documents import decode, encode, pin_path, spec_of
 
@@ -111,7 +111,7 @@ class Pins:
         return {pin.volume: pin for pin in pins}
 
     async def read(self, cluster: str, manager: Engine, volumes: Collection[str] | None = None) -> SwarmData:
-        """The whole Swarm, for `planner/volume_sites.py`. With `volumes`, only their services' tasks are listed."""
+        """The whole Swarm, for `planner/volumes/sites.py`. With `volumes`, only their services' tasks are listed."""
         services = await manager.services()
         if volumes is None:
             tasks = await manager.tasks({})

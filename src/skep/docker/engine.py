@@ -44,7 +44,6 @@ from skep.docker.lookups import LookupCalls
 from skep.docker.objects import ObjectCalls
 from skep.docker.registry_auth import Credentials
 from skep.docker.routes import Access
-from skep.http_client import MIB
 from skep.model.engine import (
     Compute,
     Container,
@@ -64,6 +63,7 @@ from skep.model.exec import ExecRequest
 from skep.model.json import Json, JsonObject, object_at
 from skep.model.state import Role
 from skep.ports import DataVolumes
+from skep.system.http_client import MIB
 
 # --- Images
 

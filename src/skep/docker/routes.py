@@ -28,7 +28,7 @@ from skep.model.engine import EngineInfo, TlsFiles
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.ports import Engine, Fence, no_fence
 from skep.specs.endpoints import endpoint_fault, without_password
-from skep.ssh import ALIVE_INTERVAL_S, Ssh
+from skep.system.ssh.connections import ALIVE_INTERVAL_S, Ssh
 
 # --- Docker contexts
 

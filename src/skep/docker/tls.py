@@ -5,9 +5,9 @@ from pathlib import Path
 from typing import Any
 
 from skep.docker.decode import UnreachableError
-from skep.files import Stamps, stamps, unreadable
-from skep.http_client import trusting
 from skep.model.engine import TlsFiles
+from skep.system.files import Stamps, stamps, unreadable
+from skep.system.http_client import trusting
 
 
 class RenewingContext(ssl.SSLContext):

@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 
 from skep.docker.decode import UnreachableError
-from skep.http_client import MIB, read_within
 from skep.model.errors import Fault, InvalidError
 from skep.specs.endpoints import needs_sudo, ssh_target
-from skep.ssh import SSH_FAILED, Session, Ssh, SshError, as_root
+from skep.system.http_client import MIB, read_within
+from skep.system.ssh.connections import SSH_FAILED, Session, Ssh, SshError, as_root
 
 if TYPE_CHECKING:
     from aiodocker import Docker

@@ -6,9 +6,9 @@ No call holds a lock or waits for another group's plugins (infrakit-compat.md 3.
 from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
 
+from skep.controller.clusters.machine_identity import GROUP_TAG, fingerprint, made_of
 from skep.controller.control_plane import ControlPlane
-from skep.controller.group_readiness import KeyState
-from skep.controller.machine_identity import GROUP_TAG, fingerprint, made_of
+from skep.controller.workloads.swarm.group_readiness import KeyState
 from skep.infrakit.codec import allocation_to_wire
 from skep.infrakit.group_size import check_size
 from skep.model.errors import (

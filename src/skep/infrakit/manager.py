@@ -13,7 +13,6 @@ from weakref import WeakValueDictionary
 
 from skep.infrakit.group_size import allocation_of, check_size, resized
 from skep.infrakit.ports import GroupDocument, GroupPlugin, GroupStore, Leadership, LeaderStatus, StoredGroup
-from skep.logs import log
 from skep.model.errors import (
     BugError,
     InvalidError,
@@ -27,6 +26,7 @@ from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, GroupDescription
 from skep.ports import Clock
 from skep.specs.go_json import written
+from skep.system.logs import log
 
 
 def emptied(group: CommittedGroup) -> CommittedGroup | None:

@@ -14,12 +14,12 @@ from pathlib import Path
 
 import msgspec
 
-from skep.files import LOCK_WAIT_S, lock_folder, write_atomically
 from skep.infrakit.ports import NO_KEYS, GroupDocument, LeaderStatus, StoredGroup
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import CommittedGroup
 from skep.ports import Engine
+from skep.system.files import LOCK_WAIT_S, lock_folder, write_atomically
 
 # --- The document
 

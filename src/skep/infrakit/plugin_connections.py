@@ -13,7 +13,7 @@ from urllib.parse import unquote_to_bytes, urlsplit
 
 import httptools
 
-from skep.http_client import KIB, shown_size, system_tls_context
+from skep.system.http_client import KIB, shown_size, system_tls_context
 
 CONNECT_S = 5.0
 """Allows for one or two lost packets. Without a timeout, InfraKit's client hung forever on a dead host."""

@@ -12,12 +12,10 @@ from pathlib import Path
 from typing import TypeVar
 from urllib.parse import urlsplit
 
-from skep.discovery import LISTEN, find_plugin
 from skep.infrakit import rpc_messages
 from skep.infrakit.codec import RpcError
 from skep.infrakit.plugin_connections import Address
 from skep.infrakit.rpc_client import DEADLINES, Deadline, Peer, RpcClient, without_blocking
-from skep.logs import log
 from skep.model.errors import Fault, InvalidError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.leadership import ON_ONE_HOST
@@ -26,6 +24,8 @@ from skep.model.spec import Allocation
 from skep.model.state import Health
 from skep.ports import Advance, DrainRequest, Fence, no_fence
 from skep.specs.go_json import GoDecodeError, string
+from skep.system.discovery import LISTEN, find_plugin
+from skep.system.logs import log
 
 T = TypeVar("T")
 

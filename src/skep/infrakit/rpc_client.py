@@ -9,7 +9,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TypeVar
 
-from skep.http_client import KIB, MIB
 from skep.infrakit import rpc_messages
 from skep.infrakit.codec import RpcError, decode_answer, encode_request
 from skep.infrakit.plugin_connections import Address, Connections
@@ -17,6 +16,7 @@ from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.json import RawJson
 from skep.ports import Fence, no_fence
 from skep.specs.go_json import GoDecodeError
+from skep.system.http_client import KIB, MIB
 
 T = TypeVar("T")
 

@@ -16,7 +16,6 @@ from skep.infrakit.plugin_server import Answer, Application
 from skep.infrakit.ports import GroupPlugin
 from skep.infrakit.rpc_info import api_info
 from skep.infrakit.rpc_messages import Interface, hello_result, implements_result, read_nothing, types_result
-from skep.logs import log
 from skep.model.errors import BugError, Fault, InvalidError, SkepError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import CommittedGroup, InstanceDescription, InstanceSpec
@@ -24,6 +23,7 @@ from skep.model.spec import Allocation
 from skep.model.state import Health, Phase
 from skep.ports import DrainRequest, FlavorPlugin, InstancePlugin, KeepsSpecs, ReportsAddresses, StaysOnHost, can
 from skep.specs.go_json import GoDecodeError, GoTypeError, items, kind_of, quoted, written
+from skep.system.logs import log
 
 COMMAS_MAX = 200_000
 """Limits the number of JSON values: parsing four million in 16 MiB took 1.4 GiB and blocked the server for 20 s. A spec

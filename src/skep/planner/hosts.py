@@ -16,10 +16,10 @@ from skep.model.nodes import address_of, disowned, label_drift, relabelled, serv
 from skep.model.plan import REMOVALS, Action, ActionKind, HostChange, NoteKind, Reason
 from skep.model.state import HEALTH, Desired, Health, Life, Member, Observed, Role
 from skep.model.views import EffectView
-from skep.planner.constraints import holds
 from skep.planner.data_holds import holds_data
 from skep.planner.draft import Draft
 from skep.planner.members import first_to_go, health_known
+from skep.planner.render.constraints import holds
 
 LISTED = "listed"
 """The fingerprint of every host that its group lists. No change of a spec makes a host outdated."""

@@ -9,7 +9,7 @@ from skep.plugins.flavors.zookeeper import ZookeeperFlavor
 from skep.plugins.simulator import SimulatorInstances
 from skep.plugins.ssh.instances import SshInstances
 from skep.ports import Clock, Clusters, Engines, Fetch, FlavorPlugin, InstancePlugin
-from skep.ssh import Ssh
+from skep.system.ssh.connections import Ssh
 
 
 def instances(

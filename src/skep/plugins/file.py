@@ -18,8 +18,6 @@ from pathlib import Path
 
 import msgspec
 
-from skep.files import write_atomically
-from skep.logs import log
 from skep.model.errors import Fault, InvalidError, RejectedError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec
@@ -28,6 +26,8 @@ from skep.model.text_cache import recent
 from skep.plugins.registry import GROUP_TAG, REQUEST_TAG, numbered_name
 from skep.specs.go_json import fields, first_value, go_escape, go_string, object_of, written
 from skep.specs.json_reader import raw, read_json
+from skep.system.files import write_atomically
+from skep.system.logs import log
 
 # --- File format
 

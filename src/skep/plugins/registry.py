@@ -4,11 +4,11 @@ import hashlib
 import secrets
 from collections.abc import Callable, Mapping, Sequence
 
-from skep.logs import log
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.ports import FlavorPlugin, InstancePlugin, Plugins
+from skep.system.logs import log
 
 GROUP_TAG = "infrakit.group"
 REQUEST_TAG = "skep.request"

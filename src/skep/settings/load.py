@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
-from skep.folders import default_state_dir
 from skep.model.engine import StaticCluster, TlsFiles
 from skep.model.errors import Fault, InvalidError, did_you_mean
+from skep.model.user_text import decode, space_hint
 from skep.settings.definitions import (
     PEER_PORT,
     SETTINGS,
@@ -29,7 +29,7 @@ from skep.specs.endpoints import (
     without_password,
 )
 from skep.specs.short_forms import duplicates, name_fault
-from skep.user_text import decode, space_hint
+from skep.system.folders import default_state_dir
 
 
 class Given(NamedTuple):

@@ -13,7 +13,7 @@ from typing import NewType
 
 from skep.model.errors import Fault
 from skep.model.json import Json, RawJson
-from skep.user_text import NO_BREAK_SPACES, REPLACE_SPACE
+from skep.model.user_text import NO_BREAK_SPACES, REPLACE_SPACE
 
 # --- The document tree
 

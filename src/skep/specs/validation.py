@@ -17,7 +17,7 @@ from typing import Annotated, TypeVar, Union, get_args, get_origin
 
 from msgspec import Meta, structs
 
-from skep.durations import parse_duration
+from skep.model.durations import parse_duration
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import RawJson
 from skep.specs.json_reader import ROOT, Field, Lines, Node, Path, Shape, ends, raw, read_json, under, value

@@ -22,6 +22,14 @@ from ruamel.yaml.events import (
 )
 
 from skep.model.errors import Fault
+from skep.model.user_text import (
+    REPLACE_OR_QUOTE,
+    REPLACE_SPACE,
+    has_misplaced_space,
+    is_next_to,
+    no_break_line,
+    space_hint,
+)
 from skep.specs.json_reader import (
     DEPTH_MAX,
     JSON_NUMBER,
@@ -36,7 +44,6 @@ from skep.specs.json_reader import (
     string_fault,
 )
 from skep.specs.validation import OCTAL, is_file_mode
-from skep.user_text import REPLACE_OR_QUOTE, REPLACE_SPACE, has_misplaced_space, is_next_to, no_break_line, space_hint
 
 TEXT_MAX = 256 * 1024
 """Characters in one YAML file. ruamel reads ordinary text at 270 kB/s. An unterminated tag takes quadratic time: 1.3 s

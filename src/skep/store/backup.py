@@ -17,7 +17,7 @@ STORE = "skep.db"
 KEPT = (KEY_FILE, "skep.toml", "certs/**/*", "m/*.tags.json")
 """Files that cannot be recreated: keys, settings, certificates, and tags added to machines after creation."""
 RESTORED_DOCUMENT = "restored"
-"""Tells the next controller that the recorded pending actions are stale (controller/repository.py)."""
+"""Tells the next controller that the recorded pending actions are stale (controller/repository/specs.py)."""
 
 _IGNORED_FILES = frozenset({HOST_FILE, "lock", "skep.toml"})
 """A state directory with only these files counts as empty."""

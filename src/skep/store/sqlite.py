@@ -12,11 +12,11 @@ from typing import TypeVar
 
 import apsw
 
-from skep.logs import log
 from skep.model.errors import RefusedError, SkepError, UnavailableError
 from skep.ports import Versioned
 from skep.store.memory import Mirror, check_term, check_version
 from skep.store.state_dir import StateLock, make_private
+from skep.system.logs import log
 
 T = TypeVar("T")
 

@@ -17,10 +17,10 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
-from skep.files import lock_folder, write_atomically
-from skep.logs import log
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
 from skep.ports import Store
+from skep.system.files import lock_folder, write_atomically
+from skep.system.logs import log
 
 PRIVATE = 0o077
 """The permission bits of group and others, which must be clear."""

@@ -8,7 +8,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from skep.logs import log
 from skep.model.errors import ConflictError, NotFoundError, SkepError
 from skep.model.json import JsonObject
 from skep.model.stack_objects import ClusterObject
@@ -16,6 +15,7 @@ from skep.ports import Engine, Versioned
 from skep.store.memory import Mirror
 from skep.store.swarm_format import Cipher, Entries, Run, segments_of, weight
 from skep.store.swarm_managers import Managers
+from skep.system.logs import log
 
 STORE_LABEL = "skep.store"
 """On every config of a store. Its value is the controller name."""

@@ -10,7 +10,7 @@ from queue import Empty, SimpleQueue
 from socketserver import ThreadingUnixStreamServer
 from typing import Self
 
-from skep.api.events import BATCH
+from skep.api.routes.events import BATCH
 from skep.model.overview import Overview, OverviewChange
 from skep.model.state import Event
 from tests.api.front_double import WORKLOAD

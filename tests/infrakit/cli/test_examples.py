@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.controller.test_machine_identity import CATTLE, sha_of_group
+from tests.controller.clusters.test_machine_identity import CATTLE, sha_of_group
 
 ROOT = Path(__file__).parents[3]
 

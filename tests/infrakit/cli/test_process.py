@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.folders import plugins_folder as plugins_folder_of_programs
 from skep.infrakit.cli.client import plugins_folder
+from skep.system.folders import plugins_folder as plugins_folder_of_programs
 from tests.infrakit.cli.command_line import PROGRAM, TIME, process
 from tests.infrakit.cli.plugin_double import PluginDouble
 

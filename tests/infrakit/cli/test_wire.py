@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.controller.test_machine_identity import CATTLE
+from tests.controller.clusters.test_machine_identity import CATTLE
 from tests.infrakit.cli.command_line import infrakit, printed
 from tests.infrakit.cli.plugin_double import PluginDouble
 

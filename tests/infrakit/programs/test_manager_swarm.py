@@ -14,7 +14,6 @@ from typing import Any
 
 import pytest
 
-from skep.clock import SystemClock
 from skep.docker.engine import DockerEngine
 from skep.infrakit.manager import Manager
 from skep.infrakit.manager_state import LABEL_BYTES_MAX, SwarmGroupStore, SwarmLeadership
@@ -22,6 +21,7 @@ from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.errors import RefusedError, SkepError
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup
+from skep.system.clock import SystemClock
 from tests.conditions import until
 from tests.engines.host import HostEngine
 from tests.engines.machines import Machines, open_machines, spec

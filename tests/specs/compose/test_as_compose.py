@@ -7,7 +7,7 @@ import pytest
 
 from skep.model.errors import InvalidError
 from skep.model.stack import NAMESPACE_LABEL
-from skep.planner import anonymous_volumes, container_spec
+from skep.planner.render import anonymous_volumes, container_spec
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import ServiceChange, Stack, read_stack
 from skep.specs.stack_service import workload_of

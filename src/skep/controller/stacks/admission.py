@@ -5,22 +5,23 @@ from collections.abc import Iterator, Mapping
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
-from skep.controller.admission import is_port_taken, published_ports, publishing_workloads
+from skep.controller.admission.validation import is_port_taken, published_ports, publishing_workloads
+from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.survey import Survey
-from skep.controller.stacks.workloads import workloads_of
-from skep.controller.workloads import CONTAINERS
+from skep.controller.workloads.backend import CONTAINERS
 from skep.model.engine import ClusterKind, Service
 from skep.model.errors import Fault, did_you_mean
 from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_objects import ObjectRef
-from skep.planner import compose_projects, engine_stacks
-from skep.planner.container_spec import BUILTIN_NETWORKS
-from skep.planner.docker_limits import faults_on
-from skep.planner.service_spec import CONTROLLER_LABEL
-from skep.planner.stack_objects import NAME_MAX, data_of, declared, foreign_network, references
-from skep.planner.stack_service import mode_of, origin_of
+from skep.planner.render.container_spec import BUILTIN_NETWORKS
+from skep.planner.render.docker_limits import faults_on
+from skep.planner.render.service_spec import CONTROLLER_LABEL
+from skep.planner.render.stack_service import mode_of, origin_of
+from skep.planner.stacks import compose_projects
+from skep.planner.stacks import on_engine as engine_stacks
+from skep.planner.stacks.objects import NAME_MAX, data_of, declared, foreign_network, references
 
 LOCAL_DRIVERS = frozenset({"bridge", "host", "null", "macvlan", "ipvlan"})
 

@@ -3,19 +3,19 @@
 from collections.abc import Sequence
 from contextlib import suppress
 
-from skep.controller.clusters import ClusterRegistry, Topology, unplaced
-from skep.controller.engines import StaticClusters
-from skep.controller.reconciler import backup_hold
-from skep.controller.repository import RecordRepository, SpecCatalog
-from skep.controller.rounds import Round
-from skep.controller.services import until_stopped
+from skep.controller.clusters.registry import ClusterRegistry, Topology, unplaced
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.loop.reconciler import backup_hold
+from skep.controller.loop.rounds import Round
+from skep.controller.repository.specs import RecordRepository, SpecCatalog
+from skep.controller.repository.stack_history import current_deploy, stack_of
 from skep.controller.stacks.changed_volumes import ChangedVolumes, earlier_settings
-from skep.controller.stacks.history import current_deploy, stack_of
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import Ensured, StackObjects, contents_of, take_inventory
-from skep.controller.stacks.removals import UNDECIDED, declared_names, surviving
 from skep.controller.stacks.resync import ClusterListing
-from skep.controller.workloads import CONTAINERS
+from skep.controller.workloads.backend import CONTAINERS
+from skep.controller.workloads.swarm.backend import until_stopped
+from skep.controller.workloads.swarm.stack_removals import UNDECIDED, declared_names, surviving
 from skep.model.engine import Service
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, UnavailableError
 from skep.model.service_drain import written_mounts
@@ -24,10 +24,10 @@ from skep.model.spec_time import spec_ms_of
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_objects import ClusterObject
 from skep.model.state import Record
-from skep.planner.messages import DEPLOYED_ELSEWHERE
-from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
-from skep.planner.stack_deploy import ClusterFacts
-from skep.planner.stack_objects import owned
+from skep.planner.explain.messages import DEPLOYED_ELSEWHERE
+from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
+from skep.planner.stacks.deploy import ClusterFacts
+from skep.planner.stacks.objects import owned
 from skep.ports import Clock, Engines, ObjectDriver, Store
 from skep.store.documents import SpecDocument
 

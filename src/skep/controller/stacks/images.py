@@ -4,19 +4,19 @@ import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from skep.controller.admission import ReadRecord
-from skep.controller.image_checks import resolve_fault
-from skep.controller.reconciler import Reconciler
-from skep.controller.stack_services import ClientLogins, RecentImages
+from skep.controller.admission.validation import ReadRecord
+from skep.controller.loop.reconciler import Reconciler
+from skep.controller.stacks.image_checks import resolve_fault
 from skep.controller.stacks.survey import Survey
+from skep.controller.workloads.swarm.stack_services import ClientLogins, RecentImages
 from skep.model.engine import PinnedImage
 from skep.model.errors import Fault, SkepError
 from skep.model.images import is_of_tag, repository
 from skep.model.lookups import LookupFailure, Unresolved
 from skep.model.spec import WorkloadSpec
 from skep.model.views import PLAIN, ApplyOptions
-from skep.planner.service_spec import image_of
-from skep.planner.stack_service import origin_of
+from skep.planner.render.service_spec import image_of
+from skep.planner.render.stack_service import origin_of
 
 RESOLVE_S = 45.0
 """Time allowed to find out whether a tag has moved. A registry counts as silent before that."""

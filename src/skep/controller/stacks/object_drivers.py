@@ -7,15 +7,15 @@ from contextlib import suppress
 from functools import partial
 from typing import get_args
 
-from skep.controller.clusters import ClusterRegistry
-from skep.controller.engines import StaticClusters
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import StaticClusters
 from skep.controller.stacks.engine_objects import EngineObjects
 from skep.model.engine import ClusterKind, Container, Node, Volume
 from skep.model.errors import NotReadyError, SkepError
 from skep.model.json import JsonObject
 from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
-from skep.planner.container_spec import stack_refusal
-from skep.planner.stack_objects import references
+from skep.planner.render.container_spec import stack_refusal
+from skep.planner.stacks.objects import references
 from skep.ports import Engine, ObjectDriver
 
 NODE_S = 15.0

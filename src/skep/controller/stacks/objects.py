@@ -10,10 +10,9 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from weakref import WeakValueDictionary
 
-from skep.controller.repository import EventLog, SpecCatalog
+from skep.controller.repository.specs import EventLog, SpecCatalog
 from skep.controller.stacks.changed_volumes import ChangedVolumes, changed_volumes
 from skep.controller.stacks.object_drivers import ObjectDrivers
-from skep.logs import log
 from skep.model.errors import (
     ConflictError,
     NotFoundError,
@@ -29,8 +28,8 @@ from skep.model.stack import StackContents, StackData
 from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectProblem, ObjectRef
 from skep.model.state import Revision
 from skep.model.views import ObjectPlanView
-from skep.planner.container_spec import BUILTIN_NETWORKS
-from skep.planner.stack_objects import (
+from skep.planner.render.container_spec import BUILTIN_NETWORKS
+from skep.planner.stacks.objects import (
     Inventory,
     candidates,
     created,
@@ -46,10 +45,11 @@ from skep.planner.stack_objects import (
     owned,
     stored_versions,
 )
-from skep.planner.volume_settings import Settings
+from skep.planner.volumes.settings import Settings
 from skep.ports import ObjectDriver, Secrets
 from skep.specs.hidden_values import HiddenValues, values_of_object
 from skep.store.documents import readable, spec_of
+from skep.system.logs import log
 
 
 def contents_of(history: Sequence[Revision]) -> list[StackContents]:

@@ -3,19 +3,19 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from skep.controller.services import without_drains
-from skep.controller.stacks.history import DEPLOYED_OUTSIDE, current_deploy, stack_of, successful, summary
+from skep.controller.repository.stack_history import DEPLOYED_OUTSIDE, current_deploy, stack_of, successful, summary
+from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.survey import Survey
-from skep.controller.stacks.workloads import workloads_of
+from skep.controller.workloads.swarm.backend import without_drains
 from skep.model.engine import PinnedImage, Service
 from skep.model.json import JsonObject, object_at
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackData, StackService
 from skep.model.stack_objects import ClusterObject
 from skep.model.state import Deploy, Revision, ServiceImage
 from skep.model.views import ServicePlanView, StackPlanView
-from skep.planner.service_spec import UID_LABEL, image_of
-from skep.planner.stack_objects import external, references
-from skep.planner.stack_service import OLDEST_API, body_of, is_job, live_image, origin_of, service_change
+from skep.planner.render.service_spec import UID_LABEL, image_of
+from skep.planner.render.stack_service import OLDEST_API, body_of, is_job, live_image, origin_of, service_change
+from skep.planner.stacks.objects import external, references
 from skep.specs.canonical import to_json
 
 _FINISHED_UPDATES = ("", "completed", "rollback_completed")

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, islice
 
-from skep.controller.admission import ReadRecord
-from skep.controller.preview import EffectPredictor, of_found
-from skep.controller.reconciler import Reconciler
-from skep.controller.repository import SpecCatalog, next_document
-from skep.controller.revisions import fields, is_secret
+from skep.controller.admission.preview import EffectPredictor, of_found
+from skep.controller.admission.validation import ReadRecord
+from skep.controller.loop.reconciler import Reconciler
+from skep.controller.repository.revisions import fields, is_secret
+from skep.controller.repository.specs import SpecCatalog, next_document
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
@@ -21,12 +21,11 @@ from skep.model.spec import Spec, WorkloadSpec
 from skep.model.stack import StackContents
 from skep.model.stack_objects import ObjectRef
 from skep.model.views import EffectView, FieldView, ObjectPlanView, ServicePlanView, StackTotalsView
-from skep.planner.anonymous_volumes import are_used
-from skep.planner.constraints import explain_unmet
-from skep.planner.left_fields import is_scheduled, left_fields, released_fields
-from skep.planner.service_spec import UID_LABEL, WORKLOAD_LABEL
-from skep.planner.stack_objects import data_change, data_of, leftovers, network_change, owned, references
-from skep.planner.stack_service import (
+from skep.planner.render.anonymous_volumes import are_used
+from skep.planner.render.constraints import explain_unmet
+from skep.planner.render.left_fields import is_scheduled, left_fields, released_fields
+from skep.planner.render.service_spec import UID_LABEL, WORKLOAD_LABEL
+from skep.planner.render.stack_service import (
     ServiceChange,
     is_job,
     mode_of,
@@ -36,6 +35,7 @@ from skep.planner.stack_service import (
     running_image,
     service_change,
 )
+from skep.planner.stacks.objects import data_change, data_of, leftovers, network_change, owned, references
 from skep.ports import Engine
 from skep.specs.canonical import to_json
 from skep.specs.hidden_values import HiddenValues, values_of_service

@@ -12,25 +12,24 @@ from dataclasses import dataclass, replace
 from functools import partial
 from weakref import WeakValueDictionary
 
-from skep.controller import rounds
+from skep.controller.admission.preview import change_of
 from skep.controller.aside import aside
-from skep.controller.preview import change_of
-from skep.controller.reconciler import AUTHOR, ReconcileResult, backup_hold
-from skep.controller.replica_views import Now
-from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog
-from skep.controller.revisions import attribution, is_automatic, paused_by
+from skep.controller.loop import rounds
+from skep.controller.loop.reconciler import AUTHOR, ReconcileResult, backup_hold
+from skep.controller.repository.revisions import attribution, is_automatic, paused_by
+from skep.controller.repository.specs import Author, EventLog, RecordRepository, SpecCatalog
+from skep.controller.repository.stack_history import adopts, current_deploy, differs, stack_of, successful
+from skep.controller.repository.stack_workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.stacks.cluster import StackClusters
-from skep.controller.stacks.history import adopts, current_deploy, differs, stack_of, successful
 from skep.controller.stacks.rollbacks import restored
 from skep.controller.stacks.views import with_services
-from skep.controller.stacks.workloads import OwnedWorkloads, wanted_workloads, workload_key
-from skep.controller.views import key_view
+from skep.controller.status.replica_views import Now
+from skep.controller.status.views import key_view
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Deploy, Record, ServiceImage
 from skep.model.views import KeyView
-from skep.planner.engine_stacks import with_restart
-from skep.planner.stack_deploy import (
+from skep.planner.stacks.deploy import (
     UP,
     ClusterFacts,
     ServiceState,
@@ -42,6 +41,7 @@ from skep.planner.stack_deploy import (
     redeploy_reasons,
     removal_hold,
 )
+from skep.planner.stacks.on_engine import with_restart
 from skep.ports import Clock
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, StackOwner

@@ -5,28 +5,29 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.aside import aside
-from skep.controller.repository import SpecCatalog, require_generation, with_revision
-from skep.controller.revisions import fields
-from skep.controller.stack_services import is_taken_over
+from skep.controller.repository.revisions import fields
+from skep.controller.repository.specs import SpecCatalog, require_generation, with_revision
+from skep.controller.repository.stack_history import current_deploy, rollback_target, since_deletion, stack_of, summary
+from skep.controller.repository.stack_workloads import OwnedWorkloads
 from skep.controller.stacks.admission import stack_faults
 from skep.controller.stacks.changed_volumes import earlier_settings
-from skep.controller.stacks.history import current_deploy, rollback_target, since_deletion, stack_of, summary
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.outside_deploys import outside_revision
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
 from skep.controller.stacks.rollbacks import displaced, joining, restored
 from skep.controller.stacks.survey import Survey, Surveyor
-from skep.controller.stacks.workloads import OwnedWorkloads
-from skep.controller.workloads import CONTAINERS
+from skep.controller.workloads.backend import CONTAINERS
+from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec
 from skep.model.state import Deploy, Revision
 from skep.model.views import ApplyOptions, ChangeView, ObjectPlanView, PlanView, ServicePlanView, StackPlanView
-from skep.planner import compose_projects, engine_stacks
-from skep.planner.messages import explain_field
-from skep.planner.stack_objects import data_of
-from skep.planner.stack_service import origin_of
+from skep.planner.explain.messages import explain_field
+from skep.planner.render.stack_service import origin_of
+from skep.planner.stacks import compose_projects
+from skep.planner.stacks import on_engine as engine_stacks
+from skep.planner.stacks.objects import data_of
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
 

@@ -7,7 +7,7 @@ from typing import TypeVar
 from skep.model.engine import Service
 from skep.model.stack import NAMESPACE_LABEL, StackContents
 from skep.model.stack_objects import ClusterObject, ObjectRef
-from skep.planner.stack_objects import Inventory, data_of, labels_of, leftovers
+from skep.planner.stacks.objects import Inventory, data_of, labels_of, leftovers
 
 T = TypeVar("T", ClusterObject, Service)
 

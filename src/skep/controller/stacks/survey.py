@@ -6,26 +6,26 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.controller.aside import aside
-from skep.controller.clusters import ClusterRegistry, Topology, unplaced
-from skep.controller.engines import StaticClusters
-from skep.controller.repository import SpecCatalog
-from skep.controller.stacks.history import stack_of
+from skep.controller.clusters.registry import ClusterRegistry, Topology, unplaced
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import stack_of
+from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
-from skep.controller.stacks.workloads import workloads_of
-from skep.controller.workloads import CONTAINERS
-from skep.logs import log
+from skep.controller.workloads.backend import CONTAINERS
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container, Service
 from skep.model.errors import NotReadyError, RefusedError, SkepError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.state import Deploy, ServiceImage
 from skep.model.views import UnmanagedStackView
-from skep.planner.docker_limits import endpoint_refusal
-from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
-from skep.planner.stack_objects import Inventory, references
+from skep.planner.render.docker_limits import endpoint_refusal
+from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
+from skep.planner.stacks.objects import Inventory, references
 from skep.ports import Engine, ObjectDriver
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
+from skep.system.logs import log
 
 LIST_S = 2.0
 """Time allowed for a Swarm to list its stacks. An unreachable one must not hold up `skep stack ls`."""

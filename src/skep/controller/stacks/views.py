@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from skep.model.views import KeyView, MemberView
-from skep.planner.stack_deploy import (
+from skep.planner.stacks.deploy import (
     UP,
     ServiceFacts,
     ServiceState,

@@ -10,10 +10,10 @@ import sys
 from _socket import AF_UNIX, SO_PEERCRED, SOCK_STREAM, SOL_SOCKET, socket
 from time import monotonic
 
-from skep import discovery
-from skep.blocking_http import ResponseError, exchange
 from skep.infrakit.cli.json_text import NULL, Number, members, read, string
 from skep.infrakit.cli.log import Failure
+from skep.system import discovery
+from skep.system.blocking_http import ResponseError, exchange
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ import sys
 
 from skep.infrakit.cli.json_text import NULL, WHITE, Number, compact, members, read, string, strings
 from skep.infrakit.cli.log import Failure
-from skep.user_text import (
+from skep.model.user_text import (
     REPLACE_OR_QUOTE,
     REPLACE_SPACE,
     decode,

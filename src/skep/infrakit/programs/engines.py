@@ -4,8 +4,8 @@ import os
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from skep.folders import home_or_root
 from skep.quick_imports import import_aiohttp
+from skep.system.folders import home_or_root
 
 if TYPE_CHECKING:
     from skep.docker.engine import DockerEngine, DockerEngines

@@ -4,12 +4,12 @@ import asyncio
 import os
 from contextlib import AsyncExitStack
 
-from skep.folders import plugins_folder
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import plugin_command, run
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.infrakit.rpc_server import flavor_methods, rpc_app
 from skep.plugins.flavors.combo import ComboFlavor
+from skep.system.folders import plugins_folder
 
 
 @plugin_command("flavor-combo", "Flavor plugin that chains other flavor plugins.")

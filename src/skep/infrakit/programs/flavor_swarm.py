@@ -7,9 +7,6 @@ from pathlib import Path
 
 import click
 
-from skep.clock import SystemClock
-from skep.folders import plugins_folder
-from skep.http_client import UrlFetch
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.engines import ProgramEngines
 from skep.infrakit.programs.program import DEFAULT_HOST, default_folder, plugin_command, run, tls_files, tls_options
@@ -18,6 +15,9 @@ from skep.infrakit.rpc_server import flavor_methods, rpc_app
 from skep.plugins.flavors.swarm import SwarmFlavor
 from skep.plugins.flavors.swarm_host import HostCluster, SwarmIdFile
 from skep.specs.endpoints import endpoint_fault
+from skep.system.clock import SystemClock
+from skep.system.folders import plugins_folder
+from skep.system.http_client import UrlFetch
 
 
 @plugin_command("flavor-swarm", "Flavor plugin for the managers and workers of a Docker Swarm.")

@@ -3,11 +3,11 @@
 import asyncio
 from contextlib import AsyncExitStack
 
-from skep.http_client import UrlFetch
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import plugin_command, run
 from skep.infrakit.rpc_server import flavor_methods, rpc_app
 from skep.plugins.flavors.vanilla import VanillaFlavor
+from skep.system.http_client import UrlFetch
 
 
 @plugin_command("flavor-vanilla", "Flavor plugin that gives each machine the Init and tags from the spec.")

@@ -14,12 +14,10 @@ from pathlib import Path
 
 import click
 
-from skep.clock import SystemClock
-from skep.controller.clusters import ClusterRegistry
+from skep.controller.clusters.event_watch import Wakeups
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
-from skep.controller.engines import StaticClusters
-from skep.controller.event_watch import Wakeups
-from skep.folders import plugins_folder
 from skep.infrakit.group_plugin import CommittedGroups
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import Duration, default_folder, plugin_command, run
@@ -32,6 +30,8 @@ from skep.planner.draft import BURST_MAX
 from skep.ports import Clock, Engine, Plugins, Store
 from skep.store.memory import MemoryStore
 from skep.store.sqlite import SqliteStore
+from skep.system.clock import SystemClock
+from skep.system.folders import plugins_folder
 
 STATELESS = "group-stateless"
 """The default name of a manager's backend, which stores nothing."""

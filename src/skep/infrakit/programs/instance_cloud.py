@@ -7,12 +7,12 @@ from pathlib import Path
 
 import click
 
-from skep.clock import SystemClock
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import plugin_command, run
 from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.plugins.cloud.account import credentials, open_accounts
 from skep.plugins.cloud.instances import CloudInstances
+from skep.system.clock import SystemClock
 
 
 @plugin_command("instance-cloud", "Instance plugin for clouds, through apache-libcloud.")

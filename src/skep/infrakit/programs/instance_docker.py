@@ -7,9 +7,7 @@ from pathlib import Path
 
 import click
 
-from skep.clock import SystemClock
 from skep.docker.node_image import NodeImages
-from skep.folders import home_or_root
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.engines import ProgramEngines
 from skep.infrakit.programs.program import default_folder, plugin_command, run
@@ -17,6 +15,8 @@ from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.plugins.docker.instances import DockerInstances
 from skep.quick_imports import import_aiohttp
 from skep.store.state_dir import StateLock, check_alone
+from skep.system.clock import SystemClock
+from skep.system.folders import home_or_root
 
 PULL_TIMEOUT_S = 5.0
 """Pull timeout, after which the node image is built from this host's engine (docs/instance-plugins.md)."""

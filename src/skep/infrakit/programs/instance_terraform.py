@@ -7,13 +7,13 @@ from pathlib import Path
 
 import click
 
-from skep.clock import SystemClock
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import default_folder, plugin_command, run, temporary_folder
 from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.plugins.terraform.folder import TerraformFolder
 from skep.plugins.terraform.instances import TerraformInstances
 from skep.plugins.terraform.program import find_program
+from skep.system.clock import SystemClock
 
 
 @plugin_command("instance-terraform", "Instance plugin that creates machines with Terraform or OpenTofu.")

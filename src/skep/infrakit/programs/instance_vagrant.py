@@ -7,7 +7,6 @@ from pathlib import Path
 
 import click
 
-from skep.clock import SystemClock
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import plugin_command, run
 from skep.infrakit.rpc_server import instance_methods, rpc_app
@@ -15,6 +14,7 @@ from skep.model.errors import NotFoundError
 from skep.plugins.vagrant.instances import VagrantInstances
 from skep.plugins.vagrant.layout import Template
 from skep.plugins.vagrant.process import Vagrant, find_vagrant
+from skep.system.clock import SystemClock
 
 
 @plugin_command("instance-vagrant", "Instance plugin that brings machines up with Vagrant.")

@@ -9,8 +9,6 @@ from typing import Any
 
 import click
 
-from skep.clock import SystemClock
-from skep.folders import plugins_folder
 from skep.infrakit.manager import Manager
 from skep.infrakit.manager_state import FileGroupStore, FileLeadership, SwarmGroupStore, SwarmLeadership
 from skep.infrakit.plugin_server import Application
@@ -32,6 +30,8 @@ from skep.infrakit.programs.program import (
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.infrakit.rpc_server import group_methods, rpc_app
 from skep.model.errors import Fault, InvalidError
+from skep.system.clock import SystemClock
+from skep.system.folders import plugins_folder
 
 Backing = Callable[[AsyncExitStack], tuple[Leadership, GroupStore]]
 """Builds a mode's leadership and store, and registers their cleanup on the stack."""

@@ -12,12 +12,12 @@ from typing import Any
 
 import click
 
-from skep.durations import parse_duration
-from skep.folders import home_folder, plugins_folder
 from skep.infrakit.plugin_server import Application, answer_on, plugin_socket
-from skep.logs import configure, log
+from skep.model.durations import parse_duration
 from skep.model.engine import TlsFiles
 from skep.model.errors import RefusedError, SkepError
+from skep.system.folders import home_folder, plugins_folder
+from skep.system.logs import configure, log
 
 LEVELS = ("critical", "critical", "error", "warning", "info", "debug")
 """Go's panic, fatal, error, warn, info and debug, by their numbers."""

@@ -6,7 +6,7 @@ import os
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from skep.logs import log
+from skep.system.logs import log
 
 DEFAULT_SET = ".default-plugins"
 """Marks state as that of the default plugin directory. Earlier releases kept the state of every set in that place."""

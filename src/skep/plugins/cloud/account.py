@@ -16,11 +16,11 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, TypeVar
 
-from skep.logs import log
 from skep.model.errors import NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError
 from skep.plugins.cloud.provider import Driver, Provider, Resource
 from skep.ports import Clock
 from skep.specs.redaction import redacted
+from skep.system.logs import log
 
 T = TypeVar("T")
 

@@ -17,7 +17,6 @@ from weakref import WeakValueDictionary
 import msgspec
 from msgspec import Meta
 
-from skep.logs import log
 from skep.model.errors import Fault, InvalidError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import ADDRESS_TAG, InstanceDescription, InstanceSpec
@@ -28,6 +27,7 @@ from skep.plugins.registry import REQUEST_TAG
 from skep.ports import Clock
 from skep.specs.schema import Properties
 from skep.specs.validation import RawProperties, read
+from skep.system.logs import log
 
 LOGICAL_ID_TAG = "LogicalID"
 DETACHED_TAG, KIND_TAG = "skep.detached", "skep.kind"

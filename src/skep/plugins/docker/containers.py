@@ -5,13 +5,13 @@ import socket
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from skep.logs import log
 from skep.model.engine import Container, EngineInfo
 from skep.model.errors import ConflictError, RejectedError, SkepError, UnavailableError
 from skep.model.json import Json, JsonObject
 from skep.plugins.docker.machine import CONTROLLER_LABEL, HOME_TAG, RECORD_LABEL, Folder, Machine, machine_of
 from skep.plugins.flavors.swarm_nodes import ASSOCIATION, CLUSTER_TAG
 from skep.ports import Clock, Engine, Engines
+from skep.system.logs import log
 
 # --- Entrypoint script
 

@@ -14,8 +14,6 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from skep.files import draft_of, write_atomically
-from skep.logs import log
 from skep.model.errors import BugError, Fault, InvalidError, RejectedError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceSpec
@@ -24,6 +22,8 @@ from skep.specs.go_json import GoDecodeError, fields
 from skep.specs.redaction import redacted
 from skep.specs.schema import After, Properties
 from skep.specs.validation import ByteSize, read
+from skep.system.files import draft_of, write_atomically
+from skep.system.logs import log
 
 # --- Names, and the record on the volume
 

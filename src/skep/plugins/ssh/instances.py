@@ -18,7 +18,7 @@ from skep.ports import Clock, Engines
 from skep.specs.endpoints import SshTarget, ssh_endpoint, ssh_target
 from skep.specs.schema import Properties
 from skep.specs.validation import read, validated_by
-from skep.ssh import Ssh
+from skep.system.ssh.connections import Ssh
 
 EXAMINE_S = 30.0
 

@@ -12,11 +12,11 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.files import try_lock, write_atomically
-from skep.logs import log
 from skep.model.errors import RefusedError, UnavailableError
 from skep.plugins.terraform.resource import Machine, decoded, init_in
 from skep.ports import Clock
+from skep.system.files import try_lock, write_atomically
+from skep.system.logs import log
 
 _SUFFIX, _GOING = ".tf.json", ".tf.json.going"
 NAME = re.compile(r"instance-[A-Za-z0-9_-]+")

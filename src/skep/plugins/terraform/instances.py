@@ -13,7 +13,6 @@ from pathlib import Path
 
 import msgspec
 
-from skep.logs import log
 from skep.model.errors import BugError, Fault, InvalidError, RefusedError, RejectedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import ADDRESS_TAG, InstanceDescription, InstanceSpec
@@ -35,6 +34,7 @@ from skep.ports import Clock
 from skep.specs.redaction import redacted
 from skep.specs.schema import Properties
 from skep.specs.validation import RawProperties, read
+from skep.system.logs import log
 
 # --- Batches
 

@@ -12,7 +12,6 @@ from itertools import chain, repeat
 from pathlib import Path
 from weakref import WeakValueDictionary
 
-from skep.logs import log
 from skep.model.errors import RejectedError, SkepError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import ADDRESS_TAG, LOGIN_TAG, InstanceDescription, InstanceSpec
@@ -37,6 +36,7 @@ from skep.plugins.vagrant.layout import (
 )
 from skep.plugins.vagrant.process import Vagrant, last_text, without_secrets
 from skep.ports import Clock
+from skep.system.logs import log
 
 PAUSES_S = (5.0, 15.0, 60.0, 300.0)
 """Back-off between attempts to destroy a machine. The last delay repeats."""

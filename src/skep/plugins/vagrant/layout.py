@@ -16,12 +16,12 @@ from pathlib import Path
 
 import msgspec
 
-from skep.files import try_lock, write_atomically
 from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.json import Json, RawJson
 from skep.plugins.file import compact_properties
 from skep.plugins.registry import numbered_name
 from skep.specs.go_json import go_string
+from skep.system.files import try_lock, write_atomically
 
 # --- Properties and Vagrantfile
 

@@ -14,11 +14,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.logs import log
 from skep.model.errors import NotFoundError, RejectedError, UnavailableError
 from skep.plugins.idle_timeout import unless_idle
 from skep.plugins.vagrant.layout import FULL, LOG, notes_folder
 from skep.specs.redaction import redacted
+from skep.system.logs import log
 
 # --- Process record
 

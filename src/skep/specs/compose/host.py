@@ -4,8 +4,8 @@ import posixpath
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from skep.model.user_text import decode
 from skep.specs.compose.report import DATA_BYTES, FILES, Place, Report
-from skep.user_text import decode
 
 STDIN = "-"
 FILE_BYTES_MAX = 1024 * 1024

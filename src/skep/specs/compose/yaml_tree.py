@@ -13,8 +13,8 @@ from ruamel.yaml.reader import Reader, ReaderError
 from ruamel.yaml.scanner import Scanner, ScannerError
 from ruamel.yaml.tokens import ScalarToken
 
+from skep.model.user_text import REPLACE_OR_QUOTE, REPLACE_SPACE, has_misplaced_space, is_next_to, no_break_line
 from skep.specs.compose.report import QUOTED_MAX, VALUES, WRITTEN_VALUES, YAML_CHARACTERS, YAML_LINES, Place, Report
-from skep.user_text import REPLACE_OR_QUOTE, REPLACE_SPACE, has_misplaced_space, is_next_to, no_break_line
 
 DEPTH_MAX = 32
 """The deepest key of the Compose format is at level 9."""

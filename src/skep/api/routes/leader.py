@@ -1,0 +1,87 @@
+"""The routes that show which server leads, and that move the leadership."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+
+from fastapi import APIRouter, Request
+
+from skep.api.control_plane_api import ControlPlaneApi, until_stop, who
+from skep.api.errors import COMMON_ERRORS
+from skep.api.leadership import Leadership
+from skep.api.schemas import answer
+from skep.model.errors import UnavailableError
+from skep.model.leadership import LeaderView
+
+TAKE_S = 20.0
+"""Longer than the longest lease, in case the leader has crashed, and shorter than the clients' timeout."""
+
+ASK_AGAIN_S = 1.0
+"""A server that wins the lease clears all requests to lead."""
+
+POLL_S = 0.05
+
+PROBE_S = 1.0
+"""The time for the leader to respond to a follower's probe. The web page and `skep leader` wait little longer."""
+
+
+def leader_router(front: ControlPlaneApi, leadership: Leadership | None) -> APIRouter:
+    """GET /v1/leader and POST /v1/leader/take. `leadership` is None if the store has only one server."""
+    router = APIRouter(tags=["leader"], responses=COMMON_ERRORS)
+    probed = _probing(leadership) if leadership else None
+
+    def view() -> LeaderView:
+        return leadership.view() if leadership else front.leader_view()
+
+    @router.get("", response_model=answer(LeaderView), operation_id="leader")
+    async def leader(request: Request) -> LeaderView:
+        """Show which server leads, as this server sees it. A follower also checks that it can reach the leader."""
+        return await probed() if probed and not request.scope["state"].get("is_forwarded") else view()
+
+    @router.post("/take", response_model=answer(LeaderView), operation_id="take_lead")
+    async def take(request: Request) -> LeaderView:
+        """Make this server the leader. Returns when it leads."""
+        if leadership and not leadership.front().is_ready():
+            if not await until_stop(request, _take(leadership)):
+                raise UnavailableError("skep is stopping; try another server")
+            name = view().server
+            await leadership.front().announce(f"server/{name}", "LeadTaken", f"{who(request)} made {name} the leader")
+        return view()
+
+    return router
+
+
+def _probing(leadership: Leadership) -> Callable[[], Awaitable[LeaderView]]:
+    """Returns a function that gives the view with `leader_error`."""
+    from skep.api.peers.forwarding import probe  # noqa: PLC0415 - a single server does not need these
+    from skep.api.peers.keys import PeerKeys  # noqa: PLC0415
+
+    keys = PeerKeys(leadership)
+
+    async def probed() -> LeaderView:
+        before = leadership.view()
+        if before.role == "leader" or not before.leader:
+            return before
+        await keys.update()
+        fault = await probe(before.address, keys.client, before.server, PROBE_S)
+        view = leadership.view()
+        return replace(view, leader_error=fault) if (view.term, view.leader) == (before.term, before.leader) else view
+
+    return probed
+
+
+async def _take(leadership: Leadership) -> bool:
+    try:
+        async with asyncio.timeout(TAKE_S):
+            clock_s, ask_at_s = asyncio.get_running_loop().time, 0.0
+            while not leadership.front().is_ready():
+                if clock_s() >= ask_at_s:
+                    await leadership.ask_to_lead()
+                    ask_at_s = clock_s() + ASK_AGAIN_S
+                await asyncio.sleep(POLL_S)
+    except TimeoutError:
+        raise UnavailableError(
+            f"server {leadership.view().server} has not become the leader within {TAKE_S:g} s: "
+            "run `skep leader` to see which server leads"
+        ) from None
+    return True

@@ -1,0 +1,128 @@
+"""The output of containers, as a resumable stream of server-sent events."""
+
+import re
+import time
+from collections.abc import AsyncIterator, Coroutine
+from decimal import Decimal
+from functools import lru_cache
+from typing import Annotated, Any
+
+import msgspec
+from fastapi import APIRouter, Header, Query, Request
+from fastapi.responses import StreamingResponse
+from starlette.types import Receive, Scope, Send
+
+from skep.api.control_plane_api import ControlPlaneApi, LogStream, until_stop
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.routes.events import HEARTBEAT, HEARTBEAT_S
+from skep.model.errors import Fault, InvalidError, UnavailableError
+from skep.model.logs import SECOND_NS, LogBatch, LogOptions
+
+TAIL_MAX = 10**9
+TIME_NS_MAX = 2**63 - 1
+UNIX_TIME = r"^[0-9]{1,12}(\.[0-9]{1,9})?$"
+
+Tail = Annotated[int | None, Query(ge=0, le=TAIL_MAX)]
+Since = Annotated[str, Query(json_schema_extra={"pattern": UNIX_TIME})]
+
+LOG_STREAM: dict[int | str, dict[str, Any]] = {
+    200: {
+        "description": "Server-sent events. `sources` lists the containers at the start. `lines` has a list of lines "
+        "with `time`, `replica`, `node`, `id`, `stream` and `text`, and its event ID resumes the stream. `warning` has "
+        "the `replicas` whose output may be missing, and a `message`. `end` completes the stream.",
+        "content": {"text/event-stream": {"schema": {"type": "string"}}},
+    }
+}
+
+
+def logs_router(front: ControlPlaneApi) -> APIRouter:
+    """GET /v1/workloads/{name}/logs."""
+    router = APIRouter(
+        default_response_class=StreamingResponse, responses=COMMON_ERRORS | problems(404, 502) | LOG_STREAM
+    )
+
+    @router.get("/{name}/logs", operation_id="stream_logs", tags=["workloads"])
+    async def logs(
+        name: str,
+        request: Request,
+        follow: bool = False,
+        tail: Tail = None,
+        since: Since = "0",
+        failed: bool = False,
+        last_event_id: Annotated[str, Header()] = "",
+    ) -> StreamingResponse:
+        """The output of a workload, or of one replica such as `web.3`. tail: the last lines of each container. since: a
+        Unix time in seconds. failed: only the container that failed last; cannot be combined with follow."""
+        options = log_options(tail, since, follow)
+        if failed and follow:
+            raise InvalidError([Fault("cannot be combined with follow", "failed")])
+        return await log_response(request, front.logs(name, options, last_event_id, failed))
+
+    return router
+
+
+def log_options(tail: int | None, since: str, follow: bool) -> LogOptions:
+    """Validate the query of a log request."""
+    if not re.fullmatch(UNIX_TIME, since):
+        raise InvalidError([Fault("must be a Unix time in seconds, such as 1800000000 or 1800000000.5", "since")])
+    return LogOptions(tail, min(int(Decimal(since) * SECOND_NS), TIME_NS_MAX), follow)
+
+
+async def log_response(request: Request, opening: Coroutine[Any, Any, LogStream]) -> StreamingResponse:
+    """Open a log stream, and send it as server-sent events."""
+    stream = await until_stop(request, opening)
+    if stream is None:
+        raise UnavailableError("skep is stopping; try again in a moment")
+    return _LogResponse(request, stream)
+
+
+class _LogResponse(StreamingResponse):
+    """Closes the stream as soon as the client disconnects. Starlette leaves that to the garbage collector."""
+
+    media_type = "text/event-stream"
+
+    def __init__(self, request: Request, stream: LogStream) -> None:
+        super().__init__(_events(request, stream), headers={"Cache-Control": "no-store", "X-Accel-Buffering": "no"})
+        self._stream = stream
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        try:
+            await super().__call__(scope, receive, send)
+        finally:
+            self._stream.close()
+
+
+async def _events(request: Request, stream: LogStream) -> AsyncIterator[bytes]:
+    """The next batch is read only after the last one was sent, so a slow client slows the readers down."""
+    yield _event(b"sources", stream.sources)
+    while not request.state.stop.is_set():
+        batch = await until_stop(request, stream.read(HEARTBEAT_S))
+        yield _encode(batch) if batch else HEARTBEAT
+        if batch and batch.last:
+            yield _event(b"end", {})
+            return
+
+
+def _encode(batch: LogBatch) -> bytes:
+    lines = [
+        {
+            "time": f"{_utc(line.time_ns // SECOND_NS)}.{line.time_ns % SECOND_NS:09d}Z",
+            "replica": source.replica,
+            "node": source.node,
+            "id": source.id,
+            "stream": "stderr" if line.stderr else "stdout",
+            "text": line.text,
+        }
+        for source, line in batch.lines
+    ]
+    warnings = b"".join(_event(b"warning", warning) for warning in batch.warnings)
+    return b"%sid: %s\n%s" % (warnings, batch.cursor.encode(), _event(b"lines", lines))
+
+
+def _event(kind: bytes, data: object) -> bytes:
+    return b"event: %s\ndata: %s\n\n" % (kind, msgspec.json.encode(data))
+
+
+@lru_cache(maxsize=256)
+def _utc(seconds: int) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))

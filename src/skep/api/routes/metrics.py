@@ -1,0 +1,147 @@
+"""Prometheus metrics. Series exist per object and per cluster, never per container or machine."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, replace
+
+from fastapi import APIRouter, Response
+from fastapi.responses import PlainTextResponse
+from prometheus_client import CollectorRegistry, ProcessCollector
+from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
+from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, InfoMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from skep.api.control_plane_api import ControlPlaneApi, Info
+from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT
+from skep.api.leadership import Leadership
+from skep.api.routes.events import newest_event
+from skep.model.leadership import LeaderView
+from skep.model.views import ClusterView, KeyView
+
+ENGINE_STATES = ("answering", "silent", "lost", "unknown")
+"""The states of model.views.EngineView. Each is exported even if its count is 0."""
+
+
+@dataclass(frozen=True, slots=True)
+class MetricsSample:
+    """The data for one scrape. A server that is not ready has only `info`, and `leader` if it shares a store."""
+
+    info: Info
+    ready: bool = False
+    keys: tuple[KeyView, ...] = ()
+    clusters: tuple[ClusterView, ...] = ()
+    events: int = 0
+    leader: LeaderView | None = None
+
+
+_KEY_GAUGES: tuple[tuple[str, str, Callable[[KeyView], float]], ...] = (
+    ("skep_members_desired", "Desired number of machines, containers or services.", lambda view: view.desired),
+    ("skep_members_current", "Current number of machines, containers or services.", lambda view: view.current),
+    ("skep_members_ready", "Number of ready machines, containers or services.", lambda view: view.ready),
+    ("skep_members_outdated", "Number of members created from an earlier template.", lambda view: view.outdated),
+    ("skep_converged", "1 if the object matches its spec.", lambda view: view.converged),
+    ("skep_paused", "1 if the object's rollouts are paused.", lambda view: bool(view.paused)),
+    ("skep_generation", "Generation of the object's spec.", lambda view: view.generation),
+    ("skep_observed_generation", "Generation that was last reconciled.", lambda view: view.observed_generation),
+)
+
+
+def metrics_router(front: ControlPlaneApi, leadership: Leadership | None) -> APIRouter:
+    """GET /metrics. The text of 10,000 workloads takes a second, so a thread writes it, for one client at a time."""
+    router, turn = APIRouter(tags=["health"], default_response_class=PlainTextResponse), asyncio.Lock()
+
+    @router.get("", operation_id="metrics", responses={**COMMON_ERRORS, 200: {"content": PLAIN_TEXT}})
+    async def metrics() -> Response:
+        """All metrics in the Prometheus text format."""
+        async with turn:
+            sample = replace(await _sample(front), leader=leadership.view() if leadership else None)
+            text = await asyncio.to_thread(exposition, sample)
+        return Response(text, media_type=CONTENT_TYPE_PLAIN_0_0_4)
+
+    return router
+
+
+async def _sample(front: ControlPlaneApi) -> MetricsSample:
+    """A server that is not ready reports only on itself."""
+    if not front.is_ready():
+        return MetricsSample(front.info())
+    return MetricsSample(front.info(), True, await front.views(None), await front.clusters(), await newest_event(front))
+
+
+def exposition(reading: MetricsSample) -> bytes:
+    """The text that Prometheus scrapes."""
+    registry = CollectorRegistry()
+    registry.register(_Once(reading))
+    ProcessCollector(registry=registry)
+    return generate_latest(registry)
+
+
+class _Once(Collector):
+    def __init__(self, reading: MetricsSample) -> None:
+        self._reading = reading
+
+    def collect(self) -> Iterable[Metric]:
+        reading = self._reading
+        labels = {"version": reading.info.version, "controller": reading.info.controller}
+        yield InfoMetricFamily("skep_build", "Version and controller name of the server.", labels)
+        yield GaugeMetricFamily("skep_ready", "1 if this server is the active controller.", float(reading.ready))
+        if reading.leader:
+            yield from _of_leadership(reading.leader)
+        if reading.ready:
+            yield from _of_keys(reading.keys)
+            yield from _of_clusters(reading.clusters)
+            yield CounterMetricFamily("skep_events", "Events since the state directory was created.", reading.events)
+
+
+def _of_leadership(view: LeaderView) -> Iterator[Metric]:
+    yield GaugeMetricFamily("skep_leader", "1 if this server holds the lease.", float(view.role == "leader"))
+    yield GaugeMetricFamily("skep_has_leader", "1 if this server knows of a leader.", float(bool(view.leader)))
+    yield GaugeMetricFamily("skep_term", "The latest term that this server has seen.", view.term)
+    if view.store_age_s is not None:
+        yield GaugeMetricFamily("skep_store_age_seconds", "Time since the store last responded.", view.store_age_s)
+
+
+def _of_keys(views: tuple[KeyView, ...]) -> Iterator[Metric]:
+    for name, text, value in _KEY_GAUGES:
+        gauge = GaugeMetricFamily(name, text, labels=("kind", "name"))
+        for view in views:
+            gauge.add_metric((view.kind, view.name), float(value(view)))
+        yield gauge
+    yield _ages(views)
+    yield _conditions(views)
+
+
+def _ages(views: tuple[KeyView, ...]) -> Metric:
+    """An object that was never observed has no age."""
+    gauge = GaugeMetricFamily(
+        "skep_observation_age_seconds", "Time since the object was last observed.", labels=("kind", "name")
+    )
+    for view in views:
+        if view.observed_age_s >= 0:
+            gauge.add_metric((view.kind, view.name), view.observed_age_s)
+    return gauge
+
+
+def _conditions(views: tuple[KeyView, ...]) -> Metric:
+    gauge = GaugeMetricFamily("skep_condition", "1 if the object's condition is true.", labels=("kind", "name", "type"))
+    for view in views:
+        for condition in view.conditions:
+            gauge.add_metric((view.kind, view.name, str(condition.type)), float(condition.status))
+    return gauge
+
+
+def _of_clusters(views: tuple[ClusterView, ...]) -> Iterator[Metric]:
+    engines = GaugeMetricFamily("skep_cluster_engines", "Engines of a cluster by state.", labels=("cluster", "state"))
+    split = GaugeMetricFamily(
+        "skep_cluster_partitioned",
+        "1 if so many engines are unreachable that skep assumes a network partition.",
+        labels=("cluster",),
+    )
+    for view in views:
+        states = Counter(engine.state for engine in view.engines)
+        for state in ENGINE_STATES:
+            engines.add_metric((view.name, state), states[state])
+        split.add_metric((view.name,), float(view.partitioned))
+    yield engines
+    yield split

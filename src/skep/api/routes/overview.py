@@ -1,0 +1,89 @@
+"""The overview's routes: one snapshot, and a resumable stream of a snapshot and its changes."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import fields
+from typing import Annotated, Any
+
+import msgspec
+from fastapi import APIRouter, Header, Request, Response
+from fastapi.responses import StreamingResponse
+
+from skep.api.control_plane_api import ControlPlaneApi, until_stop
+from skep.api.errors import COMMON_ERRORS
+from skep.api.routes.events import HEARTBEAT
+from skep.api.schemas import answer, json_array
+from skep.model.errors import SkepError
+from skep.model.overview import Overview, OverviewChange, RemovedItems
+
+HEARTBEAT_S = 5.0
+"""Short, so that a screen soon notices a server that has stopped responding."""
+
+_STREAM: dict[int | str, dict[str, Any]] = {
+    200: {
+        "description": "A `snapshot` event with an Overview, then `change` events. A change has the same fields, with "
+        "only the new and changed items, and `removed` with the IDs that left each list. The `id` is the version.",
+        "content": {"text/event-stream": {"schema": {"type": "string"}}},
+    }
+}
+
+
+class Encoder:
+    """Serialises overviews. It keeps the last text of each list, because watchers receive the same lists."""
+
+    def __init__(self) -> None:
+        self._texts: dict[tuple[type, str], tuple[object, bytes]] = {}
+        self._turns = {Overview: asyncio.Lock(), OverviewChange: asyncio.Lock()}
+
+    async def encode(self, overview: Overview) -> bytes:
+        parts = [msgspec.json.encode({"version": overview.version, "atSeconds": overview.at_s})[:-1]]
+        async with self._turns[type(overview)]:
+            for field in fields(RemovedItems):
+                items, key = getattr(overview, field.name), (type(overview), field.name)
+                if key not in self._texts or self._texts[key][0] is not items:
+                    self._texts[key] = items, await json_array(items)
+                parts += [f',"{field.name}":'.encode(), self._texts[key][1]]
+        if isinstance(overview, OverviewChange):
+            parts += [b',"removed":', msgspec.json.encode(overview.removed)]
+        return b"".join([*parts, b"}\n"])
+
+
+def overview_router(front: ControlPlaneApi) -> APIRouter:
+    """GET /v1/overview and /v1/overview/stream."""
+    router, encoder = APIRouter(tags=["status"], responses=COMMON_ERRORS), Encoder()
+
+    @router.get("", response_model=answer(Overview), operation_id="overview")
+    async def overview() -> Response:
+        """Problems, clusters, groups, nodes, services and replicas. An unreachable cluster has its last known data."""
+        return Response(await encoder.encode(await front.overview()), media_type="application/json")
+
+    @router.get("/stream", operation_id="stream_overview", response_class=StreamingResponse, responses=_STREAM)
+    async def stream(
+        request: Request, since: str = "", last_event_id: Annotated[str, Header()] = ""
+    ) -> StreamingResponse:
+        """Follow the overview. since, Last-Event-ID: resume after this version. An unknown one gives a snapshot."""
+        first = await front.overview(last_event_id or since)
+        return StreamingResponse(
+            _stream(request, front, encoder, first),
+            media_type="text/event-stream",
+            headers={"Cache-Control": "no-store", "X-Accel-Buffering": "no"},
+        )
+
+    return router
+
+
+async def _stream(
+    request: Request, front: ControlPlaneApi, encoder: Encoder, message: Overview | None
+) -> AsyncIterator[bytes]:
+    """Only the client's version is kept, so a slow client gets fewer and larger changes."""
+    version = ""
+    while message is not None:
+        if message.version == version:
+            yield HEARTBEAT
+        else:
+            version, event = message.version, b"change" if isinstance(message, OverviewChange) else b"snapshot"
+            yield b"event: %b\nid: %b\ndata: %b\n" % (event, version.encode(), await encoder.encode(message))
+        try:
+            message = await until_stop(request, front.overview(version, HEARTBEAT_S))
+        except SkepError:
+            return

@@ -1,0 +1,286 @@
+"""The routes that only stacks have: deploying stack files, listing services and reading their logs."""
+
+import asyncio
+import base64
+import errno
+import posixpath
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Annotated, Literal
+
+from fastapi import APIRouter, Header, Query, Request
+from fastapi.responses import StreamingResponse
+from pydantic import Field
+
+from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, FileBody, IfGeneration, StrictRoute, Why
+from skep.api.control_plane_api import ControlPlaneApi, who
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.routes.logs import LOG_STREAM, Since, Tail, log_options, log_response
+from skep.api.schemas import Body, answer, answers
+from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
+from skep.model.spec import Key, Kind, StackSpec
+from skep.model.stack import ResolveImage
+from skep.model.views import (
+    ApplyOptions,
+    ChangeView,
+    KeyView,
+    MemberView,
+    PlanView,
+    PositionView,
+    StackPlanView,
+    UnmanagedStackView,
+)
+from skep.specs.parse import SourceFile, prepared
+from skep.specs.stack import request_text
+
+if TYPE_CHECKING:
+    from skep.specs.compose.reader import Stack
+
+VIEWS_AT_ONCE = 200
+"""Services that are described before the event loop gets a turn."""
+
+Names = Annotated[list[Annotated[str, Field(max_length=FILE_NAME_MAX)]], Field(max_length=FILES_MAX, fail_fast=True)]
+
+
+class StackFileBody(FileBody):
+    """A stack file, or a file that it refers to. name: its path, relative to `directory`. encoding: of `text`."""
+
+    encoding: Literal["utf-8", "base64"] = "utf-8"
+
+
+class StackPlanBody(Body):
+    """A stack's files. The server reads nothing from its own disk or environment.
+
+    composeFiles: the names of the stack files among `files`, in merge order; defaults to the first file. environment:
+    the variables. directory: the absolute path that relative paths start from; required for relative bind mounts. The
+    other fields work like the flags of `skep stack deploy`. cachedImages works as in /v1/plan; a deploy ignores it.
+    """
+
+    files: Annotated[list[StackFileBody], Field(min_length=1, max_length=FILES_MAX, fail_fast=True)]
+    compose_files: Names = Field(default_factory=list)
+    environment: dict[str, str] = Field(default_factory=dict)
+    env_files: Names = Field(default_factory=list)
+    profiles: Names = Field(default_factory=list)
+    directory: Annotated[str, Field(max_length=FILE_NAME_MAX)] = ""
+    cluster: str = ""
+    adopt: bool = False
+    prune: bool = False
+    resolve_image: ResolveImage = "always"
+    rollback_on_failure: bool = False
+    cached_images: bool = False
+    compose: bool = False
+
+
+class StackDeployBody(StackPlanBody):
+    """The fields of a stack's plan request. why and ifGeneration work as in apply. registryAuth: the value of Docker's
+    X-Registry-Auth header for each image."""
+
+    registry_auth: dict[str, str] | None = None
+    why: Why = ""
+    if_generation: IfGeneration = None
+
+
+@dataclass(frozen=True, slots=True)
+class StackDeployResult:
+    """The stored change, and `warnings` about the files, such as ignored keys."""
+
+    change: ChangeView
+    warnings: tuple[Fault, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class StackPlanResult:
+    """The plan, and `warnings` about the files, such as ignored keys."""
+
+    plan: PlanView
+    warnings: tuple[Fault, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class StackServiceView:
+    """A service of a stack. `name` is also the name of its workload, and `state` is its `life` as a member of the
+    stack. `image`, `endpoints` and `replicas` are empty until skep has deployed the service."""
+
+    name: str
+    state: str
+    detail: str
+    ready: int
+    desired: int
+    image: str = ""
+    endpoints: tuple[str, ...] = ()
+    replicas: tuple[MemberView, ...] = ()
+
+
+def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRouter:
+    """POST /v1/stacks/{name}/deploy and /plan. `parses` limits the threads that parse files."""
+    router = APIRouter(tags=["stacks"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415, 502))
+
+    async def read(name: str, body: StackPlanBody) -> tuple[SourceFile, "Stack"]:
+        async with parses:
+            return await asyncio.to_thread(_read, name, body)
+
+    @router.post("/{name}/deploy", response_model=answer(StackDeployResult), operation_id="deploy_stack")
+    async def deploy(name: str, body: StackDeployBody, request: Request) -> StackDeployResult:
+        """Create or update a stack from stack files."""
+        file, stack = await read(name, body)
+        logins = {} if body.registry_auth is None else {name: body.registry_auth}
+        options = ApplyOptions(Kind.STACK, body.adopt, why=body.why, if_generation=body.if_generation, logins=logins)
+        with _located_errors(stack):
+            (change,) = await front.apply([file], who(request), options)
+        return StackDeployResult(change, _warnings(stack, change.stack))
+
+    @router.post("/{name}/plan", response_model=answer(StackPlanResult), operation_id="plan_stack")
+    async def plan(name: str, body: StackPlanBody) -> StackPlanResult:
+        """Preview a deploy without changing anything."""
+        file, stack = await read(name, body)
+        with _located_errors(stack):
+            (planned,) = await front.plan(
+                [file], ApplyOptions(Kind.STACK, body.adopt, cached_images=body.cached_images)
+            )
+        positions = _changed_positions(stack, planned.stack) if planned.stack else ()
+        return StackPlanResult(replace(planned, positions=positions), _warnings(stack, planned.stack))
+
+    return router
+
+
+def unmanaged_router(front: ControlPlaneApi) -> APIRouter:
+    """GET /v1/unmanaged-stacks."""
+    router = APIRouter(tags=["stacks"], responses=COMMON_ERRORS)
+
+    @router.get("", response_model=answers(UnmanagedStackView), operation_id="list_unmanaged_stacks")
+    async def unmanaged_stacks() -> tuple[UnmanagedStackView, ...]:
+        """List the stacks that run on a Swarm and that skep does not manage. Unreachable Swarms are skipped."""
+        return await front.unmanaged_stacks()
+
+    return router
+
+
+def services_router(front: ControlPlaneApi) -> APIRouter:
+    """GET /v1/stacks/{name}/services and /logs."""
+    router = APIRouter(tags=["stacks"], responses=COMMON_ERRORS | problems(404))
+
+    @router.get("/{name}/services", response_model=answers(StackServiceView), operation_id="list_stack_services")
+    async def services(name: str, service: Annotated[list[str], Query(default_factory=list)]) -> list[StackServiceView]:
+        """List the services with their replicas. service: only this one; may be repeated."""
+        members = _select_services(await front.view(Key(Kind.STACK, name)), service)
+        views: list[StackServiceView] = []
+        for start in range(0, len(members), VIEWS_AT_ONCE):
+            views += await asyncio.gather(
+                *(_service_view(front, one) for one in members[start : start + VIEWS_AT_ONCE])
+            )
+        return views
+
+    @router.get(
+        "/{name}/logs",
+        operation_id="stream_stack_logs",
+        response_class=StreamingResponse,
+        responses=problems(502) | LOG_STREAM,
+    )
+    async def stack_logs(
+        name: str,
+        request: Request,
+        service: Annotated[list[str], Query(default_factory=list)],
+        follow: bool = False,
+        tail: Tail = None,
+        since: Since = "0",
+        last_event_id: Annotated[str, Header()] = "",
+    ) -> StreamingResponse:
+        """The merged output of a stack's services. service: only this one; may be repeated. The other parameters work
+        as for a workload."""
+        options = log_options(tail, since, follow)
+        selected = _select_services(await front.view(Key(Kind.STACK, name)), service) if service else ()
+        return await log_response(request, front.stack_logs(name, [one.id for one in selected], options, last_event_id))
+
+    return router
+
+
+def _select_services(stack: KeyView, names: Sequence[str]) -> Sequence[MemberView]:
+    """The services with these short or full names, or all if there are no names. Raises NotFoundError."""
+    known = {member.id: member for member in stack.members} | {member.slot: member for member in stack.members}
+    for name in names:
+        if name not in known:
+            hint = did_you_mean(name, known) or f"; list them with `skep stack services {stack.name}`"
+            raise NotFoundError(f"{stack.key} has no service {name}{hint}")
+    return list(dict.fromkeys(known[name] for name in names)) or stack.members
+
+
+async def _service_view(front: ControlPlaneApi, member: MemberView) -> StackServiceView:
+    summary = (member.id, member.life, member.detail, member.running, member.wanted)
+    try:
+        workload = await front.view(Key(Kind.WORKLOAD, member.id))
+    except NotFoundError:
+        return StackServiceView(*summary)
+    return StackServiceView(*summary, workload.image, workload.endpoints, workload.members)
+
+
+# --- Reading the files of a request
+
+NO_DIRECTORY = "/.no-directory"
+"""Stands in for a missing `directory`, and so reveals relative bind mounts."""
+PARENTS_MAX = 32
+"""The stand-in is nested this deep, so that `../data` stays inside it."""
+
+
+def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, "Stack"]:
+    from skep.specs.compose.host import Host  # noqa: PLC0415 - slow to import
+    from skep.specs.compose.reader import read_stack  # noqa: PLC0415
+
+    if body.directory and not posixpath.isabs(body.directory):
+        raise InvalidError([Fault("must be an absolute path", "directory")])
+    directory = body.directory or NO_DIRECTORY + "/_" * PARENTS_MAX
+    contents = {posixpath.normpath(posixpath.join(directory, file.name)): _content(file) for file in body.files}
+
+    def read(path: str) -> bytes:
+        try:
+            return contents[posixpath.normpath(posixpath.join(directory, path))]
+        except KeyError:
+            raise FileNotFoundError(errno.ENOENT, "it is not among the files of the request") from None
+
+    paths = body.compose_files or [body.files[0].name]
+    host = Host(read, body.environment, directory)
+    stack = read_stack(paths, name, host, env_files=body.env_files, profiles=body.profiles, compose=body.compose)
+    text = request_text(
+        StackSpec(name, stack.contents, body.cluster, body.prune, body.rollback_on_failure, body.resolve_image)
+    )
+    if NO_DIRECTORY in text:
+        raise InvalidError([Fault("is required, because a bind mount has a relative path", "directory")])
+    return prepared(SourceFile(paths[0], text)), stack
+
+
+def _warnings(stack: "Stack", plan: StackPlanView | None) -> tuple[Fault, ...]:
+    from skep.specs.compose.reader import ServiceChange  # noqa: PLC0415 - slow to import
+
+    plan = plan or StackPlanView()
+    changes = (ServiceChange(one.name, one.change, [field.file_key for field in one.fields]) for one in plan.services)
+    return stack.warnings_for(changes, plain_engine=plan.plain_engine)
+
+
+@contextmanager
+def _located_errors(stack: "Stack") -> Iterator[None]:
+    """Add their positions in the stack files to admission errors."""
+    try:
+        yield
+    except InvalidError as error:
+        raise InvalidError([stack.locate(fault) for fault in error.faults]) from error
+
+
+def _changed_positions(stack: "Stack", plan: StackPlanView) -> tuple[PositionView, ...]:
+    """The lines that cause the plan's changes. A field that is not in the files has the line of its closest parent."""
+    prefix, changes = f"{stack.name}_", ("created", "configured", "adopted", "rotated")
+    paths = [f"{one.kind}s.{one.name.removeprefix(prefix)}" for one in plan.objects if one.change in changes]
+    for service in plan.services:
+        if service.change in changes:
+            path = f"services.{service.name.removeprefix(prefix)}"
+            paths += [f"{path}.{one.file_key}" for one in service.fields] or [path]
+    places = {(place.file, place.line) for place in (stack.locate(Fault("", path)) for path in paths) if place.line}
+    return tuple(PositionView(*place) for place in sorted(places))
+
+
+def _content(file: StackFileBody) -> bytes:
+    if file.encoding == "utf-8":
+        return file.text.encode()
+    try:
+        return base64.b64decode(file.text.replace("\n", ""), validate=True)
+    except ValueError:
+        raise InvalidError([Fault("is not valid base64", file=file.name)]) from None

@@ -1,0 +1,1 @@
+"""Checks a spec before it is stored, and predicts its effects."""

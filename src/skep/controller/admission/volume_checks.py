@@ -1,0 +1,180 @@
+"""Checks what the workloads and stacks of a request would do to data (planner/volumes/checks.py)."""
+
+import asyncio
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import TypeVar
+
+from skep.controller.clusters.registry import ClusterRegistry, Topology
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.controller.repository.workload_index import stack_term
+from skep.controller.volume_pins import Pins
+from skep.controller.workloads.backend import CONTAINERS
+from skep.model.errors import Fault, NotFoundError, NotReadyError, UnavailableError
+from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.views import ChangeView, PlanView, StackPlanView
+from skep.model.volumes import VolumeSite, kept_volumes
+from skep.planner.explain.object_problems import listing
+from skep.planner.volumes.checks import (
+    Writer,
+    live_writer,
+    pin_faults,
+    revived_writers,
+    second_writers,
+    site_note,
+    unpinned_data,
+    writer_of,
+)
+from skep.planner.volumes.pins import pinned_by, unmet
+from skep.planner.volumes.sites import SwarmData, name_of, site_of
+from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument, spec_of
+
+READ_S = 10.0
+"""Time for the Swarm to respond. After that the request goes on, and its reconcile waits for the answer."""
+
+
+@dataclass(frozen=True, slots=True)
+class DataRequest:
+    """The workloads that a request gives one object. `pruned` are the services that it removes."""
+
+    key: Key
+    workloads: Sequence[WorkloadSpec]
+    pruned: Collection[str] = ()
+
+
+View = TypeVar("View", bound=PlanView | ChangeView)
+
+
+def with_notes(view: View, notes: Mapping[Key, tuple[str, ...]]) -> View:
+    """Add an object's notes to its plan or change. A stack lists them below its services."""
+    own: tuple[str, ...] = notes.get(Key.parse(view.key), ())
+    stack: StackPlanView | None = view.stack
+    if stack:
+        return replace(view, stack=replace(stack, notes=(*stack.notes, *own)))
+    return replace(view, notes=(*view.notes, *own))
+
+
+@dataclass(frozen=True, slots=True)
+class _Cluster:
+    """`stored` are its workloads by name. `swarm` is None on plain Engines, and if the Swarm does not respond."""
+
+    name: str
+    pins_volumes: bool
+    stored: Mapping[str, WorkloadSpec]
+    swarm: SwarmData | None = None
+    sites: Mapping[str, VolumeSite] = field(default_factory=dict)
+
+    def writers(self) -> dict[str, Writer]:
+        """By name. A live service overrules its stored spec."""
+        found, swarm = {name: writer_of(spec) for name, spec in self.stored.items()}, self.swarm
+        return found | ({one.name: live_writer(one, swarm.tasks_of(one)) for one in swarm.services} if swarm else {})
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeChecks:
+    """Reads a cluster only for requests with mounts."""
+
+    catalog: SpecCatalog
+    topology: Topology
+    clusters: ClusterRegistry
+    static: StaticClusters
+    pins: Pins
+
+    async def faults(self, requests: Sequence[DataRequest]) -> dict[Key, list[Fault]]:
+        """The reasons to refuse each object."""
+        found: dict[Key, list[Fault]] = {}
+        request = {spec.name: writer_of(spec) for one in requests for spec in one.workloads}
+        for one, cluster in await self._clusters(requests):
+            running = cluster.writers()
+            owned = await self.catalog.workloads_with([stack_term(one.key.name)]) if one.key.kind is Kind.STACK else ()
+            deleted = [document.key.name for document in owned if document.removed]
+            for spec in one.workloads:
+                of = f"services.{spec.stack.service}." if spec.stack else ""
+                faults = found.setdefault(one.key, [])
+                for text in second_writers(spec, request, running, [*one.pruned, *deleted]):
+                    faults.append(Fault(text, f"{of}volumes" if of else "Mounts"))
+                for text in pin_faults(spec, cluster.stored.get(spec.name), cluster.sites):
+                    faults.append(Fault(text, f"{of}deploy.placement.constraints" if of else "Constraints"))
+        return found
+
+    async def scaling_faults(self, spec: WorkloadSpec) -> list[str]:
+        """The reasons to refuse a new count of a stack's service."""
+        stack = await self.catalog.get(Key(Kind.STACK, spec.stack.stack)) if spec.stack else None
+        if stack is None or stack.fault:
+            return []
+        declared = [one.name for one in wanted_workloads(stack.spec, spec.cluster).values()]
+        read = await self._clusters([DataRequest(spec.key, [spec])])
+        return [text for _, cluster in read for text in revived_writers(writer_of(spec), cluster.writers(), declared)]
+
+    async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
+        """What each object's plan says about data. It repeats nothing that was true of the stored spec."""
+        found = {}
+        for one, cluster in await self._clusters(requests):
+            if not cluster.pins_volumes:
+                continue
+            pinned = {volume for spec in one.workloads for volume in pinned_by(spec)}
+            pinned |= {volume for volume, site in cluster.sites.items() if site.pin and site.pin.labelled}
+            notes: list[str] = []
+            for spec in one.workloads:
+                before = cluster.stored.get(spec.name)
+                said = [*unpinned_data(before, pinned.intersection(kept_volumes(before)))] if before else []
+                notes += [
+                    text for text in unpinned_data(spec, pinned.intersection(kept_volumes(spec))) if text not in said
+                ]
+                added = [volume for volume in pinned_by(spec) if not before or volume not in kept_volumes(before)]
+                notes += [await self._place_note(cluster, spec, volume) for volume in added]
+                dropped = set(pinned_by(before) if before else ()).difference(*map(kept_volumes, one.workloads))
+                for volume in sorted(dropped.difference(mount.source for mount in spec.mounts)):
+                    notes.append(f"{spec.name} no longer mounts volume {volume}, whose data stays on its node")
+            found[one.key] = tuple(filter(None, dict.fromkeys(notes)))
+        return found
+
+    async def _place_note(self, cluster: _Cluster, spec: WorkloadSpec, volume: str) -> str:
+        if cluster.swarm is None:
+            return ""
+        if note := site_note(cluster.sites[volume]):
+            return note
+        nodes = cluster.swarm.nodes
+        seen = await self.pins.look_for(cluster.name, volume, nodes)
+        if seen.remote:
+            return ""
+        if holders := sorted(name_of(node) for node in nodes if node.id in seen.has):
+            return f"volume {volume} exists on {listing(holders)}"
+        unasked = sorted(name_of(node) for node in nodes if node.id not in seen.lacks and not unmet(spec, node))
+        if not unasked or len(nodes) == 1:
+            return f"volume {volume} is new, and will be pinned to one node"
+        return (
+            f"volume {volume} counts as new, but it is unknown whether it exists on {listing(unasked)}, where skep "
+            f"cannot look. If it does, first run `skep volume pin {volume} NODE`"
+        )
+
+    async def _clusters(self, requests: Sequence[DataRequest]) -> list[tuple[DataRequest, _Cluster]]:
+        """Each request that has mounts, with its cluster. Each cluster is read once."""
+        requests = [one for one in requests if any(spec.mounts for spec in one.workloads)]
+        documents = [one for one in await self.catalog.list() if not one.fault] if requests else []
+        sent = [SpecDocument(one.workloads[0].key, "", 0, False, to_json(one.workloads[0]), ()) for one in requests]
+        places = self.topology.places([*documents, *sent])
+        names = [place.cluster for place in places[len(documents) :]]
+        volumes = {volume for one in requests for spec in one.workloads for volume in kept_volumes(spec)}
+        read = {}
+        for name in set(names):
+            here = [d for d, place in zip(documents, places, strict=False) if place.cluster == name and not d.removed]
+            specs = (spec_of(one.spec) for one in here if one.key.kind is Kind.WORKLOAD)
+            read[name] = await self._read(name, {s.name: s for s in specs if isinstance(s, WorkloadSpec)}, volumes)
+        return [(one, read[name]) for one, name in zip(requests, names, strict=True)]
+
+    async def _read(self, name: str, stored: Mapping[str, WorkloadSpec], volumes: Collection[str]) -> _Cluster:
+        if self.static.has(name) and (await self.static.sight(name)).kind in CONTAINERS:
+            return _Cluster(name, False, stored)
+        pins_volumes = name not in self.pins.shared
+        try:
+            async with asyncio.timeout(READ_S):
+                swarm = await self.pins.read(name, await self.clusters.manager(name), volumes)
+        except (NotFoundError, NotReadyError, UnavailableError, TimeoutError):
+            return _Cluster(name, pins_volumes, stored)
+        return _Cluster(
+            name, pins_volumes, stored, swarm, {one: site_of(swarm, one) for one in volumes if pins_volumes}
+        )

@@ -1,0 +1,1 @@
+"""Finds, reaches and watches clusters."""

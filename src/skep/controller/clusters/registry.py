@@ -1,0 +1,647 @@
+"""Tracks clusters, finds a working manager for each Swarm, and maps objects to their clusters.
+
+A Swarm formed by a manager group has the stored document `cluster/NAME`, which that group's reconciles write. A
+*static* cluster is defined in the settings. It has no document, and its state comes from its engines, until a
+group of hosts takes its managers over. Only the ID of its Swarm is stored, so that a rebuilt manager with a Swarm of
+its own does not get a second copy of everything.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from math import inf
+
+from skep.controller.clusters.machine_identity import REPLACE_TAG, fingerprint, made_of, replace_sha
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.loop import rounds
+from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo
+from skep.model.errors import (
+    ConflictError,
+    InvalidError,
+    NotFoundError,
+    NotReadyError,
+    RefusedError,
+    SkepError,
+    UnavailableError,
+)
+from skep.model.machine import InstanceDescription, Membership
+from skep.model.spec import GroupSpec, Key, Kind, Spec
+from skep.model.state import ClusterManager, ClusterState, Record, Role
+from skep.model.text_cache import keep
+from skep.ports import Clock, Engine, Engines, Joins, LendsHosts, Plugins, Store, can
+from skep.specs.canonical import to_json
+from skep.store.documents import (
+    SWARMS_PATH,
+    SpecDocument,
+    cluster_named_in,
+    cluster_path,
+    decode,
+    encode,
+    first_spec,
+    pin_path,
+    spec_of,
+)
+from skep.system.logs import log
+
+# --- Clusters and their managers
+
+
+TRUST_S = 35.0
+"""How long a manager's quorum check is cached, unless a call fails.
+
+This is slightly longer than a resync. GET /info runs three programs on the engine's host, and a converging workload is
+reconciled every second.
+"""
+
+INFO_S = 10.0
+"""Timeout for reading a manager's Swarm ID. Without a leader, it blocks the request for 20 s."""
+
+HEDGE_S = 0.5
+"""Head start of the last working manager before the others are probed."""
+
+PATIENCE_S = 1.5
+"""Initial timeout for probing managers. Without a leader, they block requests for up to 20 s."""
+
+PATIENCE_MAX_S = 30.0
+"""The timeout doubles up to this limit while no manager responds in time, since the host may be busy."""
+
+CONFIRMED_S = 1.0
+"""How long a confirmed Swarm ID is not read again. Leaving a Swarm and forming another one takes longer."""
+
+NO_LEADER = "has no leader"
+
+NO_SWARM = {
+    ClusterKind.ENGINE: "it consists of plain Engines (`docker swarm init` creates a Swarm)",
+    ClusterKind.WORKER: "the settings name a worker of a Swarm; name its managers",
+    ClusterKind.CLASSIC: "it is a classic Swarm, which machines can't join",
+    ClusterKind.MIXED: "its engines don't belong together; name the managers of one Swarm",
+}
+
+Formers = Callable[[], Awaitable[Collection[str]]]
+JoinedBy = Callable[[str], str]
+Elsewhere = Callable[[str], Awaitable[str]]
+
+
+def _nothing(group: str) -> str:
+    return ""
+
+
+async def _here(cluster: str) -> str:
+    return ""
+
+
+class ClusterRegistry:
+    """Implements ports.Clusters. `changed` is called with a cluster's name when its document has changed."""
+
+    def __init__(
+        self, store: Store, engines: Engines, clock: Clock, changed: Callable[[str], None], static: StaticClusters
+    ) -> None:
+        self._store, self._engines, self._clock, self._changed = store, engines, clock, changed
+        self._static = static
+        self._last_good: dict[str, tuple[str, float]] = {}
+        self._patience_s: dict[str, float] = {}
+        self._confirmed_s: dict[str, float] = {}
+        self._term: int | None = None
+        self._formers: Formers = _nobody
+        self._joined_by: JoinedBy = _nothing
+        self.elsewhere: Elsewhere = _here
+        """Says on which other server a cluster's managers live, or returns ""."""
+        self._standing: set[str] = set()
+
+    def attach(self, formers: Formers, joined_by: JoinedBy = _nothing) -> None:
+        """Connect the lookups that depend on stored specs and records.
+
+        `formers` returns the clusters of all manager groups, even before they have a document. Otherwise, a spec
+        without a Cluster could default to the wrong one. `joined_by` returns the cluster that a group's machines have
+        joined, which stays the same when clusters are added.
+        """
+        self._formers, self._joined_by = formers, joined_by
+
+    async def begin(self, term: int) -> None:
+        """Load the cluster names, and write under `term` from now on."""
+        self._term = term
+        states = [decode(ClusterState, stored.value) for stored in await self._store.list("cluster/")]
+        self._standing = {state.name for state in states}
+        self._static.taken_over = {state.name for state in states if state.on_hosts}
+        swarms = {one.key.removeprefix(SWARMS_PATH): one.value for one in await self._store.list(SWARMS_PATH)}
+        for name in self._static.names():
+            self._static.expect(name, swarms.get(name, b"").decode(errors="replace"))
+
+    def standing(self) -> frozenset[str]:
+        """Return the static clusters and those with a document. Freeing a manager group keeps the document."""
+        return frozenset(self._static.names()) | self._standing
+
+    def is_deleted(self, name: str, places: Sequence["Place"]) -> bool:
+        """Whether the cluster's managers are deleted or being deleted. Freed managers do not count."""
+        managers = [place for place in places if place.cluster == name and place.role is Role.MANAGER]
+        return all(place.ends for place in managers) if managers else name not in self.standing()
+
+    def is_static(self, name: str) -> bool:
+        return self._static.has(name)
+
+    def is_in_settings(self, name: str) -> bool:
+        return self._static.defines(name)
+
+    def announce(self, name: str) -> None:
+        """Wake the cluster's objects."""
+        self._changed(name)
+
+    async def names(self) -> tuple[str, ...]:
+        """Return all cluster names, static ones first."""
+        others = self._standing | set(await self._formers())
+        return tuple(dict.fromkeys((*self._static.names(), *sorted(others))))
+
+    async def state(self, name: str) -> ClusterState:
+        if not name:
+            return await self.state(await self._only())
+        if self._static.has(name):
+            return await self._static_state(name)
+        stored = await self._store.get(cluster_path(name))
+        if stored is not None:
+            return decode(ClusterState, stored.value)
+        names = await self.names()
+        raise NotReadyError(
+            unplaced(name, names) or await self.elsewhere(name) or f"cluster {name} has no managers yet"
+        )
+
+    async def _static_state(self, name: str) -> ClusterState:
+        """The leader remembers the first Swarm that it finds. After a failed write, the next call tries again."""
+        state = _state_of(await self._static.sight(name))
+        if self._term and state.id and self._static.has(name) and not self._static.swarm_id(name):
+            self._static.expect(name, state.id)
+            try:
+                await self._store.put(SWARMS_PATH + name, state.id.encode(), term=self._term)
+            except SkepError as error:
+                self._static.expect(name, "")
+                log.warning("cannot store the ID of a Swarm", cluster=name, reason=str(error))
+        return replace(state, id=self._static.swarm_id(name) or state.id)
+
+    async def accept(self, name: str, swarm_id: str) -> None:
+        """Make another Swarm the cluster's. Raises RefusedError unless it responds, and the previous one does not."""
+        if why := unplaced(name, await self.names()):
+            raise NotFoundError(why)
+        if not self._static.has(name):
+            raise RefusedError(f"cluster {name} is formed by a group, which decides on its Swarm")
+        before, endpoints = self._static.swarm_id(name), [e.endpoint for e in self._static.known(name).engines]
+        infos = zip(endpoints, await asyncio.gather(*map(self._info, endpoints)), strict=True)
+        found = {info.cluster_id: endpoint for endpoint, info in infos if info and info.cluster_id}
+        if swarm_id == before:
+            raise RefusedError(f"cluster {name} is Swarm {swarm_id} already")
+        if swarm_id not in found:
+            others = "".join(f"; {endpoint} manages {one}" for one, endpoint in found.items())
+            raise RefusedError(f"no engine of cluster {name} manages Swarm {swarm_id}{others}")
+        if before in found:
+            raise RefusedError(
+                f"everything would run twice: {found[before]} still manages Swarm {before}. To leave that Swarm "
+                f"behind, remove its managers from cluster {name} in the settings first"
+            )
+        await self._store.put(SWARMS_PATH + name, swarm_id.encode(), term=self._term)
+        self._static.expect(name, swarm_id)
+        self._last_good.pop(name, None)
+        await self._static.sight(name)
+
+    async def confirm(self, name: str, manager: Engine) -> None:
+        """Raise UnavailableError unless a cached manager still belongs to the cluster's Swarm.
+
+        Call this before concluding that a service is gone: it is missing from a new Swarm too.
+        """
+        now_s = self._clock.monotonic_s()
+        if now_s - self._confirmed_s.get(manager.endpoint, -inf) < CONFIRMED_S:
+            return
+        if why := await self._why_not(manager.endpoint, (await self.state(name)).id):
+            raise UnavailableError(f"{manager.endpoint} {why}")
+        self._confirmed_s[manager.endpoint] = now_s
+
+    async def _forget_swarm(self, name: str) -> None:
+        """Groups that take over a cluster of the settings may dissolve its Swarm, or form another one."""
+        if await self._store.get(SWARMS_PATH + name):
+            await self._store.delete(SWARMS_PATH + name, term=self._term)
+        if self._static.defines(name):
+            self._static.expect(name, "")
+
+    def joined_by(self, group: str) -> str:
+        return self._joined_by(group)
+
+    async def _only(self) -> str:
+        names = await self.names()
+        if why := unplaced("", names):
+            raise NotReadyError(why)
+        return names[0]
+
+    async def why_apart(self, name: str) -> str:
+        """Say that the cluster's managers live on another server, or that only another Swarm responds, or return ""."""
+        if not self._static.has(name):
+            return await self.elsewhere(name)
+        other = self._static.other_swarm(name)
+        return _is_another_swarm(self._static.known(name), other) if other else ""
+
+    async def manager(self, name: str) -> Engine:
+        """Ask all known managers at once and take the first that has a quorum; the last good one is asked first."""
+        state = await self.state(name)
+        if why := await self.why_apart(state.name):
+            raise NotReadyError(why)
+        if not state.id and not self._static.has(state.name):
+            raise NotReadyError(_why_unknown(state))
+        last, asked_s = self._last_good.get(state.name, ("", 0.0))
+        if last in {m.endpoint for m in state.managers} and self._clock.monotonic_s() - asked_s < TRUST_S:
+            return self._engines.engine(last)
+        ask, round = partial(self._first_good, last, state), rounds.current()
+        good, why = await (round.once((state.name, "manager"), ask) if round else ask())
+        if not good:
+            self._last_good.pop(state.name, None)
+            hint = f". If most of them are gone for good: skep recover {state.name}" if NO_LEADER in why else ""
+            raise NotReadyError(f"no manager of cluster {state.name} responds with a quorum{why}{hint}")
+        self._last_good[state.name] = (good, self._clock.monotonic_s())
+        return self._engines.engine(good)
+
+    async def _first_good(self, last: str, state: ClusterState) -> tuple[str, str]:
+        """Return the endpoint of the first manager with a quorum, or "" and the status of each manager."""
+        limit_s = self._patience_s.get(state.name, PATIENCE_S)
+        names = {m.endpoint: m.name for m in state.managers}
+        asked: dict[asyncio.Task[str], str] = {}
+        try:
+            if last in names:
+                asked[asyncio.create_task(self._why_not(last, state.id))] = last
+                await asyncio.wait(asked, timeout=HEDGE_S)
+            for endpoint in [e for e in names if e != last] if not _good(asked) else ():
+                asked[asyncio.create_task(self._why_not(endpoint, state.id))] = endpoint
+            deadline_s = self._clock.monotonic_s() + limit_s
+            while not (good := _good(asked)) and (waiting := [task for task in asked if not task.done()]):
+                left_s = deadline_s - self._clock.monotonic_s()
+                if left_s <= 0:
+                    break
+                await asyncio.wait(waiting, timeout=left_s, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for task in asked:
+                task.cancel()
+        silent = [endpoint for task, endpoint in asked.items() if not task.done()]
+        self._patience_s[state.name] = min(2 * limit_s, PATIENCE_MAX_S) if silent and not good else PATIENCE_S
+        told = sorted(f"{names[e]} {t.result() if t.done() else 'has not responded yet'}" for t, e in asked.items())
+        return good, f": {', '.join(told)}" if told else ""
+
+    def trust(self, name: str, endpoint: str) -> None:
+        """Use this manager without a probe: it has just reported a quorum."""
+        self._last_good[name] = (endpoint, self._clock.monotonic_s())
+
+    def doubt(self, name: str) -> None:
+        """Drop the cached manager after a failed call."""
+        endpoint, _ = self._last_good.pop(name, ("", 0.0))
+        if self._static.has(name):
+            for engine in self._static.known(name).engines:
+                if engine.endpoint == endpoint:
+                    self._static.doubt(name, engine.source, "a call of it failed")
+
+    async def _why_not(self, endpoint: str, cluster_id: str) -> str:
+        """Return why the manager is unusable, as the end of a sentence, or "" if it is usable."""
+        try:
+            info = await self._engines.engine(endpoint).info()
+        except SkepError:
+            return "is unreachable"
+        if info.control and info.cluster_id == cluster_id:
+            return ""
+        return "is in another Swarm" if info.control else NO_LEADER if info.error else "is not a manager"
+
+    async def claim_bootstrap(self, name: str, member: str, lapsed: str = "") -> ClusterState:
+        """Choose the only member that may initialise the Swarm. The first claim wins (N9).
+
+        The claim of `lapsed` is overridden: the caller has verified that this member does not and will not exist.
+        """
+
+        def named(state: ClusterState) -> ClusterState:
+            is_open = not state.id and state.bootstrap in ("", lapsed)
+            return replace(state, bootstrap=member) if is_open else state
+
+        return await self._update(name, named)
+
+    async def learn(self, name: str, managers: tuple[ClusterManager, ...]) -> ClusterState:
+        """Store the observed managers, and the Swarm's ID once it is formed.
+
+        Managers are sorted by name, so that a reordered listing causes no write.
+        """
+        in_order = tuple(sorted(managers, key=lambda m: (m.name, m.endpoint)))
+        state = await self._update(name, lambda s: replace(s, managers=in_order))
+        if state.id:
+            return state
+        cluster_id = await self._formed_by(state)
+        return await self._update(name, lambda s: replace(s, id=s.id or cluster_id)) if cluster_id else state
+
+    async def register_hosts(self, name: str, managers: tuple[ClusterManager, ...], swarm_id: str) -> None:
+        """Store the managers of a Swarm of hosts. The first `swarm_id` stays."""
+        await self._update(name, lambda s: replace(s, id=s.id or swarm_id, managers=managers, on_hosts=True))
+
+    def on_hosts(self) -> frozenset[str]:
+        """The clusters whose managers are hosts, even if their group was freed."""
+        return frozenset(self._static.taken_over)
+
+    async def _formed_by(self, state: ClusterState) -> str:
+        """Return the Swarm ID that the bootstrap manager reports, or "" until the Swarm is formed.
+
+        Without a bootstrap manager, the Swarm predates this state, and the most commonly reported ID wins.
+        """
+        founders = [m.endpoint for m in state.managers if state.bootstrap in ("", m.name)]
+        infos = await asyncio.gather(*map(self._info, founders))
+        ids = Counter(info.cluster_id for info in infos if info and info.control)
+        return ids.most_common(1)[0][0] if ids else ""
+
+    async def _info(self, endpoint: str) -> EngineInfo | None:
+        try:
+            async with asyncio.timeout(INFO_S):
+                return await self._engines.engine(endpoint).info()
+        except (SkepError, TimeoutError):
+            return None
+
+    async def are_in_a_swarm(self, managers: Sequence[ClusterManager]) -> bool:
+        """Whether any of the managers may be in a Swarm. Unreachable ones may be."""
+        infos = await asyncio.gather(*(self._info(m.endpoint) for m in managers if m.endpoint))
+        return len(infos) < len(managers) or any(info is None or info.swarm_state != "inactive" for info in infos)
+
+    async def tokens_given(self, name: str) -> tuple[Role, ...]:
+        """Return the roles whose join tokens need rotating. A static cluster has none."""
+        stored = await self._store.get(cluster_path(name))
+        return decode(ClusterState, stored.value).tokens_given if stored else ()
+
+    async def note_tokens(self, name: str, role: Role) -> None:
+        """Record that this role's token was issued. The first manager needs no token."""
+        if await self._store.get(cluster_path(name)) is None:
+            return
+
+        def noted(state: ClusterState) -> ClusterState:
+            is_adopted = state.on_hosts and not state.bootstrap  # other tools may depend on its tokens
+            is_known = not state.id or is_adopted or role in state.tokens_given
+            return state if is_known else replace(state, tokens_given=(*state.tokens_given, role))
+
+        await self._update(name, noted)
+
+    async def forget_tokens(self, name: str) -> None:
+        await self._update(name, lambda state: replace(state, tokens_given=()))
+
+    async def forget(self, name: str) -> None:
+        """Delete the cluster's pins and document after its last manager is destroyed."""
+        for pin in await self._store.list(pin_path(name)):
+            await self._store.delete(pin.key, term=self._term)
+        await self._forget_swarm(name)
+        await self._store.delete(cluster_path(name), term=self._term)
+        self._standing.discard(name)
+        self._static.taken_over.discard(name)
+        self._last_good.pop(name, None)
+        self._changed(name)
+
+    async def _update(self, name: str, change: Callable[[ClusterState], ClusterState]) -> ClusterState:
+        while True:
+            stored = await self._store.get(cluster_path(name))
+            before = decode(ClusterState, stored.value) if stored else ClusterState(name)
+            after = change(before)
+            if stored is not None and after == before:
+                return after
+            try:
+                version = stored.version if stored else 0
+                await self._store.put(cluster_path(name), encode(after), version=version, term=self._term)
+            except ConflictError:
+                continue
+            self._standing.add(name)
+            if after.on_hosts:
+                self._static.taken_over.add(name)
+            self._changed(name)
+            log.info("cluster changed", cluster=name, id=after.id, managers=[m.name for m in after.managers])
+            return after
+
+
+def _why_unknown(state: ClusterState) -> str:
+    """Explain a missing Swarm ID. Managers inherited from a lost state report it only while they have a leader."""
+    if state.bootstrap or not state.managers:
+        return f"cluster {state.name} is not formed yet"
+    return (
+        f"no manager of cluster {state.name} has responded with a quorum yet. "
+        f"If most of them are gone for good: skep recover {state.name}"
+    )
+
+
+def _is_another_swarm(sight: ClusterSnapshot, other: str) -> str:
+    errors = "; ".join(e.error for e in sight.engines if e.error)
+    return (
+        f"the Swarm of cluster {sight.name} does not respond: {errors}. If it is gone for good, run everything on the "
+        f"new one with `skep cluster accept {sight.name} {other}`"
+    )
+
+
+def _good(asked: Mapping[asyncio.Task[str], str]) -> str:
+    """Return the endpoint of a usable manager, or "" if none has responded yet."""
+    return next((endpoint for task, endpoint in asked.items() if task.done() and not task.result()), "")
+
+
+def _state_of(sight: ClusterSnapshot) -> ClusterState:
+    """Return the state of a static Swarm. Raises NotReadyError if it is not a Swarm or has not responded yet."""
+    if sight.kind is ClusterKind.UNKNOWN:
+        errors = "; ".join(e.error for e in sight.engines if e.error)
+        raise NotReadyError(f"no engine of cluster {sight.name} has responded yet{f': {errors}' if errors else ''}")
+    if sight.kind is not ClusterKind.SWARM:
+        raise NotReadyError(f"cluster {sight.name} is not a Swarm: {NO_SWARM[sight.kind]}")
+    managers = [e for e in sight.engines if e.kind is ClusterKind.SWARM and e.answers]
+    cluster_id = next((e.cluster_id for e in sight.engines if e.cluster_id), "")
+    return ClusterState(sight.name, cluster_id, managers=tuple(ClusterManager(e.source, e.endpoint) for e in managers))
+
+
+def unplaced(name: str, names: Sequence[str]) -> str:
+    """Return why `name` selects none of the clusters, or "". An empty name selects the only cluster."""
+    if name:
+        return "" if name in names else f"there is no cluster {name}; {_in_words(names)}"
+    if not names:
+        return f"there is no cluster yet: {_in_words(names)}"
+    return f"there are several clusters ({', '.join(names)}): set Cluster in the spec" if len(names) > 1 else ""
+
+
+def _in_words(names: Sequence[str]) -> str:
+    """List the clusters for an error message."""
+    if names:
+        return f"known: {', '.join(names)}"
+    return "no manager group has been applied, and the settings name none (--cluster)"
+
+
+async def _nobody() -> Collection[str]:
+    return ()
+
+
+# --- The cluster of each object
+
+
+def _nowhere_yet(key: Key) -> str:
+    return ""
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """An object's cluster and role.
+
+    cluster: empty if unknown, or if the group joins none of skep's clusters.
+    role: None for workloads and stacks.
+    unclear: several clusters exist, and neither the spec nor existing members select one.
+    frees: a deleted group of hosts, which stay in their Swarm.
+    """
+
+    key: Key
+    cluster: str
+    role: Role | None
+    removed: bool
+    unclear: bool = False
+    frees: bool = False
+
+    @property
+    def ends(self) -> bool:
+        """Whether its members are being removed."""
+        return self.removed and not self.frees
+
+
+class Topology:
+    """Maps the given specs to clusters. Caches only the flavors' answers.
+
+    `standing` returns the clusters that need no manager group: static ones, and those of freed groups. `made_in`
+    returns the cluster of a key's existing members. It overrides the default cluster, so adding a cluster moves
+    nothing. For a workload, it also overrides the spec.
+    """
+
+    def __init__(
+        self,
+        plugins: Plugins,
+        standing: Callable[[], Collection[str]] = frozenset,
+        made_in: Callable[[Key], str] = _nowhere_yet,
+    ) -> None:
+        self._plugins, self._standing, self._made_in = plugins, standing, made_in
+        self._cache_key = object()
+
+    def places(self, documents: Sequence[SpecDocument]) -> tuple[Place, ...]:
+        names = self.names(documents)
+        places = ((d, self._place(d, names)) for d in documents)
+        return tuple(replace(p, frees=True) if d.removed and self._frees(d) else p for d, p in places)
+
+    def _frees(self, document: SpecDocument) -> bool:
+        return not document.leave and self.lender(spec_of(document.spec)) is not None
+
+    def lender(self, spec: Spec) -> LendsHosts | None:
+        """Return the instance plugin of a group of hosts, or None for any other object."""
+        try:
+            plugin = self._plugins.instance(spec.instance.plugin) if isinstance(spec, GroupSpec) else None
+        except NotFoundError:
+            return None
+        return plugin if can(plugin, LendsHosts) else None
+
+    def _place(self, document: SpecDocument, names: Sequence[str]) -> Place:
+        role, named = self._facts(document)
+        made_in = self._made_in(document.key)
+        if document.fault and made_in:
+            # Among groups, only workers record `made_in`.
+            return Place(document.key, made_in, role or _worker(document.key), document.removed)
+        if made_in and (named is None or document.key.kind is not Kind.GROUP):
+            return Place(document.key, made_in, role, document.removed)
+        if named is not None:
+            return Place(document.key, named, role, document.removed)
+        return Place(document.key, _only(names), role, document.removed, unclear=len(names) > 1)
+
+    def place_of(self, spec: GroupSpec, documents: Iterable[SpecDocument]) -> Place:
+        """Return the group's cluster and role under this spec."""
+        document = SpecDocument(spec.key, "", 0, False, to_json(spec), ())
+        return self._place(document, self.names(documents))
+
+    def cluster_of(self, document: SpecDocument, documents: Iterable[SpecDocument]) -> str:
+        """Return the cluster that the spec selects, without parsing other workloads."""
+        _, named = self._facts(document)
+        return _only(self.names(documents)) if named is None else named
+
+    def names(self, documents: Iterable[SpecDocument]) -> tuple[str, ...]:
+        """Return all cluster names, including clusters not formed yet."""
+        return tuple(sorted({*self._standing(), *self.formed(documents)}))
+
+    def formed(self, documents: Iterable[SpecDocument]) -> frozenset[str]:
+        """The clusters that manager groups form."""
+        facts = [self._facts(d) for d in documents if d.key.kind is Kind.GROUP]
+        return frozenset(named for role, named in facts if role is Role.MANAGER and named)
+
+    def _facts(self, document: SpecDocument) -> tuple[Role | None, str | None]:
+        """Return the spec's role and cluster, with None for the default cluster. Cached while the text is stored."""
+        if document.key.kind is not Kind.GROUP:
+            return None, cluster_named_in(document.spec) or None
+        known = keep(document.spec)
+        if self._cache_key not in known:
+            spec = spec_of(document.spec)
+            assert isinstance(spec, GroupSpec)
+            try:
+                known[self._cache_key] = (self.role(spec), self._named_cluster(spec))
+            except InvalidError:
+                # The flavor now rejects these properties. The group's own reconcile reports that.
+                return None, ""
+        facts: tuple[Role | None, str | None] = known[self._cache_key]
+        return facts
+
+    def machines(self, cluster: str, documents: Sequence[SpecDocument]) -> int:
+        """Return the total size of a cluster's groups, excluding those being deleted."""
+        on_it = {p.key for p in self.places(documents) if p.cluster == cluster and not p.removed}
+        specs = [spec_of(d.spec) for d in documents if d.key in on_it]
+        return sum(s.allocation.count for s in specs if isinstance(s, GroupSpec))
+
+    def membership(self, spec: GroupSpec) -> Membership | None:
+        """Return the group's Swarm membership, or None if its flavor is missing or joins no Swarm."""
+        try:
+            flavor = self._plugins.flavor(spec.flavor.plugin)
+        except NotFoundError:
+            return None
+        return flavor.membership(spec.flavor.properties) if can(flavor, Joins) else None
+
+    def role(self, spec: Spec) -> Role | None:
+        """Return a group's Swarm role, or None for workloads and groups outside a Swarm."""
+        membership = self.membership(spec) if isinstance(spec, GroupSpec) else None
+        return membership.role if membership else None
+
+    def needs_new_machines(self, old: GroupSpec, new: GroupSpec) -> bool:
+        """Whether machines of the old spec would be OUTDATED under the new one."""
+        return fingerprint(old) != fingerprint(new) and self.replace_sha(old) != self.replace_sha(new)
+
+    def is_current(self, machine: InstanceDescription, spec: GroupSpec, before: SpecDocument) -> bool:
+        """Whether a machine of the group `before` is up to date under `spec`, by the planner's rule."""
+        made, needs = made_of(machine.tags, spec, first_spec(before)), machine.tags.get(REPLACE_TAG, "")
+        return made == fingerprint(spec) or (bool(needs) and needs == self.replace_sha(spec))
+
+    def replace_sha(self, spec: GroupSpec) -> str:
+        """Hash the properties whose change requires a new machine."""
+        return replace_sha(spec, self._plugins.instance(spec.instance.plugin), self._plugins.flavor(spec.flavor.plugin))
+
+    def _named_cluster(self, spec: GroupSpec) -> str | None:
+        membership = self.membership(spec)
+        if membership is None:
+            return ""
+        if membership.role is Role.MANAGER:
+            return membership.cluster or spec.id
+        return "" if membership.elsewhere else membership.cluster or None
+
+
+def _worker(key: Key) -> Role | None:
+    return Role.WORKER if key.kind is Kind.GROUP else None
+
+
+def _only(names: Sequence[str]) -> str:
+    """Return the name if there is exactly one, otherwise ""."""
+    return names[0] if len(names) == 1 else ""
+
+
+def why_astray(place: Place, record: Record, names: Sequence[str]) -> str:
+    """Return why a worker group's cluster is ambiguous or missing, or ""."""
+    if place.role is not Role.WORKER or not (place.unclear or record.made_in):
+        return ""
+    if place.unclear:
+        return unplaced("", names) + (", or free the group" if place.removed else "")
+    if place.cluster in names or place.cluster != record.made_in:
+        return ""
+    return (
+        f"its machines joined cluster {place.cluster}, which no longer exists. Add it to the settings again, set "
+        "Cluster to another one (this replaces the machines), or free the group. If the cluster was only renamed, "
+        "free the group and apply it again"
+    )
+
+
+def removed_first(place: Place, places: Sequence[Place]) -> str:
+    """Name the objects to delete before this group. The order is workloads, workers, managers (N40)."""
+    others = [p for p in places if p.cluster == place.cluster and p.key != place.key and place.cluster]
+    first = [p for p in others if p.key.kind is not Kind.GROUP and p.removed]
+    if place.role is Role.MANAGER:
+        first = [p for p in others if p.removed or not place.frees]
+    return f"{', '.join(str(p.key) for p in first)} must be deleted first" if first else ""

@@ -1,0 +1,64 @@
+"""Lists a workload's service and tasks. In a round, two calls serve a whole page of workloads (`rounds.py`)."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from skep.controller.loop import rounds
+from skep.model.engine import Node, Service, Task
+from skep.model.errors import SkepError, UnavailableError
+from skep.planner.render.service_spec import canary_name
+from skep.ports import Engine
+
+
+@dataclass(frozen=True, slots=True)
+class _Page:
+    """Services by name, and their tasks by service ID."""
+
+    services: Mapping[str, Service]
+    tasks: Mapping[str, Sequence[Task]]
+
+
+async def services_of(engine: Engine, workload: str, *, canary: bool = False) -> Mapping[str, Service]:
+    """Services by name. They include the workload's service and, with `canary`, its canary, if these exist."""
+    if page := await _page(engine, workload):
+        return page.services
+    names = [workload, canary_name(workload)] if canary else [workload]
+    return {service.name: service for service in await engine.services({"name": names})}
+
+
+async def tasks_of(engine: Engine, service: Service) -> Sequence[Task]:
+    """All tasks of a workload's service."""
+    page = await _page(engine, service.name)
+    return (
+        page.tasks[service.id] if page and service.id in page.tasks else await engine.tasks({"service": [service.id]})
+    )
+
+
+async def nodes_of(engine: Engine, service: Service) -> Sequence[Node]:
+    """The nodes, read after the service and its tasks. An older list would hide the loss or drain that changed them."""
+    round = rounds.current()
+    if round is None or not await _page(engine, service.name):
+        return await engine.nodes()
+    return await round.once((engine.endpoint, "nodes", round.page(service.name)[0]), engine.nodes)
+
+
+async def _page(engine: Engine, workload: str) -> _Page | None:
+    round = rounds.current()
+    if round is None or len(names := round.page(workload)) == 1:
+        return None
+    return await round.once((engine.endpoint, "services", names[0]), lambda: _read(engine, names))
+
+
+async def _read(engine: Engine, names: Sequence[str]) -> _Page | None:
+    """None if the request is rejected, for example because a service was removed between the two calls."""
+    try:
+        found = await engine.services({"name": [*names, *map(canary_name, names)]})
+        services = {service.name: service for service in found}
+        tasks: dict[str, list[Task]] = {services[name].id: [] for name in names if name in services}
+        for task in await engine.tasks({"service": list(tasks)}) if tasks else ():
+            tasks.setdefault(task.service_id, []).append(task)
+    except UnavailableError:
+        raise
+    except SkepError:
+        return None
+    return _Page(services, tasks)

@@ -1,0 +1,122 @@
+"""Observes a group of hosts, and hands its actions to `joining.py` and `leaving.py`."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
+from functools import partial
+
+from skep.controller.groups.hosts.group import LIST_S, HostGroup, HostParts, endpoints_of
+from skep.controller.groups.hosts.joining import Joining
+from skep.controller.groups.hosts.leaving import Leaving
+from skep.model.engine import Node
+from skep.model.errors import BugError, NotReadyError, UnavailableError
+from skep.model.hosts import HostRecord
+from skep.model.nodes import summary_of
+from skep.model.state import Desired, Entry, Member, Observed, Role
+from skep.planner import hosts
+from skep.planner.hosts import HostSight
+from skep.ports import Advance
+
+WELL_S, TROUBLED_S = 60.0, 5.0
+"""Pauses between two logins to a healthy host, and to any other."""
+
+
+class HostActuator:
+    """Implements ports.Actuator for one group of hosts.
+
+    listed: the group that lists each host of the cluster. `listed_now` reads that from the stored specs.
+    adopts: the spec was applied with --adopt.
+    ends: the whole Swarm is being dissolved.
+    """
+
+    def __init__(
+        self,
+        group: HostGroup,
+        parts: HostParts,
+        listed: Mapping[str, str],
+        listed_now: Callable[[], Awaitable[Mapping[str, str]]],
+        drain_wait_s: float,
+        *,
+        adopts: bool,
+        ends: bool,
+    ) -> None:
+        self._group, self._parts, self._listed, self._listed_now = group, parts, listed, listed_now
+        self._drain_wait_s, self._adopts, self._ends = drain_wait_s, adopts, ends
+        self._cluster, self._is_dry_run = group.cluster, True
+
+    async def prepare(self) -> None:
+        """Precedes the observation of a reconcile. Stores changed logins, and takes in the workers that move here."""
+        group, roster = self._group, self._parts.roster
+        self._is_dry_run, now = False, await self._listed_now()
+        others = {address: name for address, name in now.items() if name != group.spec.id}
+        self._listed = others | dict.fromkeys(group.hosts, group.spec.id)
+        for address, record in (await roster.of(self._cluster)).items():
+            if self._as_listed(record) != record:
+                await roster.update(self._cluster, address, self._as_listed)
+        if group.role is Role.MANAGER:
+            await roster.publish(self._cluster)
+
+    def _as_listed(self, record: HostRecord | None) -> HostRecord | None:
+        host = self._group.hosts.get(record.address) if record else None
+        if record is None or host is None:
+            return record
+        group = self._group.spec.id if record.is_free_to_move else record.group
+        return replace(record, group=group, endpoint=host.endpoint)
+
+    async def observe(self, desired: Desired) -> Observed:
+        parts = self._parts
+        nodes, unreachable = (None, "") if desired.frees or self._ends else await self._nodes()
+        sight = await parts.sight(self._group, self._listed, nodes, unreachable)
+        observed, endpoints = hosts.observe(sight), endpoints_of(self._group, sight.records)
+        for member in () if desired.removed else observed.members:
+            endpoint = endpoints[member.id]
+            pause_s = WELL_S if member.healthy and not parts.logins.last(endpoint).error else TROUBLED_S
+            parts.logins.refresh(self._group.plugin, endpoint, pause_s, partial(parts.wake, desired.key))
+        if nodes is not None:
+            return observed
+        return replace(observed, members=tuple(self._with_last_node(m, sight) for m in observed.members))
+
+    async def _nodes(self) -> tuple[Mapping[str, Node] | None, str]:
+        """Return the nodes, or None and the reason. There is no reason before the Swarm is formed.
+
+        The plan of an adoption uses the nodes that the checks have just read from a listed manager.
+        """
+        parts = self._parts
+        try:
+            async with asyncio.timeout(LIST_S):
+                return await parts.read_nodes(self._cluster), ""
+        except TimeoutError:
+            parts.clusters.doubt(self._cluster)
+            return None, f"the managers of {self._cluster} did not respond within {LIST_S:g} s"
+        except (NotReadyError, UnavailableError) as error:
+            has_joined = any(record.node_id for record in (await parts.roster.of(self._cluster)).values())
+            if has_joined or await parts.swarm_id(self._cluster):
+                return None, str(error)
+            return parts.nodes.get(self._cluster) if self._is_dry_run else None, ""
+
+    def _with_last_node(self, member: Member, sight: HostSight) -> Member:
+        record = sight.records.get(member.id)
+        node = self._parts.nodes.get(self._cluster, {}).get(record.node_id if record else "")
+        return replace(member, node=summary_of(node)) if node else member
+
+    async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
+        await Joining(self._group, self._parts, entry.slot or "", entry.request, adopts=self._adopts).join(advance)
+
+    async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
+        await Joining(self._group, self._parts, member.id, "", adopts=self._adopts).adopt()
+
+    async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        if member.node and (node := self._parts.nodes.get(self._cluster, {}).get(member.node.id)):
+            await self._parts.swarm(self._cluster).relabel(node, self._group.labels)
+
+    async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        async def is_listed() -> bool:
+            return entry.member in await self._listed_now()
+
+        await Leaving(self._group, self._parts, entry, is_listed, self._drain_wait_s, ends=self._ends).run(advance)
+
+    async def start(self, desired: Desired, member: Member) -> None:
+        raise BugError("skep does not start hosts")
+
+    async def stop(self, desired: Desired, member: Member) -> None:
+        raise BugError("skep does not stop hosts")

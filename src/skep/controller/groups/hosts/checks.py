@@ -1,0 +1,253 @@
+"""Checks all hosts of a request before anything is stored, and reports every fault at once.
+
+A fault refuses only a host that is being added. For any other it is a warning, so a dead host can always be removed.
+"""
+
+import asyncio
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from skep.controller.clusters.registry import unplaced
+from skep.controller.groups.hosts.backend import HostGroups
+from skep.controller.groups.hosts.group import LIST_S, HostGroup
+from skep.model.engine import Node
+from skep.model.errors import Fault, InvalidError, SkepError
+from skep.model.hosts import HostFacts, HostRecord, HostSpec
+from skep.model.nodes import address_of, disowned, label_drift
+from skep.model.spec import Key
+from skep.model.state import Role
+from skep.planner.explain.object_problems import listing
+from skep.planner.hosts import evicted, host_faults, in_another_swarm
+from skep.ports import Engine
+from skep.specs.parse import ParsedSpec
+
+LOGIN_S = 45.0
+"""Time for all logins, which run at once. It exceeds ssh's own timeout, so that users see its error."""
+
+KNOWN_DEAD_S = 1.0
+"""Time for a member whose last login has failed. A plan then shows that failure instead of waiting for the next."""
+
+MANAGERS_MAX = 7
+
+
+@dataclass(frozen=True, slots=True)
+class _Checked:
+    """A host of the request. Without `facts`, `error` says why."""
+
+    group: HostGroup
+    host: HostSpec
+    is_added: bool
+    facts: HostFacts | None
+    error: str
+
+
+@dataclass(frozen=True, slots=True)
+class _Swarm:
+    """The Swarm that a cluster's hosts join. `nodes` is None if it does not exist yet, or if `error` is set."""
+
+    name: str
+    records: Mapping[str, HostRecord]
+    id: str = ""
+    nodes: Mapping[str, Node] | None = None
+    error: str = ""
+    manager: Engine | None = None
+
+
+class HostChecks:
+    """Logs in to the hosts of a request. Changes nothing."""
+
+    def __init__(self, groups: HostGroups) -> None:
+        self._groups, self._parts = groups, groups.parts
+
+    async def check(self, parsed: Sequence[ParsedSpec], *, adopt: bool) -> Mapping[Key, tuple[str, ...]]:
+        """Return the notes for each group. Raises InvalidError with all faults."""
+        sources = {one.spec.key: one for one in parsed if self._groups.topology.lender(one.spec)}
+        if not sources:
+            return {}
+        await self._groups.forget_unused()
+        documents = await self._groups.stored(one.spec for one in parsed)
+        after, before = self._groups.among(documents), self._groups.among(await self._groups.stored())
+        groups = [after[key] for key in sources]
+        checked = await self._log_in(groups, before)
+        faults: list[Fault] = []
+        warnings: defaultdict[Key, list[str]] = defaultdict(list)
+        for name in dict.fromkeys(group.cluster for group in groups):
+            own = [one for one in checked if one.group.cluster == name]
+            swarm = await self._swarm(name, own)
+            for group in (group for group in groups if group.cluster == name):
+                why = unplaced(name, self._groups.topology.names(documents)) or await self._misnamed(group, swarm, own)
+                faults += [_fault(sources[group.spec.key], "Properties.Flavor.Properties", why)] if why else []
+                warnings[group.spec.key] += [
+                    *_group_warnings(group, own, swarm, adopt=adopt),
+                    *self._in_settings(group, swarm),
+                ]
+            for one in own:
+                key, index = one.group.spec.key, list(one.group.hosts).index(one.host.address)
+                found = list(_faults_of(one, own, swarm, adopt=adopt))
+                place = f"Properties.Allocation.LogicalIDs[{index}]"
+                faults += [_fault(sources[key], place, text) for text in found if one.is_added]
+                warnings[key] += [text for text in found if not one.is_added] + await _evictions(one, swarm)
+        if faults:
+            raise InvalidError(faults)
+        return {
+            group.spec.key: (*(f"warning: {text}" for text in warnings[group.spec.key]), *_installs(group, checked))
+            for group in groups
+        }
+
+    async def _log_in(self, groups: Sequence[HostGroup], before: Mapping[Key, HostGroup]) -> list[_Checked]:
+        logins = self._parts.logins
+
+        async def one(group: HostGroup, host: HostSpec) -> _Checked:
+            is_added = group.spec.key not in before or host.address not in before[group.spec.key].hosts
+            is_known_dead = not is_added and bool(logins.last(host.endpoint).error)
+            running = logins.refresh(group.plugin, host.endpoint, 0.0)
+            _, late = await asyncio.wait(filter(None, [running]), timeout=KNOWN_DEAD_S if is_known_dead else LOGIN_S)
+            last = logins.last(host.endpoint)
+            if late and not is_known_dead:
+                return _Checked(group, host, is_added, None, f"no response within {LOGIN_S:g} s")
+            return _Checked(group, host, is_added, last.facts, last.error or "it is being set up")
+
+        return await asyncio.gather(*(one(group, host) for group in groups for host in group.hosts.values()))
+
+    async def _swarm(self, name: str, checked: Sequence[_Checked]) -> _Swarm:
+        """Find the cluster's Swarm. If skep knows none, it is the one that most of the listed managers lead."""
+        parts = self._parts
+        records, known = await parts.roster.of(name), await parts.swarm_id(name) if name else ""
+        leading = {
+            one.host.endpoint: one.facts.engine.cluster_id
+            for one in checked
+            if one.group.role is Role.MANAGER and one.facts and one.facts.engine and one.facts.engine.control
+        }
+        id = known or next((found for found, _ in Counter(leading.values()).most_common(1)), "")
+        if not id and not parts.clusters.is_static(name):
+            parts.nodes.pop(name, None)
+            return _Swarm(name, records)
+        try:
+            async with asyncio.timeout(LIST_S):
+                if known or parts.clusters.is_static(name):
+                    nodes = await parts.read_nodes(name)
+                    return _Swarm(name, records, id, nodes, manager=await parts.clusters.manager(name))
+                manager = parts.engines.engine(next(endpoint for endpoint, found in leading.items() if found == id))
+                nodes = parts.nodes[name] = {node.id: node for node in await manager.nodes()}
+                return _Swarm(name, records, id, nodes, manager=manager)
+        except (SkepError, TimeoutError) as error:
+            return _Swarm(name, records, id, error=str(error) or f"no response within {LIST_S:g} s")
+
+    def _in_settings(self, group: HostGroup, swarm: _Swarm) -> Iterator[str]:
+        going = [a for a, record in swarm.records.items() if record.role is Role.MANAGER and a not in group.hosts]
+        if going and group.role is Role.MANAGER and self._parts.clusters.is_in_settings(swarm.name):
+            yield (
+                f"make sure that cluster {swarm.name} has other endpoints in the settings than {listing(going)}. A "
+                "store in swarm:// needs them, and so does the cluster once you free this group"
+            )
+
+    async def _misnamed(self, group: HostGroup, swarm: _Swarm, checked: Sequence[_Checked]) -> str:
+        """New managers may take a cluster that exists only if they are its managers. A Swarm has only one name."""
+        if group.role is not Role.MANAGER or any(one.role is Role.MANAGER for one in swarm.records.values()):
+            return ""
+        for other in await self._parts.clusters.names() if swarm.id else ():
+            if other != swarm.name and await self._parts.swarm_id(other) == swarm.id:
+                return f"the Swarm of these hosts is cluster {other}: set Cluster: {other}"
+        listed = (one.facts.node_id for one in checked if one.facts and one.group is group)
+        nodes = [(swarm.nodes or {}).get(id) for id in listed]
+        if not (swarm.id or swarm.error) or any(node and node.reachability for node in nodes):
+            return ""
+        why = swarm.error or "none of these hosts is one of its managers"
+        return (
+            f"cluster {swarm.name} exists already, and the group cannot take it over: {why}. To form a new Swarm, set "
+            "another Cluster"
+        )
+
+
+def _fault(source: ParsedSpec, path: str, message: str) -> Fault:
+    return Fault(message, path, source.file, source.line_of(path))
+
+
+def _faults_of(one: _Checked, all: Sequence[_Checked], swarm: _Swarm, *, adopt: bool) -> Iterator[str]:
+    address, facts = one.host.address, one.facts
+    if facts is None:
+        yield f"{address}: {one.error}"
+        return
+    yield from (f"{address}: {fault}" for fault in host_faults(one.host, facts))
+    if namesakes := _namesakes(one, facts, all, swarm):
+        yield (
+            f"{address} has the host name {facts.hostname}, like {listing(namesakes)}. Give it its own with "
+            "`hostnamectl set-hostname`"
+        )
+    if facts.in_swarm and (why := _membership_fault(one, facts, swarm, adopt=adopt)):
+        yield why
+
+
+def _namesakes(one: _Checked, facts: HostFacts, all: Sequence[_Checked], swarm: _Swarm) -> list[str]:
+    """The other hosts and nodes with this host's name. Nodes that are down may be its own earlier ones."""
+    listed = {other.facts.node_id for other in all if other.facts}
+    hosts = [o.host.address for o in all if o is not one and o.facts and o.facts.hostname == facts.hostname]
+    nodes = (n for n in (swarm.nodes or {}).values() if n.id not in listed and n.state != "down")
+    addresses = (address_of(node) for node in nodes if node.hostname == facts.hostname)
+    return [*hosts, *(address for address in addresses if address != one.host.address)]
+
+
+def _membership_fault(one: _Checked, facts: HostFacts, swarm: _Swarm, *, adopt: bool) -> str:
+    address, record = one.host.address, swarm.records.get(one.host.address)
+    if record is not None and (record.node_id in ("", facts.node_id) or not facts.node_id):
+        return ""
+    if swarm.error:
+        return f"{address} is in a Swarm, and skep cannot tell whether that is cluster {swarm.name}: {swarm.error}"
+    node = (swarm.nodes or {}).get(facts.node_id)
+    if node is None:
+        trouble = facts.engine.error if facts.engine else ""
+        return in_another_swarm(address, swarm.name) + (f". Its engine says: {trouble}" if trouble else "")
+    if node.role == "manager" and one.group.role is Role.WORKER:
+        return f"{address} is a manager. List it in the managers' group; to demote it, move it afterwards"
+    if one.is_added and not adopt:
+        return f"{address} is a node of a running Swarm. To take it over without a restart, add --adopt"
+    return ""
+
+
+async def _evictions(one: _Checked, swarm: _Swarm) -> list[str]:
+    """Warn of the containers that the host's new role or labels drive off its node."""
+    group, address, record = one.group, one.host.address, swarm.records.get(one.host.address)
+    node = (swarm.nodes or {}).get(record.node_id if record else one.facts.node_id if one.facts else "")
+    if swarm.manager is None or node is None:
+        return []
+    node = node if record else disowned(node, group.labels)
+    role = group.role if one.is_added else Role(node.role)
+    if role == node.role and not label_drift(node, group.labels):
+        return []
+    try:
+        running = {task.service_id for task in await swarm.manager.tasks({"node": [node.id]}) if task.runs}
+        services = [service for service in await swarm.manager.services() if service.id in running]
+    except SkepError as error:
+        return [f"{address}: cannot tell whether its new role or labels stop containers: {error}"]
+    names = ", ".join(evicted(node, role, group.labels, services))
+    return [f"{address}: its new role or labels stop the containers of {names} there"] if names else []
+
+
+def _installs(group: HostGroup, checked: Sequence[_Checked]) -> Iterator[str]:
+    bare = [
+        one.host for one in checked if one.group is group and one.is_added and one.facts and not one.facts.has_docker
+    ]
+    if bare:
+        yield f"skep installs Docker on {listing([host.address for host in bare])} (Install: {bare[0].install})"
+
+
+def _group_warnings(group: HostGroup, checked: Sequence[_Checked], swarm: _Swarm, *, adopt: bool) -> Iterator[str]:
+    machines: defaultdict[str, list[_Checked]] = defaultdict(list)
+    for one in checked:
+        machines[one.facts.machine_id if one.facts else ""].append(one)
+    for twins in (found for id, found in machines.items() if id and len(found) > 1 and found[0].group is group):
+        yield (
+            f"{listing([one.host.address for one in twins])} have the same /etc/machine-id, as clones of one disk do. "
+            "Give each its own with `systemd-machine-id-setup`"
+        )
+    if group.role is not Role.MANAGER:
+        return
+    count = len(group.hosts)
+    if count % 2 == 0:
+        yield f"{count} managers tolerate no more failures than {count - 1}: use an odd number"
+    elif count > MANAGERS_MAX:
+        yield f"{count} managers make the Swarm slow: use at most {MANAGERS_MAX}"
+    managed = {one.facts.node_id for one in checked if one.facts} | {r.node_id for r in swarm.records.values()}
+    if adopt and (others := sorted(n.hostname or n.id for n in (swarm.nodes or {}).values() if n.id not in managed)):
+        yield f"these files do not list the nodes {listing(others)}, which stay as they are"

@@ -1,0 +1,61 @@
+"""Stores which hosts belong to which group, and keeps each cluster's list of managers in step with that."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.repository.specs import SpecCatalog
+from skep.model.errors import RejectedError
+from skep.model.hosts import HostRecord
+from skep.model.spec import Key, Kind
+from skep.model.state import ClusterManager, Role
+from skep.ports import Store
+from skep.store.documents import decode, encode, host_path
+
+Change = Callable[[HostRecord | None], HostRecord | None]
+"""Returns a host's next record, or None to delete it. May raise to refuse."""
+
+
+class Roster:
+    """One record for each host, so that a host changes its group with one write. A record ends with its group."""
+
+    def __init__(self, store: Store, catalog: SpecCatalog, clusters: ClusterRegistry) -> None:
+        self._store, self._catalog, self._clusters = store, catalog, clusters
+        self._writing = asyncio.Lock()
+        self.term: int | None = None
+
+    async def of(self, cluster: str) -> Mapping[str, HostRecord]:
+        """The records of a cluster's hosts, by address."""
+        records = [decode(HostRecord, stored.value) for stored in await self._store.list(host_path(cluster, ""))]
+        return {record.address: record for record in records if await self._exists(record.group)}
+
+    async def _exists(self, group: str) -> bool:
+        return await self._catalog.get(Key(Kind.GROUP, group)) is not None
+
+    async def update(self, cluster: str, address: str, change: Change) -> HostRecord | None:
+        """Apply `change` to the current record, and return the result. Raises RejectedError for a freed group."""
+        async with self._writing:
+            path, before = host_path(cluster, address), (await self.of(cluster)).get(address)
+            after = change(before)
+            if after is not None and not await self._exists(after.group):
+                raise RejectedError(f"group {after.group} was freed")
+            if after is None and before is not None:
+                await self._store.delete(path, term=self.term)
+            elif after is not None and after != before:
+                await self._store.put(path, encode(after), term=self.term)
+            return after
+
+    async def publish(self, cluster: str) -> None:
+        """Let the cluster be reached through its joined managers. This also finds it again after a restore."""
+        async with self._writing:
+            joined = [r for r in (await self.of(cluster)).values() if r.role is Role.MANAGER and r.node_id]
+            if staying := [record for record in joined if not record.leaving] or joined:
+                managers = tuple(ClusterManager(record.address, record.endpoint) for record in staying)
+                await self._clusters.register_hosts(cluster, managers, staying[0].swarm_id)
+
+    async def release(self, group: str) -> None:
+        """Drop the records of a group. Its hosts stay as they are."""
+        async with self._writing:
+            for stored in await self._store.list(host_path()):
+                if decode(HostRecord, stored.value).group == group:
+                    await self._store.delete(stored.key, term=self.term)

@@ -1,0 +1,1 @@
+"""Lets one of several servers act at a time."""

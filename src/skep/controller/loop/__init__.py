@@ -1,0 +1,1 @@
+"""The reconcile loop, which is the same for machines and containers."""

@@ -1,0 +1,201 @@
+"""The reconcile loop: one worker task for each key.
+
+A wake-up carries only the key, so every reconcile starts from the current state (W1). A key has one reconcile at a
+time, and wake-ups that arrive meanwhile are merged (W2). A failing key backs off without delaying others (W3). A
+periodic resync wakes every key, in case events were lost (W6).
+"""
+
+import asyncio
+import math
+import random
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from skep.controller.loop import rounds
+from skep.controller.loop.reconciler import ReconcileResult
+from skep.controller.loop.turnstile import Turnstile
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.status.views import ViewCache
+from skep.model.errors import BugError, SkepError, StaleTermError
+from skep.model.spec import Key, Kind
+from skep.ports import Clock
+from skep.system.logs import log
+
+PAUSE_MIN_S, PAUSE_MAX_S = 0.001, 0.02
+"""Bounds of the pause after a reconcile, which merges a burst of events into one wake-up.
+
+Within them, the pause is as long as the reconcile took, so a busy key leaves half of the time to others.
+"""
+
+ERROR_BASE_S, ERROR_CAP_S = 0.005, 1000.0
+"""The back-off after a failed reconcile doubles from base to cap. A resync may retry sooner (W3)."""
+
+RESYNC_JITTER = 0.1
+"""The resync interval varies by ±10 % (W6)."""
+
+
+RETRIES_PER_S, RETRY_BURST = 10.0, 100
+"""Retry limit shared by all keys of a kind, so that an outage causes no retry storm (W3)."""
+
+
+class RetryLimiter:
+    """A token bucket that limits the rate of retries."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._full_at_s = -math.inf
+        """The time at which the bucket is full again."""
+
+    def delay_s(self) -> float:
+        """Reserve one retry and return how long it must wait."""
+        now_s = self._clock.monotonic_s()
+        self._full_at_s = max(self._full_at_s, now_s) + 1 / RETRIES_PER_S
+        return max(0.0, self._full_at_s - now_s - RETRY_BURST / RETRIES_PER_S)
+
+
+@dataclass(slots=True)
+class _Worker:
+    """`round`: the round of the next reconcile. `is_alone`: a reconcile outside a round is due or running."""
+
+    woken: asyncio.Event
+    round: rounds.Round | None = None
+    is_alone: bool = False
+
+
+class KeyReconciler(Protocol):
+    """The reconciler of one kind of object."""
+
+    async def reconcile(self, key: Key) -> ReconcileResult: ...
+
+
+class LazyReconciler:
+    """Gets its reconciler only when an object needs it."""
+
+    def __init__(self, get: Callable[[], KeyReconciler]) -> None:
+        self._get = get
+
+    async def reconcile(self, key: Key) -> ReconcileResult:
+        return await self._get().reconcile(key)
+
+
+class WorkerPool:
+    """Runs the workers for all objects of one kind."""
+
+    def __init__(
+        self,
+        kind: Kind,
+        reconciler: KeyReconciler,
+        catalog: SpecCatalog,
+        clock: Clock,
+        rng: random.Random,
+        resync_s: float,
+        view_cache: ViewCache,
+        cluster_of: Callable[[Key], str] = lambda key: "",
+    ) -> None:
+        """`cluster_of` returns the cluster that holds a key's members."""
+        self._cluster_of = cluster_of
+        self._kind, self._reconciler, self._catalog = kind, reconciler, catalog
+        self._clock, self._rng, self._resync_s = clock, rng, resync_s
+        self._retries, self._turnstile, self._view_cache = RetryLimiter(clock), Turnstile(), view_cache
+        self._workers: dict[Key, _Worker] = {}
+        self._group: asyncio.TaskGroup | None = None
+
+    def wake(self, key: Key) -> None:
+        """Schedule a reconcile. Ignored outside `run`, which starts by waking every key."""
+        self._wake(key, None)
+
+    def wake_together(self, keys: Sequence[Key]) -> None:
+        """Like `wake`, but workloads and stacks share their reads."""
+        round = rounds.Round(keys, self._cluster_of) if self._kind is not Kind.GROUP else None
+        for key in keys:
+            self._wake(key, round)
+
+    def _wake(self, key: Key, round: rounds.Round | None) -> None:
+        if self._group is None or key.kind is not self._kind:
+            return
+        worker = self._workers.get(key)
+        if worker is None:
+            worker = self._workers[key] = _Worker(asyncio.Event())
+            self._group.create_task(self._work(key, worker), name=f"worker {key}")
+        # The round's reads may be older than those of a reconcile that runs alone.
+        worker.round = None if worker.is_alone else round
+        worker.is_alone = worker.round is None
+        worker.woken.set()
+
+    def wake_all(self) -> None:
+        for key in list(self._workers):
+            self.wake(key)
+
+    async def run(self) -> None:
+        """Resync periodically, until cancelled or until the leadership term ends."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                self._group = group
+                while True:
+                    self.wake_together([document.key for document in await self._catalog.list(self._kind)])
+                    await self._clock.sleep(self._resync_s * self._jitter())
+        finally:
+            self._group = None
+            self._workers.clear()
+
+    def _jitter(self) -> float:
+        if self._kind is Kind.STACK:  # their workloads wake them at irregular times already
+            return 1.0
+        return 1 - RESYNC_JITTER + 2 * RESYNC_JITTER * self._rng.random()
+
+    async def _work(self, key: Key, worker: _Worker) -> None:
+        """Reconcile one key whenever it is woken or due, until its object is gone."""
+        errors, woken = 0, worker.woken
+        while True:
+            await self._turnstile.enter()
+            woken.clear()
+            began_s = self._clock.monotonic_s()
+            rounds.join(worker.round)
+            worker.round, worker.is_alone = None, worker.round is None
+            turn, errors = await self._reconcile(key, errors)
+            rounds.leave()
+            worker.is_alone = woken.is_set() and worker.round is None
+            self._update_view(key, turn)
+            if turn.over and not woken.is_set():
+                del self._workers[key]
+                return
+            took_s = self._clock.monotonic_s() - began_s
+            await self._clock.sleep(min(max(took_s, PAUSE_MIN_S), PAUSE_MAX_S))
+            if turn.recheck_after_s is None:  # the resync wakes it
+                await woken.wait()
+            else:
+                await self._wait(woken, turn.recheck_after_s)
+
+    def _update_view(self, key: Key, turn: ReconcileResult) -> None:
+        if turn.over:
+            self._view_cache.gone(key)
+        elif turn.rested:
+            self._view_cache.looked(key, self._clock.monotonic_s())
+        else:
+            self._view_cache.changed(key)
+
+    async def _reconcile(self, key: Key, errors: int) -> tuple[ReconcileResult, int]:
+        """Reconcile once. Returns the result and the number of consecutive errors, which sets the back-off."""
+        try:
+            return await self._reconciler.reconcile(key), 0
+        except StaleTermError:
+            raise
+        except BugError as error:
+            log.error("reconcile failed an internal check", key=str(key), error=str(error))
+        except SkepError as error:
+            log.warning("reconcile failed", key=str(key), error=str(error))
+        except Exception:
+            log.exception("reconcile failed with an unexpected error", key=str(key))
+        delay_s = min(ERROR_BASE_S * 2.0**errors, ERROR_CAP_S)
+        return ReconcileResult(max(delay_s, self._retries.delay_s())), min(errors + 1, 30)
+
+    async def _wait(self, woken: asyncio.Event, seconds: float) -> None:
+        """Wait for a wake-up, at most `seconds`."""
+        sleeping = asyncio.ensure_future(self._clock.sleep(seconds))
+        waiting = asyncio.ensure_future(woken.wait())
+        try:
+            await asyncio.wait({sleeping, waiting}, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            sleeping.cancel()
+            waiting.cancel()

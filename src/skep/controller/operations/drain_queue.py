@@ -1,0 +1,424 @@
+"""Carries out the drains that users request, one node of a Swarm at a time.
+
+The queue is in the Swarm: a requested node is paused and has a label (`model/nodes.py`). The store only marks the
+clusters with unfinished drains, so that a restarted server resumes them before any group starts a drain of its own.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from random import Random
+
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.loop.backend import DrainScope
+from skep.controller.loop.reconciler import Drains
+from skep.controller.repository.revisions import attribution
+from skep.controller.repository.specs import EventLog
+from skep.controller.volume_pins import Pins
+from skep.model.engine import Node
+from skep.model.errors import RefusedError, SkepError, StaleTermError
+from skep.model.nodes import DRAIN_LABEL, Availability, Drain, availability_of, drain_of, has_stale_label, labels_with
+from skep.model.service_drain import nodes_left
+from skep.model.views import DrainEffectView
+from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, pending_replicas
+from skep.planner.explain.drain_effects import drain_effects, harm
+from skep.ports import Clock, Store
+from skep.system.logs import log
+
+MARK = "draining/"
+"""Store prefix for the clusters with unfinished drains."""
+
+LABEL_MARK = "drained/"
+"""Store prefix for the clusters in which a node has a drain label."""
+
+LABEL_RESYNC_S = 30.0
+"""Longest time between two checks for stale drain labels. Node events trigger a check at once."""
+
+MONITOR_S = 5.0
+"""How long the last replacements must run before the node is drained."""
+
+RETRY_S = 2.0
+"""Delay before a drain continues after an error."""
+
+
+Predict = Callable[[], Awaitable[tuple[DrainEffectView, ...]]]
+
+
+class DrainQueue:
+    """Runs one background task for each cluster with unfinished drains. Call `start` before any request."""
+
+    def __init__(
+        self,
+        store: Store,
+        clusters: ClusterRegistry,
+        event_log: EventLog,
+        clock: Clock,
+        rng: Random,
+        scope: Callable[[str], Awaitable[DrainScope]],
+        pins: Pins,
+    ) -> None:
+        self._store, self._clusters, self._event_log = store, clusters, event_log
+        self._clock, self._rng, self._scope, self._pins = clock, rng, scope, pins
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._current: dict[str, _Attempt] = {}
+        self._nodes_changed: dict[str, asyncio.Event] = {}
+        self._failures: dict[str, tuple[str, str]] = {}
+        """By node ID: the availability in which a failed drain left the node, and the message."""
+
+    async def marks(self) -> list[str]:
+        """Return the stored marks, for `start`."""
+        return [stored.key for prefix in (MARK, LABEL_MARK) for stored in await self._store.list(prefix)]
+
+    def start(self, tasks: asyncio.TaskGroup, term: int, budget: Drains, marks: Iterable[str]) -> None:
+        self._tasks, self._term, self._budget = tasks, term, budget
+        self._nodes_changed.clear()
+        for mark in marks:
+            if mark.startswith(MARK):
+                self._start_worker(mark.removeprefix(MARK))
+            else:
+                self._start_label_watch(mark.removeprefix(LABEL_MARK))
+
+    def cluster_changed(self, cluster: str) -> None:
+        if cluster in self._nodes_changed:
+            self._nodes_changed[cluster].set()
+
+    def _is_busy(self, cluster: str) -> bool:
+        return cluster in self._budget.requested
+
+    def detail(self, cluster: str, node: Node) -> str:
+        """Describe the progress of the node's drain, or the failure of its last drain."""
+        if availability_of(node) is not Availability.DRAINING:
+            availability, failure = self._failures.get(node.id, ("", ""))
+            return failure if node.availability == availability else ""
+        if not self._is_busy(cluster):
+            return "interrupted: run `skep drain` again to continue"
+        attempt = self._current.get(cluster)
+        if attempt is None:
+            return ""
+        return attempt.progress if attempt.node.id == node.id else f"waiting for the drain of {attempt.node.hostname}"
+
+    # --- Requests
+
+    async def effects(self, cluster: str, node: Node) -> tuple[DrainEffectView, ...]:
+        """Predict a drain from the current state of the Swarm."""
+        manager = await self._clusters.manager(cluster)
+        tasks = await manager.tasks({"desired-state": ["running", "ready"]})
+        remote = {pin.volume for pin in (await self._pins.stored(cluster)).values() if pin.exempt == "remote"}
+
+        def is_shared(volume: str) -> bool:
+            return cluster in self._pins.shared or volume in remote
+
+        return drain_effects(node, await manager.nodes(), await manager.services(), tasks, is_shared)
+
+    async def add(self, cluster: str, node: Node, drain: Drain) -> tuple[DrainEffectView, ...]:
+        """Pause the node and queue its drain. Raises RefusedError for a harmful drain, unless it is forced."""
+        steps = self._steps(cluster)
+        async with self._locks[cluster]:
+            effects = await self.effects(cluster, node)
+            is_new = drain_of(node) != drain
+            if is_new and not drain.force and harm(effects):
+                raise RefusedError(
+                    f"cannot drain node {node.hostname} safely: {harm(effects)}. Nothing was changed. "
+                    "To drain it anyway, use --force"
+                )
+            await self._mark(cluster)
+            await self._store.put(LABEL_MARK + cluster, b"{}", term=self._term)
+            self._start_worker(cluster)
+            self._start_label_watch(cluster)
+            self._failures.pop(node.id, None)
+            await steps.update(
+                node,
+                lambda now: not is_new,
+                availability="drain" if node.availability == "drain" else "pause",
+                labels=lambda now: labels_with(now, drain),
+            )
+            if is_new:
+                text = f"is being drained {'with --force ' if drain.force else ''}{attribution(drain.who, drain.why)}"
+                await self._announce(cluster, node, "Draining", text)
+        return effects
+
+    async def activate(self, cluster: str, node: Node, who: str, why: str) -> None:
+        """Make the node active, and remove all traces of a drain."""
+        async with self._locks[cluster]:
+            self._failures.pop(node.id, None)
+            await self._undo(cluster, node)
+            if node.availability != "active":
+                await self._announce(cluster, node, "Activated", f"was activated {attribution(who, why)}")
+
+    async def _undo(self, cluster: str, node: Node) -> None:
+        """Remove the constraints first: when a node becomes active, Swarm stops every task there that violates one."""
+        attempt, steps = self._current.get(cluster), self._steps(cluster)
+        if attempt is not None and attempt.node.id == node.id:
+            attempt.cancelled = True
+        await steps.moves.end(node)
+        await steps.update(
+            node,
+            lambda now: now.availability == "active" and DRAIN_LABEL not in now.labels,
+            availability="active",
+            labels=lambda now: labels_with(now, None),
+        )
+
+    # --- Stale labels
+
+    def _start_label_watch(self, cluster: str) -> None:
+        if cluster not in self._nodes_changed:
+            self._nodes_changed[cluster] = asyncio.Event()
+            self._tasks.create_task(self._watch_labels(cluster), name=f"drain labels of {cluster}")
+
+    async def _watch_labels(self, cluster: str) -> None:
+        """Remove the labels that `docker node update` has overruled, so that a later drain does not revive them."""
+        changed = self._nodes_changed[cluster]
+        while True:
+            changed.clear()
+            try:
+                if not await self._sweep_labels(cluster):
+                    return
+            except StaleTermError:
+                raise
+            except Exception as error:
+                log.debug("cannot check drain labels", cluster=cluster, error=str(error))
+            await self._clock.sleep(POLL_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(LABEL_RESYNC_S):
+                    await changed.wait()
+
+    async def _sweep_labels(self, cluster: str) -> bool:
+        """Remove the stale labels, and return whether any label remains. If none does, clear the cluster's mark."""
+        steps = self._steps(cluster)
+        async with self._locks[cluster]:
+            nodes = await (await steps.manager()).nodes() if cluster in self._clusters.standing() else ()
+            for node in filter(has_stale_label, nodes):
+                await steps.update(
+                    node, lambda now: not has_stale_label(now), labels=lambda now: labels_with(now, None)
+                )
+                self._failures.pop(node.id, None)
+            if any(map(drain_of, nodes)):
+                return True
+            await self._store.delete(LABEL_MARK + cluster, term=self._term)
+            del self._nodes_changed[cluster]
+            return False
+
+    # --- The worker of a cluster
+
+    def _start_worker(self, cluster: str) -> None:
+        if not self._is_busy(cluster):
+            self._budget.requested.add(cluster)
+            self._tasks.create_task(self._work(cluster), name=f"drains of {cluster}")
+
+    async def _work(self, cluster: str) -> None:
+        while True:
+            try:
+                attempt = await self._next(cluster)
+                if attempt is None:
+                    return
+                await self._drain(cluster, attempt)
+            except StaleTermError:
+                raise
+            except Exception as error:
+                expected = isinstance(error, SkepError)
+                log.warning("drain will be retried", cluster=cluster, error=str(error), exc_info=not expected)
+                if cluster in self._current:
+                    self._current[cluster].progress = f"retrying: {error if expected else 'internal error'}"
+                self._clusters.doubt(cluster)
+                await self._clock.sleep(RETRY_S)
+
+    async def _next(self, cluster: str) -> "_Attempt | None":
+        """Return the next drain. If there is none, clear the cluster's mark."""
+        async with self._locks[cluster]:
+            queued = await self._queued(cluster) if cluster in self._clusters.standing() else []
+            if queued:
+                self._current[cluster] = _Attempt(*queued[0], self._steps(cluster), self._clock, self._locks[cluster])
+                return self._current[cluster]
+            await self._store.delete(MARK + cluster, term=self._term)
+            self._budget.requested.discard(cluster)
+            self._current.pop(cluster, None)
+            return None
+
+    async def _queued(self, cluster: str) -> list[tuple[Node, Drain]]:
+        """Return the unfinished drains, a started one first. Cleans up after nodes that were activated in mid-drain."""
+        manager = await self._clusters.manager(cluster)
+        avoided = {node for service in await manager.services() for node in nodes_left(service.spec)}
+        nodes = await manager.nodes()
+        for node in nodes:
+            if node.availability == "active" and (DRAIN_LABEL in node.labels or node.id in avoided):
+                await self._undo(cluster, node)
+        started = avoided | {node.id for node in nodes if node.availability == "drain"}
+        queued = [(node, drain) for node in nodes if (drain := drain_of(node)) and not drain.done]
+        return sorted(queued, key=lambda pair: (pair[0].id not in started, pair[1].since_s, pair[0].id))
+
+    async def _drain(self, cluster: str, attempt: "_Attempt") -> None:
+        scope = await self._scope(cluster)
+
+        async def held() -> str:
+            async with self._budget.turn(scope):
+                return await self._budget.held_by_groups(scope)
+
+        with suppress(_SupersededError):
+            obstacle = await attempt.move(held, partial(self.effects, cluster, attempt.node), scope.drain_wait_s)
+            await self._mark(cluster)
+            if obstacle:
+                await self._cancel(cluster, attempt, obstacle)
+            else:
+                await self._finish(cluster, attempt, scope.drain_wait_s)
+
+    async def _cancel(self, cluster: str, attempt: "_Attempt", obstacle: str) -> None:
+        async with self._locks[cluster]:
+            await attempt.check()
+            self._failures[attempt.node.id] = ("active", f"the drain was cancelled: {obstacle}")
+            await self._undo(cluster, attempt.node)
+        await self._announce(cluster, attempt.node, "DrainCancelled", f"is active again: {obstacle}")
+
+    async def _finish(self, cluster: str, attempt: "_Attempt", timeout_s: float) -> None:
+        text = f"was drained {attribution(attempt.drain.who, attempt.drain.why)}"
+        if failure := await attempt.empty(timeout_s):
+            self._failures[attempt.node.id] = ("drain", failure)
+            text += f"; {failure}"
+        await attempt.record_done()
+        await self._announce(cluster, attempt.node, "Drained", text)
+
+    async def _mark(self, cluster: str) -> None:
+        """Store the cluster's mark. Raises StaleTermError if another controller has taken over."""
+        await self._store.put(MARK + cluster, b"{}", term=self._term)
+
+    def _steps(self, cluster: str) -> NodeDrain:
+        return NodeDrain(self._clusters, cluster, self._clock, self._rng)
+
+    async def _announce(self, cluster: str, node: Node, reason: str, text: str) -> None:
+        event = self._event_log.say(f"cluster/{cluster}", reason, f"node {node.hostname} {text}")
+        log.info("node changed", cluster=cluster, reason=reason, text=event.message)
+        await self._event_log.flush()
+
+
+class _SupersededError(Exception):
+    """The node was activated or removed, or has a newer drain request."""
+
+
+class _Attempt:
+    """One attempt at a drain. Every wait and every change of the node first checks that the request still stands."""
+
+    def __init__(self, node: Node, drain: Drain, steps: NodeDrain, clock: Clock, lock: asyncio.Lock) -> None:
+        """`lock` excludes the requests for this cluster."""
+        self.node, self.drain, self.progress = node, drain, ""
+        self.cancelled = False
+        self._steps, self._clock, self._lock = steps, clock, lock
+        self._slots: frozenset[Slot] = frozenset()
+        self._stopping: dict[str, str] = {}
+        """The names of the services that a forced drain is expected to stop, by ID."""
+
+    async def move(self, held: Callable[[], Awaitable[str]], predict: Predict, timeout_s: float) -> str:
+        """Move skep's own services off the node. Return why the drain must be cancelled, or ""."""
+        node, moves, force = self.node, self._steps.moves, self.drain.force
+        self._slots = await self._steps.moving(node)
+        if node.availability == "drain" or node.state == "down":
+            return ""
+
+        async def has_turn() -> bool:
+            reason = await held()
+            self.progress = reason and f"waiting: {reason}"
+            return not reason
+
+        async def may_begin() -> bool:
+            ready = await moves.may_begin(node)
+            self.progress = "" if ready else "waiting for a rollout or for replicas that are starting"
+            return ready
+
+        limit_s = timeout_s * MOVES_SHARE if force else timeout_s
+        if not await moves.has_begun(node):
+            if not await self._wait(has_turn, timeout_s) and not force:
+                return f"machines were still leaving or joining the Swarm after {timeout_s:.0f} s"
+            if not await self._wait(may_begin, limit_s) and not force:
+                return f"a rollout was still in progress after {limit_s:.0f} s"
+            if not force and (obstacle := harm(await predict())):
+                return obstacle
+        if force:
+            manager = await self._steps.manager()
+            names = {one.service for one in await predict() if one.effect == "stop"}
+            self._stopping = {s.id: s.name for s in await manager.services() if s.name in names}
+        async with self._lock:
+            await self.check()
+            await moves.begin(node, halt=not force)
+        stuck = await self._await_moves(limit_s)
+        if force:
+            return ""
+        if not stuck and await moves.has_begun(node):
+            await self._monitor_replacements(timeout_s)
+        stuck += await moves.left_behind(node)
+        return await moves.failure(node) or (f"could not move {', '.join(stuck)}" if stuck else "")
+
+    async def _await_moves(self, timeout_s: float) -> list[str]:
+        """Name the replicas that did not move. Without `force`, each replica that moves restarts the timeout."""
+        node, moves = self.node, self._steps.moves
+        remaining, since_s = await moves.remaining(node), self._clock.monotonic_s()
+        fewest = len(remaining)
+        while remaining and self._clock.monotonic_s() - since_s < timeout_s:
+            self.progress = self._describe_moves(remaining)
+            await self._clock.sleep(POLL_S)
+            await self.check()
+            if await self._has_failed() or await moves.is_over(node):
+                return await moves.remaining(node)
+            remaining = await moves.remaining(node)
+            if self._stopping and await moves.only_unplaceable_left(node, frozenset(self._stopping)):
+                break
+            if len(remaining) < fewest and not self.drain.force:
+                fewest, since_s = len(remaining), self._clock.monotonic_s()
+        return remaining
+
+    def _describe_moves(self, remaining: list[str]) -> str:
+        stopping = tuple(f"{name}." for name in self._stopping.values())
+        moving = [replica for replica in remaining if not replica.startswith(stopping)]
+        return f"moving {', '.join(moving)}" if moving else f"preparing to stop {', '.join(remaining)}"
+
+    async def _monitor_replacements(self, timeout_s: float) -> None:
+        """Wait until the last replacements have run for MONITOR_S, or one has failed."""
+        have_started = self._steps.replacement_check(self._slots)
+
+        async def is_decided() -> bool:
+            return await self._has_failed() or await have_started()
+
+        self.progress = "checking that the replacements keep running"
+        await self._wait(is_decided, timeout_s)
+        await self._wait(self._has_failed, MONITOR_S)
+
+    async def _has_failed(self) -> bool:
+        return not self.drain.force and bool(await self._steps.moves.failure(self.node))
+
+    async def empty(self, timeout_s: float) -> str:
+        """Let the Swarm stop the remaining tasks, and wait for their replacements. Describe a timeout, or return ""."""
+        node, steps = self.node, self._steps
+        await steps.update(node, lambda now: self._unchanged(now).availability == "drain", availability="drain")
+        self.progress = "waiting for the remaining containers to stop"
+        if not await self._wait(lambda: steps.is_empty(node), timeout_s):
+            return f"containers were still stopping after {timeout_s:.0f} s"
+        self.progress = "waiting for the replacements to start"
+        await self._wait(steps.replacement_check(self._slots, frozenset(self._stopping)), timeout_s)
+        manager = await steps.manager()
+        pending = await pending_replicas(manager, self._slots)
+        names = {service.id: service.name for service in await manager.services()}
+        missing = ", ".join(f"{names[slot.service]}.{slot.number}" for slot in pending.all if slot.service in names)
+        return f"{missing} had not started elsewhere when the drain ended" if missing else ""
+
+    async def record_done(self) -> None:
+        node, steps = self.node, self._steps
+        await steps.moves.end(node)
+        done = replace(self.drain, done=True)
+        await steps.update(node, lambda now: False, labels=lambda now: labels_with(self._unchanged(now), done))
+
+    async def check(self) -> None:
+        self._unchanged(await self._steps.read(self.node))
+
+    def _unchanged(self, now: Node | None) -> Node:
+        if self.cancelled or now is None or drain_of(now) != self.drain:
+            raise _SupersededError
+        return now
+
+    async def _wait(self, condition: Callable[[], Awaitable[bool]], within_s: float) -> bool:
+        """Poll the condition. Errors end the attempt, so that the next one can use another manager."""
+        deadline_s = self._clock.monotonic_s() + within_s
+        while True:
+            await self.check()
+            if (met := await condition()) or self._clock.monotonic_s() >= deadline_s:
+                return met
+            await self._clock.sleep(POLL_S)

@@ -1,0 +1,99 @@
+"""Runs commands in replicas, and records each session in the events.
+
+The events never contain the command, its environment or an engine's message about them, because they may hold secrets.
+"""
+
+import random
+
+from skep.controller.operations.node_engines import NodeEngines, NoNodeEndpointError, Replica, Replicas
+from skep.controller.repository.specs import EventLog
+from skep.controller.status.replica_views import lasting
+from skep.model.errors import DisconnectedError, InvalidError, RefusedError, SkepError, UnavailableError
+from skep.model.exec import ExecRequest, ExecResult, ExecTarget
+from skep.model.spec import Key
+from skep.ports import Attach, Clock, Process, RunsCommands, can
+
+STARTED, ENDED = "ExecStarted", "ExecEnded"
+
+LEFT_RUNNING = "; the command may still be running"
+
+SESSIONS_MAX = 128
+"""Open sessions. Each takes up to three file descriptors, and some hosts allow a process only 1024."""
+
+
+class ExecSessions:
+    """Both events of a session start with the same title, such as `exec 3f9a01c2 in web.3 on node-1 by ann`."""
+
+    def __init__(
+        self, replicas: Replicas, engines: NodeEngines, events: EventLog, clock: Clock, rng: random.Random
+    ) -> None:
+        self._replicas, self._engines, self._events, self._clock, self._rng = replicas, engines, events, clock, rng
+        self._open = 0
+
+    def end_interrupted(self) -> None:
+        """Record the end of the sessions that were open when the previous server was killed."""
+        events = self._events.since(0)
+        ended = {event.message.partition(" in ")[0] for event in events if event.reason == ENDED}
+        for event in events:
+            if event.reason == STARTED and event.message.partition(" in ")[0] not in ended:
+                title = event.message.rpartition(" started")[0]
+                self._events.report(event.key, ENDED, f"{title} ended: the server stopped unexpectedly{LEFT_RUNNING}")
+
+    async def run(self, name: str, request: ExecRequest, who: str, attach: Attach) -> ExecResult:
+        """Run a command in a running replica of that name. `attach` relays its input and output until the end."""
+        key, _ = await self._replicas.split(name)
+        replica, engine = await self._choose(name)
+        if self._open >= SESSIONS_MAX:
+            raise UnavailableError(f"{SESSIONS_MAX} exec sessions are open, which is the limit: close one first")
+        title = f"exec {self._rng.getrandbits(32):08x} in {replica.name} on {replica.node_name} by {who}"
+        started_s, outcome = self._clock.monotonic_s(), "the session was interrupted"
+        unfinished: Process | None = None
+        self._open += 1
+        try:
+            self._events.report(key, STARTED, f"{title} started{' with a terminal' if request.tty else ''}")
+            await self._events.flush()
+            async with engine.exec(replica.container, request) as process:
+                unfinished = process
+                await attach(ExecTarget(replica.name, replica.node_name, replica.container), process)
+                result, unfinished = await process.result(), None
+            outcome = f"exit code {result.code}" + (f", {result.error}" if result.error else "")
+        except UnavailableError as error:
+            outcome = f"the connection to node {replica.node_name} failed"
+            raise UnavailableError(f"{outcome}: {error}") from error
+        except SkepError as error:
+            outcome = _outcome(error)
+            raise
+        finally:
+            self._open -= 1
+            text = f"{title} ended after {lasting(self._clock.monotonic_s() - started_s)}: {outcome}"
+            await self._end(key, text, unfinished)
+        return result
+
+    async def _end(self, key: Key, text: str, unfinished: Process | None) -> None:
+        """The event is recorded even if a shutdown cancels the hang-up."""
+        has_ended = False
+        try:
+            has_ended = unfinished is None or await unfinished.hang_up()
+        finally:
+            self._events.report(key, ENDED, text if has_ended else text + LEFT_RUNNING)
+            await self._events.flush()
+
+    async def _choose(self, name: str) -> tuple[Replica, RunsCommands]:
+        """Return the first running replica whose engine has an endpoint, or raise the error of the first."""
+        errors: list[SkepError] = []
+        for replica in await self._replicas.running(name):
+            try:
+                engine = await self._engines.of_replica(replica)
+            except (NoNodeEndpointError, UnavailableError) as error:
+                errors.append(error)
+                continue
+            if can(engine, RunsCommands):
+                return replica, engine
+            errors.append(RefusedError(f"the engine of {replica.name} cannot run commands"))
+        raise errors[0]
+
+
+def _outcome(error: SkepError) -> str:
+    if isinstance(error, DisconnectedError):
+        return str(error)
+    return "the client sent an invalid message" if isinstance(error, InvalidError) else "the engine refused the command"

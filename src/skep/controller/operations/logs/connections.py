@@ -1,0 +1,91 @@
+"""Opens the logs of replicas, with timeouts and with limits that protect the engines and the server."""
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import aclosing, asynccontextmanager
+from weakref import WeakValueDictionary
+
+from skep.controller.operations.node_engines import NoNodeEndpointError, Replica
+from skep.model.errors import NotReadyError, RejectedError, UnavailableError
+from skep.model.logs import LogLine, LogOptions
+from skep.ports import Engine, StreamsLogs, can
+
+CONNECTIONS_MAX = 1000
+"""Open logs of all clients together. Each takes a file descriptor and a buffer."""
+
+OPENING_MAX = 4
+"""Logs that are being opened on one node at the same time."""
+
+RESPONSE_TIMEOUT_S = 10.0
+"""A manager waits forever for the logs of a node that has just failed."""
+
+SCAN_TIMEOUT_S = 120.0
+"""To find a time, an engine scans the log from its start and sends nothing meanwhile."""
+
+
+class _NodeQueue:
+    """The requests that wait for one node. They share a timeout, so that a failed node costs only one."""
+
+    def __init__(self) -> None:
+        self._slots = asyncio.Semaphore(OPENING_MAX)
+        self._timeouts = 0
+
+    @asynccontextmanager
+    async def turn(self) -> AsyncIterator[None]:
+        timeouts = self._timeouts
+        async with self._slots:
+            if self._timeouts > timeouts:
+                raise TimeoutError
+            try:
+                async with asyncio.timeout(RESPONSE_TIMEOUT_S):
+                    yield
+            except TimeoutError:
+                self._timeouts += 1
+                raise
+
+
+class LogConnections:
+    """Reads a log from the replica's own engine, or through a manager if skep has no endpoint for that engine."""
+
+    def __init__(
+        self, engine_of: Callable[[Replica], Awaitable[Engine]], manager_of: Callable[[str], Awaitable[Engine]]
+    ) -> None:
+        self._engine_of, self._manager_of = engine_of, manager_of
+        self._queues: WeakValueDictionary[tuple[str, str], _NodeQueue] = WeakValueDictionary()
+        self._open = 0
+
+    async def read(self, replica: Replica, options: LogOptions) -> AsyncGenerator[list[LogLine]]:
+        """Yield non-empty lists of lines. Raises the errors of `StreamsLogs.logs`."""
+        timeout_s = None if options.follow else SCAN_TIMEOUT_S if options.since_ns else RESPONSE_TIMEOUT_S
+        queue = self._queues.setdefault((replica.cluster, replica.node_name), _NodeQueue())
+        try:
+            async with aclosing(self._connect(replica, options)) as log:
+                async with queue.turn():
+                    lines = await anext(log, None)
+                    if timeout_s == RESPONSE_TIMEOUT_S:
+                        lines = await anext(log, None)  # a manager responds before it has reached the node
+                while lines is not None:
+                    if lines:
+                        yield lines
+                    await asyncio.sleep(0)  # a busy log must not monopolise the event loop
+                    async with asyncio.timeout(timeout_s):
+                        lines = await anext(log, None)
+        except TimeoutError as error:
+            raise UnavailableError(f"node {replica.node_name} did not respond in time") from error
+
+    async def _connect(self, replica: Replica, options: LogOptions) -> AsyncGenerator[list[LogLine]]:
+        try:
+            engine, task = await self._engine_of(replica), False
+        except NoNodeEndpointError:
+            engine, task = await self._manager_of(replica.cluster), True
+        if not can(engine, StreamsLogs):
+            raise RejectedError(f"node {replica.node_name} does not provide logs")
+        if self._open >= CONNECTIONS_MAX:
+            raise NotReadyError(f"the server already reads {CONNECTIONS_MAX} logs: select a replica or a node")
+        self._open += 1
+        try:
+            async with aclosing(engine.logs(replica.id if task else replica.container, options, task=task)) as log:
+                async for lines in log:
+                    yield lines
+        finally:
+            self._open -= 1

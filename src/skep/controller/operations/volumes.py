@@ -1,0 +1,333 @@
+"""Serves the requests about volumes: list, pin and remove. `planner/volumes/changes.py` decides."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.operations.nodes import LIST_S, Nodes
+from skep.controller.repository.specs import EventLog
+from skep.controller.volume_pins import LOOK_S, TRIES, Pins
+from skep.model.engine import Container, Node, Service
+from skep.model.errors import (
+    ConflictError,
+    NotFoundError,
+    RefusedError,
+    SkepError,
+    UnavailableError,
+    did_you_mean,
+)
+from skep.model.service_update import STORED_LOGIN, guarded
+from skep.model.spec import Key, Kind, Mount, WorkloadSpec
+from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView, view_of
+from skep.model.volumes import VolumeSite, VolumeState, constraint_of, is_local, kept_volumes, with_pins
+from skep.planner.volumes import changes
+from skep.planner.volumes.changes import Survey
+from skep.planner.volumes.pins import Sightings
+from skep.planner.volumes.sites import SwarmData, name_of, pin_to, sites
+from skep.ports import Clock, Engine
+from skep.service_updates import send_update
+
+STOP_S = 45.0
+"""Time for the containers of a volume to stop before it is deleted. Docker's default grace period is 10 s."""
+
+DESCRIBE_S = 2.0
+"""A description waits this long for the state of its volumes, and then calls it unknown."""
+
+TASK_LABEL = "com.docker.swarm.task.id"
+
+
+class Volumes:
+    """The local volumes of all Swarms. `require_leader` raises NotReadyError on a server that may change nothing."""
+
+    def __init__(
+        self,
+        pins: Pins,
+        nodes: Nodes,
+        clusters: ClusterRegistry,
+        engine_of: Callable[[str, Node], Awaitable[Engine | None]],
+        event_log: EventLog,
+        clock: Clock,
+        require_leader: Callable[[], object],
+    ) -> None:
+        self._pins, self._nodes, self._clusters, self._engine_of = pins, nodes, clusters, engine_of
+        self._event_log, self._clock, self._require_leader = event_log, clock, require_leader
+
+    # --- Reading
+
+    async def list(self, cluster: str = "") -> VolumeListView:
+        """The volumes of one Swarm, or of all."""
+        results = await asyncio.gather(*map(self._listed, await self._nodes.names(cluster)))
+        if why := self._nodes.why_no_swarm(cluster, "pinned volumes"):
+            raise RefusedError(why)
+        volumes = tuple(volume for one in results for volume in one.volumes)
+        return VolumeListView(volumes, tuple(error for one in results for error in one.errors))
+
+    async def _listed(self, cluster: str) -> VolumeListView:
+        try:
+            async with asyncio.timeout(LIST_S):
+                survey = await self._survey(cluster, await self._clusters.manager(cluster))
+        except (SkepError, TimeoutError) as error:
+            if self._nodes.why_no_swarm(cluster):
+                return VolumeListView()
+            return VolumeListView(
+                await self._last_seen(cluster),
+                (f"cannot list the volumes of cluster {cluster}: {str(error) or f'no response within {LIST_S:g} s'}",),
+            )
+        return VolumeListView(tuple(view_of(site, cluster) for site in survey.sites.values()))
+
+    async def _last_seen(self, cluster: str) -> tuple[VolumeView, ...]:
+        pins = (await self._pins.stored(cluster)).values()
+        return tuple(VolumeView(one.volume, cluster, VolumeState.UNKNOWN, one.node_name, one.node_id) for one in pins)
+
+    async def of(self, key: Key, cluster: str) -> tuple[VolumeView, ...]:
+        """The volumes of a workload or stack. This reads only its own services, and nothing if they have no volume."""
+        specs = await self._users(key, cluster)
+        names = {volume for one in specs for volume in kept_volumes(one)}
+        if not names:
+            return ()
+        try:
+            async with asyncio.timeout(DESCRIBE_S):
+                data = await self._read_own(cluster, {one.name for one in specs})
+        except (SkepError, TimeoutError):
+            return tuple(one for one in await self._last_seen(cluster) if one.name in names)
+        found = changes.survey_of(data, specs, sites(data)).sites
+        return tuple(view_of(site, cluster) for site in found.values() if site.volume in names)
+
+    async def _users(self, key: Key, cluster: str) -> Sequence[WorkloadSpec]:
+        """The object's workloads that may have pins in this cluster."""
+        if key.kind is Kind.GROUP or not cluster or cluster in self._pins.shared or self._nodes.why_no_swarm(cluster):
+            return ()
+        specs = await self._pins.declared(cluster)
+        return [one for one in specs if one.key == key or (one.stack and Key(Kind.STACK, one.stack.stack) == key)]
+
+    async def _read_own(self, cluster: str, names: Collection[str]) -> SwarmData:
+        manager = await self._clusters.manager(cluster)
+        services = [one for one in await manager.services({"name": sorted(names)}) if one.name in names]
+        tasks = await manager.tasks({"service": [one.id for one in services]}) if services else ()
+        return SwarmData(await manager.nodes(), services, tasks, await self._pins.stored(cluster))
+
+    async def notes_on_free(self, key: Key) -> tuple[str, ...]:
+        """What becomes of an object's pins when it is freed. This calls no engine."""
+        pinned = []
+        for cluster in await self._nodes.names(""):
+            names = {volume for one in await self._users(key, cluster) for volume in kept_volumes(one)}
+            pins = (await self._pins.stored(cluster)).values() if names else ()
+            pinned += [f"{one.volume} to node {one.node_name}" for one in pins if one.labelled and one.volume in names]
+        if not pinned:
+            return ()
+        note = (
+            f"the pins stay: {', '.join(pinned)}. `docker stack deploy` drops a service's constraint "
+            f"({constraint_of('VOLUME')}) unless its file has it, and Swarm may then start it without its data"
+        )
+        return (note,)
+
+    async def _survey(self, cluster: str, manager: Engine) -> Survey:
+        data = await self._pins.read(cluster, manager)
+        specs = () if cluster in self._pins.shared else await self._pins.declared(cluster)
+        return changes.survey_of(data, specs, await self._pins.sites(cluster, data))
+
+    async def _cluster_of(self, request: VolumeRequest) -> str:
+        """The one Swarm that has the volume. Raises NotFoundError if none does."""
+        volume, found = request.volume, await self.list(request.cluster)
+        clusters = [one.cluster for one in found.volumes if one.name == volume]
+        if found.errors:
+            advice = "" if request.cluster else ". If the volume is in another cluster, add --cluster"
+            raise UnavailableError("; ".join(found.errors) + advice)
+        if len(clusters) > 1:
+            raise RefusedError(f"the clusters {', '.join(clusters)} each have a volume {volume}. Add --cluster")
+        if not clusters:
+            advice = did_you_mean(volume, (one.name for one in found.volumes)) or ": see `skep volume ls`"
+            raise NotFoundError(f"skep keeps no volume {volume}{advice}")
+        return clusters[0]
+
+    # --- Pinning
+
+    async def pin(self, request: VolumeRequest, node: str = "") -> VolumeChangeView:
+        """Pin a volume to `node`, or else where it is. Without `force`, raises RefusedError if data is lost."""
+        self._require_leader()
+        cluster, node_id = await self._place(request, node) if node else (await self._cluster_of(request), "")
+        async with self._pins.lock(cluster):
+            manager = await self._clusters.manager(cluster)
+            survey = await self._survey(cluster, manager)
+            self._require_pinnable(cluster, survey, request.volume)
+            volumes = changes.together(survey, request.volume)
+            seen = {volume: await self._look(cluster, survey, volume, node_id) for volume in volumes}
+            site = survey.site(request.volume)
+            target = survey.data.node(node_id) if node else changes.present_node(survey, site, seen[site.volume])
+            if target is None:
+                raise NotFoundError(f"node {node} has just left the Swarm")
+            plan = _pin_plan(cluster, survey, seen, target)
+            if plan.losses and not (request.force or request.dry_run):
+                raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --force")
+            if plan.steps and not request.dry_run:
+                await self._pin_all(cluster, manager, survey, volumes, target)
+                await self._announce(request, plan, "Pinned", f"is pinned to node {plan.node}")
+        return plan
+
+    async def _place(self, request: VolumeRequest, node: str) -> tuple[str, str]:
+        """The cluster and the ID of the node. The volume need not exist yet."""
+        if not is_local(Mount(type="volume", target="", source=request.volume)):
+            raise NotFoundError(f"{request.volume!r} is not the name of a local volume")
+        found = await self._nodes.find_alive(node, request.cluster)
+        others = {one.cluster for one in (await self.list(request.cluster)).volumes if one.name == request.volume}
+        if others and found.cluster not in others:
+            raise RefusedError(
+                f"volume {request.volume} is in cluster {min(others)}, but node {node} is in {found.cluster}. For a "
+                f"new volume there, add --cluster {found.cluster}"
+            )
+        return found.cluster, found.id
+
+    def _require_pinnable(self, cluster: str, survey: Survey, volume: str) -> None:
+        """The next reconcile would release these pins again."""
+        if cluster in self._pins.shared:
+            raise RefusedError(f"cluster {cluster} needs no pins: its settings say shared_volumes = true")
+        users = [one for one in survey.specs if any(is_local(m) and m.source == volume for m in one.mounts)]
+        if users and not any(volume in kept_volumes(one) for one in users):
+            raise RefusedError(f"volume {volume} is disposable. To pin it, deploy {users[0].name} without that mark")
+
+    async def _look(self, cluster: str, survey: Survey, volume: str, node_id: str) -> Sightings:
+        """Ask the nodes, unless the volume stays where it is."""
+        site = survey.site(volume)
+        if site.node and node_id in ("", site.node.id) and not changes.moves(site, site.node):
+            return Sightings()
+        return await self._pins.look_for(cluster, volume, survey.data.nodes)
+
+    async def _pin_all(self, cluster: str, manager: Engine, survey: Survey, volumes: Sequence[str], node: Node) -> None:
+        """The labels come first: a constraint without its label stops the service."""
+        for volume in volumes:
+            await self._pins.change(cluster, manager, volume, pin_to(volume, node, labelled=True))
+        for service in changes.to_constrain(survey, volumes):
+            await _constrain(manager, service, volumes)
+
+    async def _announce(self, request: VolumeRequest, plan: VolumeChangeView, reason: str, text: str) -> None:
+        asked = f"volume {plan.volume} {text}, by {request.who}" + (f": {request.why}" if request.why else "")
+        self._event_log.report(f"cluster/{plan.cluster}", reason, "; ".join((asked, *plan.losses)))
+        await self._event_log.flush()
+
+    # --- Removing
+
+    async def remove(self, request: VolumeRequest) -> VolumeChangeView:
+        """Give a volume's data up. With `force`, its services start on an empty volume on another node."""
+        self._require_leader()
+        cluster, volume = await self._cluster_of(request), request.volume
+        async with self._pins.lock(cluster):
+            manager = await self._clusters.manager(cluster)
+            survey = await self._survey(cluster, manager)
+            site, seen = survey.site(volume), await self._pins.look_for(cluster, volume, survey.data.nodes)
+            if site.services and not (request.force or request.dry_run):
+                raise RefusedError(
+                    f"{', '.join(site.services)} would lose all data of volume {volume}. Remove the service first, or "
+                    "use --force to start it on an empty volume on another node"
+                )
+            target = changes.fresh_node(survey, site, seen) if site.services else None
+            holder = site.node if site.node and site.node.id in seen.has and not seen.remote else None
+            plan = _removal_plan(cluster, survey, site, seen, holder, target)
+            if request.dry_run:
+                return plan
+            if target:
+                await self._pin_all(cluster, manager, survey, [volume], target)
+            else:
+                await self._pins.change(cluster, manager, volume, None)
+            await self._announce(request, plan, "VolumeRemoved", "is given up")
+            return replace(plan, error=await self._delete(cluster, holder, volume) if holder else "")
+
+    async def _delete(self, cluster: str, node: Node, volume: str) -> str:
+        """Delete the volume on its node. Returns the error, if any."""
+        try:
+            async with asyncio.timeout(STOP_S + LOOK_S):
+                if (engine := await self._engine_of(cluster, node)) is None:
+                    raise UnavailableError("skep has no endpoint for its engine")
+                await self._clear(engine, volume)
+                await engine.remove_volume(volume)
+        except (SkepError, TimeoutError) as error:
+            why = str(error) or "its engine does not respond"
+            return f"volume {volume} is given up, but not deleted: {why}. {_by_hand(volume, name_of(node))}"
+        return ""
+
+    async def _clear(self, engine: Engine, volume: str) -> None:
+        """Swarm keeps the containers of past tasks, and Docker deletes no volume that a container refers to."""
+        for _ in range(int(STOP_S)):
+            tasks = [one for one in await engine.containers({TASK_LABEL: ""}) if _mounts(one, volume)]
+            for container in tasks:
+                if container.state in ("created", "exited", "dead"):
+                    await engine.remove_container(container.id, keep_volumes=True)
+            if not tasks:
+                return
+            await self._clock.sleep(1)
+
+
+def _mounts(container: Container, volume: str) -> bool:
+    return any(one.name == volume for one in container.volumes)
+
+
+def _by_hand(volume: str, node: str) -> str:
+    return f"To delete it, run `docker volume rm {volume}` on node {node}"
+
+
+def _pin_plan(cluster: str, survey: Survey, seen: Mapping[str, Sightings], node: Node) -> VolumeChangeView:
+    """The plan for the volumes in `seen`, of which the user has named the first."""
+    volumes = [*seen]
+    unpinned = changes.to_constrain(survey, volumes)
+    jobs = [one for one in unpinned if _would_rerun(survey, one, volumes)]
+    for service in unpinned:
+        if service not in jobs:
+            changes.require_settled(service)
+    labels = filter(None, (changes.label_step(survey.site(volume), node) for volume in volumes))
+    return VolumeChangeView(
+        volumes[0],
+        cluster,
+        name_of(node),
+        steps=(*labels, *changes.service_steps(survey, volumes, node, jobs)),
+        losses=tuple(filter(None, (changes.loss(survey, survey.site(one), node, seen[one]) for one in volumes))),
+        notes=tuple(changes.notes(survey, seen, node, jobs)),
+    )
+
+
+def _would_rerun(survey: Survey, service: Service, volumes: Sequence[str]) -> bool:
+    spec, tasks = with_pins(service.spec, volumes), survey.data.tasks_of(service)
+    return guarded(service, tasks, spec, STORED_LOGIN, may_rerun=False) is None
+
+
+def _removal_plan(
+    cluster: str, survey: Survey, site: VolumeSite, seen: Sightings, holder: Node | None, target: Node | None
+) -> VolumeChangeView:
+    """`holder` is the node on which skep deletes the volume, and `target` the one on which its services start anew."""
+    volume = site.volume
+    plan = VolumeChangeView(volume, cluster, steps=(f"remove the pin of volume {volume}",))
+    if target:
+        plan = _pin_plan(cluster, survey, {volume: seen}, target)
+        lost = f"{', '.join(site.services)} will lose all data of volume {volume}, and start empty on node {plan.node}"
+        plan = replace(plan, losses=(lost,))
+    deletion = [f"delete volume {volume} and all its data on node {name_of(holder)}"] if holder else []
+    return replace(plan, steps=(*deletion, *plan.steps), notes=(*plan.notes, *_kept(survey, site, seen, holder)))
+
+
+def _kept(survey: Survey, site: VolumeSite, seen: Sightings, holder: Node | None) -> Iterator[str]:
+    """The copies that a removal does not delete."""
+    volume, pin = site.volume, site.pin
+    if pin and pin.node_id not in seen.has | seen.lacks:
+        why = f" ({seen.errors[pin.node_id]})" if pin.node_id in seen.errors else ""
+        yield f"skep cannot reach node {pin.node_name}{why}, so the data stays. {_by_hand(volume, pin.node_name)}"
+    for node in survey.data.nodes:
+        if node.id in seen.has and node != holder:
+            yield f"the volume on node {name_of(node)} stays. {_by_hand(volume, name_of(node))}"
+
+
+async def _constrain(manager: Engine, service: Service, volumes: Sequence[str]) -> None:
+    """Add the constraints, with the stored login. A job is left alone."""
+    for _ in range(TRIES):
+        spec = with_pins(service.spec, volumes)
+        try:
+            if spec != service.spec:
+                await send_update(manager, service, spec)
+        except ConflictError:
+            fresh = next((one for one in await manager.services() if one.id == service.id), None)
+            if fresh is None:
+                return
+            if fresh.update_state != service.update_state:
+                changes.require_settled(fresh)
+            service = fresh
+            continue
+        return
+    raise UnavailableError(f"service {service.name} changed {TRIES} times while it was being pinned. Try again")

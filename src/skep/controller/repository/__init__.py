@@ -1,0 +1,1 @@
+"""The stored specs, revisions, records and events."""

@@ -1,0 +1,759 @@
+"""Reads and writes the stored specs, records and events.
+
+A spec is the user's declaration. A record is the reconciler's state for it: conditions, ledger and pinned image. Both
+are written with compare-and-set, records only under the leader's term.
+"""
+
+import asyncio
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from itertools import islice
+from typing import TypeVar
+from weakref import WeakValueDictionary
+
+import msgspec
+
+from skep.controller.aside import LARGE_BYTES, aside
+from skep.controller.repository import ledger
+from skep.controller.repository.outside_texts import hidden_in
+from skep.controller.repository.revisions import attribution, kept
+from skep.controller.repository.workload_index import WorkloadIndex
+from skep.model.errors import (
+    ConflictError,
+    NotFoundError,
+    RefusedError,
+    SkepError,
+    UnavailableError,
+    did_you_mean,
+    shortened,
+)
+from skep.model.spec import Key, Kind
+from skep.model.state import Deploy, Event, Ledger, Phase, Record, Revision
+from skep.model.text_cache import Results, keep
+from skep.planner.restarts import RESTART_CAP_S
+from skep.ports import Clock, Store, Versioned
+from skep.specs.canonical import is_same
+from skep.specs.hidden_values import HiddenValues
+from skep.store.documents import (
+    Followed,
+    Pause,
+    SpecDocument,
+    StackOwner,
+    decode,
+    decode_record,
+    decode_spec,
+    encode,
+    encode_record,
+    event_path,
+    freed_path,
+    home_path,
+    is_readable,
+    is_unknown,
+    readable,
+    record_path,
+    salvaged_record,
+    spec_path,
+)
+from skep.system.logs import log
+
+# --- Specs
+
+D = TypeVar("D", SpecDocument, SpecDocument | None)
+
+
+class OtherGenerationError(ConflictError):
+    """The object is not at the expected generation."""
+
+
+DECODED_AT_ONCE = 100
+"""Documents that a start decodes before it yields to the event loop, so that a leader can renew its lease."""
+
+LIVES_MAX = 100
+"""Maximum UIDs remembered of predecessors that are still being deleted. Members of older ones are unmanaged."""
+
+
+@dataclass(frozen=True, slots=True)
+class Author:
+    """The author of a change, its wall-clock time, and an optional reason.
+
+    `spec_ms` is set if the change only carries out an earlier request with this time, as a stack's deploy does.
+    """
+
+    who: str
+    when_s: float
+    why: str = ""
+    spec_ms: int | None = None
+
+
+class SpecCatalog:
+    """The stored specs. Each keeps `history` revisions of its template (W48)."""
+
+    def __init__(self, store: Store, history: int) -> None:
+        self._store, self._history = store, history
+        self._decoded: dict[str, tuple[int, SpecDocument]] = {}
+        self._kept: dict[str, Sequence[Results]] = {}
+        self._listings: dict[str, tuple[Sequence[Versioned], tuple[SpecDocument, ...]]] = {}
+        self._locks: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
+        self._index, self._is_only_writer = WorkloadIndex(), False
+        self._seen_ms = 0
+
+    async def get(self, key: Key) -> SpecDocument | None:
+        stored = await self._store.get(spec_path(key))
+        return self._document(stored) if stored else None
+
+    async def require(self, key: Key) -> SpecDocument:
+        document = await self.get(key)
+        if document is None:
+            raise await self._not_found(key)
+        return document
+
+    async def _not_found(self, key: Key) -> NotFoundError:
+        """Suggests an object of another kind with this name, or else a similar name."""
+        keys = [document.key for document in await self.list()]
+        hint = next((f"; did you mean the {one.kind} {one.name}?" for one in keys if one.name == key.name), "")
+        hint = hint or did_you_mean(key.name, (one.name for one in keys if one.kind is key.kind))
+        if key.kind is Kind.STACK and not hint:
+            hint = f"; if Docker deployed it, take it over with `skep stack deploy -c FILE {key.name} --adopt`"
+        return NotFoundError(f"there is no {key.kind} {key.name}{hint}")
+
+    async def sound(self, key: Key) -> SpecDocument:
+        """Like `require`, but raises RefusedError if the spec is unreadable."""
+        document = await self.require(key)
+        if document.fault:
+            raise RefusedError(f"{key}: {document.fault}")
+        return document
+
+    async def list(self, kind: Kind | None = None) -> tuple[SpecDocument, ...]:
+        """Return the specs, sorted by key. Cached until the next write, since every reconcile calls this."""
+        prefix = f"spec/{kind}/" if kind else "spec/"
+        listed = await self._store.list(prefix)
+        known = self._listings.get(prefix)
+        if known is None or known[0] is not listed:
+            known = self._listings[prefix] = (listed, tuple(map(self._document, listed)))
+        return known[1]
+
+    async def load(self) -> tuple[SpecDocument, ...]:
+        """Like `list`, but yields to the event loop while it decodes. For the first listing."""
+        for number, stored in enumerate(await self._store.list("spec/"), 1):
+            await _parse(_texts_of(self._document(stored)))
+            if number % DECODED_AT_ONCE == 0:
+                await asyncio.sleep(0)
+        return await self.list()
+
+    async def take_over(self) -> tuple[SpecDocument, ...]:
+        """Return all specs. Only this catalog writes them from now on, so its index needs no further listing."""
+        documents = await self.load()
+        self._is_only_writer = True
+        return documents
+
+    async def workloads_with(self, terms: Iterable[str]) -> Sequence[SpecDocument]:
+        """Return the workloads that may have any of the terms of `workload_index.py`, sorted by key."""
+        if not self._is_only_writer:
+            await self.list(Kind.WORKLOAD)
+        return [document for key in self._index.find(terms) if (document := await self.get(key))]
+
+    async def for_reconcile(self, key: Key) -> tuple[SpecDocument | None, tuple[SpecDocument, ...]]:
+        """Return the key's spec and the specs that it can depend on. Raises RefusedError if its own is unreadable.
+
+        A workload depends only on groups, so its reconcile costs the same however many workloads exist.
+        """
+        world = await self.list(Kind.GROUP if key.kind is Kind.WORKLOAD else None)
+        document = await self.get(key) if key.kind is Kind.WORKLOAD else next((d for d in world if d.key == key), None)
+        if document is not None and document.fault:
+            raise RefusedError(document.fault)
+        return document, world
+
+    def _document(self, stored: Versioned) -> SpecDocument:
+        """Decoded and indexed once for each version. Its specs stay parsed for as long as it has them."""
+        known = self._decoded.get(stored.key)
+        if known is None or known[0] != stored.version:
+            key = Key.parse(stored.key.removeprefix("spec/"))
+            known = self._decoded[stored.key] = (stored.version, decode_spec(key, stored.value))
+            self._kept[stored.key] = tuple(map(keep, _texts_of(known[1])))
+            self._index.put(known[1])
+        return known[1]
+
+    def hidden_values(self, key: Key) -> HiddenValues:
+        """Return the hidden values of the object's kept revisions, and of its stack's, as they were last read."""
+        _, document = self._decoded.get(spec_path(key), (0, None))
+        if document is None:
+            return HiddenValues()
+        own = hidden_in(*_texts_of(document))
+        return own | self.hidden_values(Key(Kind.STACK, document.owner.stack)) if document.owner else own
+
+    def _drop(self, key: Key) -> None:
+        self._decoded.pop(spec_path(key), None)
+        self._kept.pop(spec_path(key), None)
+        self._index.remove(key)
+
+    async def write(
+        self,
+        key: Key,
+        spec: bytes,
+        author: Author,
+        *,
+        uid: str,
+        adopt: bool = False,
+        again: bool = False,
+        resolve: bool = False,
+        only: int | None = None,
+        owner: StackOwner | None = None,
+        deploy: Deploy | None = None,
+        outside: Revision | None = None,
+        term: int | None = None,
+    ) -> SpecDocument:
+        """Store a spec as the next generation. A new object gets `uid`; a freed one keeps its UID and members.
+
+        An unchanged spec is stored only with `again` or `resolve`. Raises OtherGenerationError unless the key is at
+        generation `only`. Calls for one key are serialised, so they do not conflict with each other.
+        A workload keeps its `owner` until it is freed. Users' requests have no `term`.
+        `outside` is another tool's deploy of a stack. It enters the history first, unless its generation is taken.
+        """
+        _parsed = await _parse([spec])
+        async with self._lock(key):
+            stored = await self._store.get(spec_path(key))
+            current = self._document(stored) if stored else None
+            if only is not None:
+                require_generation(key, current, only)
+            before = await self._with_identity(current or await self._freed(key))
+            if before and current and not (again or resolve) and is_unchanged(before, spec, adopt):
+                return before
+            if before and outside and outside.generation == before.generation + 1:
+                before = with_revision(before, outside)
+            document = next_document(key, spec, before, uid=uid, adopt=adopt, resolve=resolve)
+            revision = Revision(document.generation, author.who, author.when_s, spec, why=author.why, deploy=deploy)
+            history = await self.extended_history(before, revision)
+            owner = owner or (current.owner if current else None)
+            document = replace(document, history=history, owner=owner, spec_ms=self._next_ms(before, author))
+            await self._drop_home(key)  # a crash may have left it
+            value = encode(document)
+            self._index.add(document)  # a write without a response may still succeed
+            version = await self._store.put(spec_path(key), value, version=stored.version if stored else 0, term=term)
+            self._document(Versioned(spec_path(key), value, version))
+            if stored is None and before is not None:
+                await self._store.delete(freed_path(key))
+            return document
+
+    def _next_ms(self, before: SpecDocument | None, author: Author) -> int:
+        """A user's request is later than the previous one and than all members, even if the clock was set back."""
+        before_ms = before.spec_ms if before else 0
+        if author.spec_ms is not None:
+            return max(before_ms, author.spec_ms)
+        self._seen_ms = max(int(author.when_s * 1000), before_ms + 1, self._seen_ms + 1)
+        return self._seen_ms
+
+    def note_time(self, spec_ms: int) -> None:
+        """Note the time that a member carries, so that the next request counts as newer."""
+        self._seen_ms = max(self._seen_ms, spec_ms)
+
+    async def set_time(self, before: SpecDocument, spec_ms: int, term: int) -> None:
+        """Give the spec the time of members that are newer but match it. Raises like `undo`."""
+        await self._replace(before, replace(before, spec_ms=spec_ms), term)
+
+    def _lock(self, key: Key) -> asyncio.Lock:
+        return self._locks.setdefault(key, asyncio.Lock())
+
+    async def _drop_home(self, key: Key) -> None:
+        """Remove the home of a group that has no spec."""
+        if key.kind is Kind.GROUP and await self._store.get(home_path(key)) and await self.get(key) is None:
+            await self._store.delete(home_path(key))
+
+    async def before(self, key: Key) -> SpecDocument | None:
+        """Return the key's current document, or the one it had when it was freed."""
+        return await self.get(key) or await self._freed(key)
+
+    async def _freed(self, key: Key) -> SpecDocument | None:
+        stored = await self._store.get(freed_path(key))
+        return decode_spec(key, stored.value) if stored else None
+
+    async def free(self, document: SpecDocument) -> bool:
+        """Move a spec to the freed specs, which remember who owns the members. False after a concurrent change."""
+        stored = await self._store.get(spec_path(document.key))
+        if stored is None or self._document(stored) != document:
+            return False
+        await self._store.put(freed_path(document.key), stored.value)
+        try:
+            await self._store.delete(stored.key, version=stored.version)
+        except ConflictError:
+            return False
+        self._drop(document.key)
+        await self._drop_home(document.key)
+        return True
+
+    async def mark_removed(
+        self, key: Key, author: Author, *, again: bool = False, leave: bool = False, term: int | None = None
+    ) -> SpecDocument:
+        """Mark the object for deletion. The document stays until its last member is removed.
+
+        A repeated deletion creates a new generation only with `again`, or if it adds `leave`.
+        """
+        async with self._lock(key):
+            return await self._mark_removed(key, author, again, leave, term)
+
+    async def _mark_removed(self, key: Key, author: Author, again: bool, leave: bool, term: int | None) -> SpecDocument:
+        stored = await self._store.get(spec_path(key))
+        if stored is None:
+            raise await self._not_found(key)
+        before = await self._with_identity(self._document(stored))
+        leave = leave or before.leave
+        if before.removed and not again and not before.fault and leave == before.leave:
+            return before
+        if is_unknown(before):
+            raise RefusedError(
+                f"cannot delete {key}, because the plugins of its machines are unknown: {before.fault}. To leave the "
+                f"machines running instead, use `skep group free {key.name}`"
+            )
+        generation = before.generation + 1
+        revision = Revision(generation, author.who, author.when_s, before.spec, removed=True, why=author.why)
+        history = await self.extended_history(before, revision)
+        document = replace(before, generation=generation, removed=True, history=history, fault="", leave=leave)
+        document = replace(document, spec_ms=self._next_ms(before, author))
+        await self._store.put(spec_path(key), encode(document), version=stored.version, term=term)
+        return document
+
+    async def undo(
+        self, before: SpecDocument, spec: bytes, author: Author, term: int, deploy: Deploy | None = None
+    ) -> SpecDocument:
+        """Store an automatic rollback as a new generation.
+
+        Raises ConflictError if the document is no longer `before`, and StaleTermError if `term` has ended.
+        """
+        revision = Revision(
+            before.generation + 1, author.who, author.when_s, spec, why=author.why, automatic=True, deploy=deploy
+        )
+        history = await self.extended_history(before, revision)
+        after = replace(before, generation=revision.generation, spec=spec, history=history, resolve=0)
+        await self._replace(before, after, term)
+        return after
+
+    async def set_paused(self, before: SpecDocument, paused: Pause | None, term: int | None = None) -> None:
+        """Set or clear the pause, without a new generation. Raises like `undo`. Users' requests have no `term`."""
+        await self._replace(before, replace(before, paused=paused), term)
+
+    async def set_deploy(self, before: SpecDocument, deploy: Deploy, term: int) -> SpecDocument:
+        """Update the deploy of the newest revision. Raises like `undo`."""
+        after = replace(before, history=(replace(before.history[0], deploy=deploy), *before.history[1:]))
+        async with self._lock(before.key):
+            await self._replace(before, after, term)
+        return after
+
+    async def _replace(self, before: SpecDocument, after: SpecDocument, term: int | None) -> None:
+        stored = await self._store.get(spec_path(before.key))
+        if stored is None or self._document(stored) != before:
+            raise ConflictError(f"{before.key} was changed by another request")
+        self._index.add(after)
+        await self._store.put(stored.key, encode(after), version=stored.version, term=term)
+
+    async def forget(self, key: Key, generation: int) -> bool:
+        """Delete the spec. Returns False instead if a newer generation exists."""
+        stored = await self._store.get(spec_path(key))
+        if stored is None:
+            return True
+        if self._document(stored).generation != generation:
+            return False
+        await self._store.delete(freed_path(key))
+        await self._store.delete(spec_path(key), version=stored.version)
+        self._drop(key)
+        await self._drop_home(key)
+        return True
+
+    async def _with_identity(self, before: D) -> D:
+        """Fill in the generation and UID of an unreadable document from its record."""
+        if before is None or not before.fault:
+            return before
+        followed = await self._followed(before.key)
+        generation = max(before.generation, followed.observed_generation)
+        return replace(before, generation=generation, uid=before.uid or followed.made_for)
+
+    async def _followed(self, key: Key) -> Followed:
+        stored = await self._store.get(record_path(key))
+        try:
+            return decode(Followed, stored.value) if stored else Followed()
+        except RefusedError:
+            return Followed()
+
+    async def extended_history(self, before: SpecDocument | None, revision: Revision) -> tuple[Revision, ...]:
+        """Return the revisions that are kept once `revision` is added."""
+        _parsed = await _parse([revision.spec])
+        if before is None:
+            return (revision,)
+        followed = await self._followed(before.key)
+        return kept((revision, *readable(before.history)), self._history, (followed.settled, followed.begun))
+
+
+async def _parse(texts: Iterable[bytes]) -> Sequence[Results]:
+    """Parse the large specs on a thread. They stay parsed for as long as the caller keeps the result."""
+    large = [text for text in texts if len(text) >= LARGE_BYTES]
+    results = tuple(map(keep, large))
+    await aside(large, lambda: [*map(is_readable, large)])
+    return results
+
+
+def _texts_of(document: SpecDocument) -> set[bytes]:
+    """The specs in a document. They include all that its members still run."""
+    paused = (document.paused.begun, document.paused.settled) if document.paused else ()
+    return {document.spec, *paused, *(revision.spec for revision in document.history)}
+
+
+def require_generation(key: Key, document: SpecDocument | None, wanted: int) -> None:
+    """Raise OtherGenerationError unless the key is at this generation. 0 means that it must not exist."""
+    if document is None or (document.removed and not wanted):
+        if wanted:
+            raise OtherGenerationError(
+                f"{key} does not exist; generation {wanted} was expected, so nothing was changed"
+            )
+        return
+    if document.generation != wanted:
+        last = document.history[0] if document.history else None
+        by = f", last changed {attribution(last.who, last.why)}" if last else ""
+        asked = f"generation {wanted} was expected" if wanted else "generation 0 requires that it does not exist"
+        raise OtherGenerationError(f"{key} is at generation {document.generation}{by}; {asked}, so nothing was changed")
+
+
+def is_unchanged(before: SpecDocument, spec: bytes, adopt: bool) -> bool:
+    """Whether applying `spec` would change nothing. Omitting `adopt` is not a change."""
+    return not before.removed and not before.fault and is_same(before.spec, spec) and (before.adopt or not adopt)
+
+
+def with_revision(document: SpecDocument, revision: Revision) -> SpecDocument:
+    """Return the document with `revision` as its newest generation."""
+    return replace(document, generation=revision.generation, spec=revision.spec, history=(revision, *document.history))
+
+
+def next_document(
+    key: Key, spec: bytes, before: SpecDocument | None, *, uid: str, adopt: bool, resolve: bool
+) -> SpecDocument:
+    """Build the next generation of a document, for an apply or its dry run. The history is not extended."""
+    if before is None:
+        before = SpecDocument(key, "", 0, False, b"", ())
+    elif before.removed:
+        # The name starts over with a new UID. The old one is remembered, so that its members are removed first (W22).
+        before = replace(before, uid="", paused=None, lives=(before.uid, *before.lives)[:LIVES_MAX])
+    generation = before.generation + 1
+    return SpecDocument(
+        key=key,
+        uid=before.uid or uid,
+        generation=generation,
+        removed=False,
+        spec=spec,
+        history=before.history,
+        adopt=adopt,
+        lives=before.lives,
+        # An automatic pause belongs to the failed rollout, and ends with it.
+        paused=None if before.paused and before.paused.automatic else before.paused,
+        resolve=generation if resolve else before.resolve,
+        spec_ms=before.spec_ms,
+    )
+
+
+# --- Records
+
+
+RESTORED_PATH = "restored"
+"""Marker written by a restore (`store/backup.py`), or by a leader that has seen its store go back in time.
+
+The next start fills it with the keys and generations whose specs may be older than their members.
+"""
+
+
+@dataclass(slots=True)
+class _PhaseBatch:
+    """Phases stored in one write by the first action that asked. `error` is set if the write failed."""
+
+    phases: dict[str, Phase] = field(default_factory=dict)
+    over: asyncio.Event = field(default_factory=asyncio.Event)
+    error: BaseException | None = None
+
+
+class RecordRepository:
+    """The stored records. Only the leader writes them, so they can be cached.
+
+    After a write conflict, the cached record is dropped and the reconcile is retried.
+    """
+
+    def __init__(
+        self, store: Store, clock: Clock, term: int, changed: Callable[[Key], None] = lambda key: None
+    ) -> None:
+        """`changed` is called with the key of each written record."""
+        self._store, self._clock, self.term, self._changed = store, clock, term, changed
+        self._cache: dict[Key, tuple[Record, int]] = {}
+        self._made_in: dict[Key, str] = {}
+        self._locks: dict[Key, asyncio.Lock] = {}
+        self._batches: dict[Key, _PhaseBatch] = {}
+        self._restored: dict[str, int] = {}
+
+    async def read(self, key: Key) -> Record:
+        """Return the key's record, or an empty one if none is stored."""
+        if key not in self._cache:
+            self._keep(*await self._stored(key))
+        return self._cache[key][0]
+
+    def _keep(self, record: Record, version: int) -> None:
+        self._cache[record.key] = (record, version)
+        self._made_in[record.key] = record.made_in
+
+    def made_in(self, key: Key) -> str:
+        """Return the cluster of the key's members, or "" if it has none or the record was never read."""
+        return self._made_in.get(key, "")
+
+    async def glance(self, key: Key) -> Record:
+        """Read without caching, since users may ask for keys that never exist. Salvages an unreadable record."""
+        known = self._cache.get(key)
+        if known is not None:
+            return known[0]
+        try:
+            return (await self._stored(key))[0]
+        except RefusedError:
+            return await self._salvaged(key)
+
+    async def _salvaged(self, key: Key) -> Record:
+        stored = await self._store.get(record_path(key))
+        mono_s, wall_s = self._clock.monotonic_s(), self._clock.wall_s()
+        return salvaged_record(key, stored.value if stored else b"", mono_s, wall_s, RESTART_CAP_S)
+
+    async def _stored(self, key: Key) -> tuple[Record, int]:
+        stored = await self._store.get(record_path(key))
+        if stored is None:
+            return Record(key), 0
+        mono_s, wall_s = self._clock.monotonic_s(), self._clock.wall_s()
+        return decode_record(stored.value, mono_s, wall_s, RESTART_CAP_S), stored.version
+
+    async def mend(self, key: Key) -> None:
+        """Replace an unreadable record with the parts that can be salvaged."""
+        stored = None if key in self._cache else await self._store.get(record_path(key))
+        if stored is None:
+            return
+        try:
+            await self.read(key)
+        except RefusedError as error:
+            log.warning("unreadable record was reset", key=str(key), error=str(error))
+            self._keep(await self._salvaged(key), stored.version)
+            await self._put(self._cache[key][0])
+
+    async def keys(self) -> tuple[Key, ...]:
+        """Return the keys that have a record, in byte order."""
+        return tuple(Key.parse(s.key.removeprefix("record/")) for s in await self._store.list("record/"))
+
+    async def recall(self, known: Collection[Key]) -> None:
+        """Load the records at startup, so that every object's cluster is known before the first reconcile.
+
+        Erases records without a spec, which a crash after a free can leave. After a restore, drops the actions that
+        were in flight at the time of the backup.
+        """
+        restored = await self._store.get(RESTORED_PATH)
+        told = msgspec.json.decode(restored.value, type=int | dict[str, int]) if restored else {}
+        is_restored = isinstance(told, int)
+        self._restored = {} if isinstance(told, int) else told
+        for number, key in enumerate(await self.keys(), 1):
+            if number % DECODED_AT_ONCE == 0:
+                await asyncio.sleep(0)
+            if key not in known:
+                await self.erase(key)
+                continue
+            try:
+                record = await self.read(key)
+                if is_restored:
+                    await self._put(replace(record, ledger=at_rest(record.ledger)))
+                    self._restored[str(key)] = record.observed_generation
+            except (RefusedError, msgspec.MsgspecError) as error:  # affects only this key
+                log.warning("a record can't be read", key=str(key), error=str(error))
+        if is_restored:
+            # A stack's deploy may be pending in the backup, although later ones have replaced it since.
+            stacks = await SpecCatalog(self._store, history=0).list(Kind.STACK)
+            self._restored |= {str(stack.key): stack.generation for stack in stacks}
+            await self._write_restored()
+
+    async def is_restored(self, key: Key, generation: int) -> bool:
+        """Whether this generation came from a backup, so that the members may be newer."""
+        if self._restored.get(str(key), generation) != generation:
+            await self.confirm(key)
+        return str(key) in self._restored
+
+    async def confirm(self, key: Key) -> None:
+        """Clear the key's restore marker: it matches the backup, or has a newer generation."""
+        if self._restored.pop(str(key), None) is not None:
+            await self._write_restored()
+
+    async def _write_restored(self) -> None:
+        if self._restored:
+            before = await self._store.get(RESTORED_PATH)
+            value = msgspec.json.encode(self._restored)
+            await self._store.put(RESTORED_PATH, value, version=before.version if before else 0, term=self.term)
+        else:
+            await self._store.delete(RESTORED_PATH, term=self.term)
+
+    async def write(self, record: Record) -> None:
+        """Write if anything changed. Phases that actions reached since the record was read are kept."""
+        async with self._locks.setdefault(record.key, asyncio.Lock()):
+            if record.key not in self._cache:
+                raise ConflictError(f"the record of {record.key} changed since it was read")
+            before = self._cache[record.key][0]
+            merged = replace(record, ledger=_with_phases(record.ledger, before.ledger))
+            if merged != before:
+                await self._put(merged)
+
+    async def advance(self, key: Key, request: str, phase: Phase) -> None:
+        """Store the phase that an action is about to attempt. After StaleTermError, the action must stop.
+
+        Writes even an unchanged phase, since only the store can verify the term. Concurrent calls for one key share a
+        write.
+        """
+        waiting = self._batches.get(key)
+        if waiting is None:
+            await self._write_batch(key, request, phase)
+            return
+        waiting.phases[request] = phase
+        await waiting.over.wait()
+        if waiting.error is not None:
+            raise waiting.error
+
+    async def _write_batch(self, key: Key, request: str, phase: Phase) -> None:
+        """Yield so that other actions can join the batch, then write it."""
+        batch = self._batches[key] = _PhaseBatch({request: phase})
+        try:
+            await asyncio.sleep(0)
+            async with self._locks.setdefault(key, asyncio.Lock()):
+                record = await self.read(key)
+                del self._batches[key]
+                await self._put(replace(record, ledger=ledger.advance(record.ledger, batch.phases)))
+        except asyncio.CancelledError:
+            batch.error = UnavailableError(f"the record of {key} was not written: skep is stopping")
+            raise
+        except BaseException as error:
+            batch.error = error
+            raise
+        finally:
+            if self._batches.get(key) is batch:
+                del self._batches[key]
+            batch.over.set()
+
+    async def _put(self, record: Record) -> None:
+        version = self._cache[record.key][1]
+        value = encode_record(record, self._clock.monotonic_s(), self._clock.wall_s())
+        try:
+            version = await self._store.put(record_path(record.key), value, version=version, term=self.term)
+        except BaseException:
+            self._cache.pop(record.key, None)
+            raise
+        self._keep(record, version)
+        self._changed(record.key)
+
+    async def erase(self, key: Key) -> None:
+        """Delete the record from the store and the cache."""
+        await self._store.delete(record_path(key), term=self.term)
+        self.forget(key)
+
+    async def let_go(self, key: Key) -> None:
+        """Erase the record of a freed key, unless actions are still in flight."""
+        async with self._locks.setdefault(key, asyncio.Lock()):
+            with suppress(RefusedError):  # written by a newer skep; the key's last reconcile erases it
+                if not (await self.glance(key)).ledger.entries:
+                    await self.erase(key)
+
+    def forget(self, key: Key) -> None:
+        self._cache.pop(key, None)
+        self._made_in.pop(key, None)
+        self._locks.pop(key, None)
+
+
+def at_rest(ledger: Ledger) -> Ledger:
+    """Return the ledger with only its lasting facts: the applied template, completions and exits."""
+    return Ledger(
+        applied=ledger.applied, completed=ledger.completed, completed_of=ledger.completed_of, ended=ledger.ended
+    )
+
+
+def _with_phases(ledger: Ledger, stored: Ledger) -> Ledger:
+    reached = {e.request: e.phase for e in stored.entries if e.phase is not Phase.AWAITED}
+    entries = tuple(
+        e if e.phase is Phase.AWAITED else replace(e, phase=reached.get(e.request, e.phase)) for e in ledger.entries
+    )
+    return replace(ledger, entries=entries)
+
+
+# --- Events
+
+MESSAGE_MAX = 16_000
+"""Maximum characters of an event's message."""
+BATCH = 100
+"""Events written concurrently, so that the store can commit them together."""
+
+
+TROUBLE = frozenset(
+    {"Failed", "Ended", "Unavailable", "NeedsYou", "UnderWay", "ProgressDeadlineExceeded", "RevisionFailed"}
+    | {"RollRefused", "RolledBack", "DeployFailed", "DeployedElsewhere", "RemovedElsewhere", "Orphaned"}
+)
+"""The reasons of events that are logged as warnings."""
+
+
+class EventLog:
+    """The last `kept` events. Every reconcile, even a failed one, ends by storing them with `flush`."""
+
+    def __init__(self, store: Store, clock: Clock, kept: int) -> None:
+        self._store, self._clock, self._kept = store, clock, kept
+        self._events: deque[Event] = deque(maxlen=kept)
+        self._unwritten: deque[Event] = deque(maxlen=kept)
+        self._next, self._loaded_path = 1, ""
+        self._writing = False
+
+    async def load(self) -> None:
+        """Load the events stored since the last call, and continue their numbering. Skips unreadable events."""
+        listed = await self._store.list("event/")
+        loaded = bisect_right(listed, self._loaded_path, key=lambda stored: stored.key)
+        for stored in listed[loaded:][-self._kept :]:
+            with suppress(RefusedError):
+                self._events.append(decode(Event, stored.value))
+            self._next, self._loaded_path = int(stored.key.removeprefix("event/")) + 1, stored.key
+
+    def say(self, key: Key | str, reason: str, message: str) -> Event:
+        event = Event(self._next, self._clock.wall_s(), str(key), reason, shortened(message, MESSAGE_MAX))
+        self._next += 1
+        self._events.append(event)
+        self._unwritten.append(event)
+        return event
+
+    def report(self, key: Key | str, reason: str, message: str, *, is_expected: bool = False) -> None:
+        """Record an event and log it. `say` is for callers that write a log line of their own."""
+        event = self.say(key, reason, message)
+        write = log.warning if reason in TROUBLE and not is_expected else log.info
+        write("news", key=event.key, reason=reason, text=event.message)
+
+    async def flush(self) -> None:
+        """Store new events and delete expired ones. If the store fails, the next flush retries.
+
+        Returns at once if another flush is running, which then stores these events too.
+        """
+        if self._writing:
+            return
+        self._writing = True
+        try:
+            while batch := list(islice(self._unwritten, BATCH)):
+                answers = await asyncio.gather(*map(self._write, batch), return_exceptions=True)
+                if error := next((answer for answer in answers if answer is not None), None):
+                    raise error
+                while self._unwritten and self._unwritten[0].seq <= batch[-1].seq:
+                    self._unwritten.popleft()
+        except SkepError:
+            return
+        finally:
+            self._writing = False
+
+    async def _write(self, event: Event) -> None:
+        """Store the event and delete the oldest concurrently, so that both share one disk write."""
+        old = event.seq - self._kept
+        ended = [self._store.delete(event_path(old))] if old > 0 else []
+        await asyncio.gather(self._store.put(event_path(event.seq), encode(event)), *ended)
+
+    def since(self, seq: int, key: str = "") -> tuple[Event, ...]:
+        """Return the events after `seq`, oldest first, optionally of one key."""
+        known = bisect_right(self._events, seq, key=lambda event: event.seq)
+        newer = islice(self._events, known, None) if seq < self.newest else ()
+        return tuple(event for event in newer if event.key == key) if key else tuple(newer)
+
+    @property
+    def newest(self) -> int:
+        """The number of the newest event, or 0."""
+        return self._next - 1

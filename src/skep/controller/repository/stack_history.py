@@ -1,0 +1,144 @@
+"""A stack's deploys: their summaries, and the one that a rollback returns to."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import takewhile
+
+from skep.controller.repository.revisions import image_change, revision_to
+from skep.model.errors import NotFoundError, RefusedError
+from skep.model.spec import StackSpec
+from skep.model.stack import StackContents
+from skep.model.state import Deploy, Revision, ServiceImage
+from skep.model.views import ObjectPlanView, ServicePlanView, StackPlanView
+from skep.planner.render.stack_service import OLDEST_API, differences
+from skep.planner.stacks.objects import data_of, with_deployed_names
+from skep.store.documents import SpecDocument, readable, spec_of
+
+NAMES_MAX = 3
+"""A summary counts the created or adopted services if there are more than this."""
+
+DEPLOYED_OUTSIDE = "deployed outside skep"
+"""The reason of a revision that records another tool's deploy."""
+
+
+def stack_of(text: bytes) -> StackSpec:
+    """Parse the stored text of a stack."""
+    spec = spec_of(text)
+    assert isinstance(spec, StackSpec)
+    return spec
+
+
+def current_deploy(document: SpecDocument) -> Deploy:
+    """The state of the newest generation's deploy."""
+    return (document.history[0].deploy if document.history else None) or Deploy()
+
+
+def adopts(document: SpecDocument) -> bool:
+    """Whether the deploy may take over services and workloads. A rollback does not inherit --adopt."""
+    return document.adopt and not current_deploy(document).restores
+
+
+def retried(document: SpecDocument) -> tuple[StackSpec, Deploy | None]:
+    """The spec and deploy that repeat the newest generation. --prune ends with the deploy that succeeded."""
+    spec, last = stack_of(document.spec), current_deploy(document)
+    rollback = replace(last, succeeded=False, failed=False, failed_later=()) if last.restores else None
+    return replace(spec, prune=spec.prune and not last.succeeded), rollback
+
+
+def successful(document: SpecDocument) -> list[Revision]:
+    """The earlier revisions whose deploys succeeded, newest first."""
+    return [one for one in readable(since_deletion(document)[1:]) if one.deploy and one.deploy.succeeded]
+
+
+def since_deletion(document: SpecDocument) -> list[Revision]:
+    """The revisions since the stack was last deleted, newest first."""
+    return list(takewhile(lambda revision: not revision.removed, document.history))
+
+
+def differs(revision: Revision, document: SpecDocument, images: Sequence[ServiceImage]) -> bool:
+    """Whether a revision has other contents or images than the newest one. The options of a deploy do not count.
+
+    Another tool's deploy is recorded from the live services and not from a file, so only its meaning is compared.
+    """
+    pinned = revision.deploy.images if revision.deploy else ()
+    has_same_images = {one.service: one.identity for one in pinned} == {one.service: one.identity for one in images}
+    old, new = stack_of(revision.spec).contents, stack_of(document.spec).contents
+    outside = {one.spec for one in document.history if one.why == DEPLOYED_OUTSIDE}
+    is_outside = revision.spec in outside or document.spec in outside
+    return not has_same_images or (_services_differ(old, new) if is_outside else old != new)
+
+
+def _services_differ(*both: StackContents) -> bool:
+    """Compare the services, except for their pinned images."""
+    old, new = ({one.name: with_deployed_names(one, contents).body for one in contents.services} for contents in both)
+    return old.keys() != new.keys() or any(
+        one.name not in ("Image", "Placement.Platforms")
+        for name in old
+        for one in differences(old[name], new[name], {}, OLDEST_API)
+    )
+
+
+def rollback_target(document: SpecDocument, generation: int | None) -> Revision:
+    """Return the revision `generation`, or else the last successful deploy that differs from the running one."""
+    if generation is not None:
+        kept = [str(one.generation) for one in document.history]
+        if str(generation) not in kept:
+            raise NotFoundError(f"{document.key} has no generation {generation}; its history has {', '.join(kept)}")
+        revision = revision_to(document, generation)
+        if revision not in since_deletion(document):
+            raise RefusedError(
+                f"{document.key} was deleted after revision {generation}, together with its configs and secrets. "
+                "Deploy the files of that revision instead"
+            )
+        return revision
+    deploy = current_deploy(document)
+    for revision in successful(document):
+        is_restored = revision.generation == deploy.restores
+        if not deploy.succeeded or (not is_restored and differs(revision, document, deploy.images)):
+            return revision
+    raise RefusedError(
+        f"{document.key} has no earlier successful deploy to roll back to. Choose a revision with `--to`"
+    )
+
+
+def rotated_objects(document: SpecDocument) -> tuple[ObjectPlanView, ...]:
+    """The configs and secrets that are deployed under another name than `docker stack deploy` would use."""
+    if document.fault or document.removed:
+        return ()
+    return tuple(
+        ObjectPlanView(kind, data.name, "rotated", data.deployed_as)
+        for kind, data in data_of(stack_of(document.spec).contents)
+        if data.deployed_as != data.name
+    )
+
+
+def summary(stack: str, plan: StackPlanView) -> Iterator[str]:
+    """Summarise a plan for the history. Viewers can read it, so the only values are images and counts."""
+    prefix = f"{stack}_"
+
+    def services(change: str) -> list[str]:
+        return [one.name.removeprefix(prefix) for one in plan.services if one.change == change]
+
+    for change in ("created", "adopted"):
+        if names := services(change):
+            yield f"{len(names)} services {change}" if len(names) > NAMES_MAX else f"{', '.join(names)} {change}"
+    yield from (f"{name} removed" for name in services("removed"))
+    yield from (
+        f"{one.kind} {one.name.removeprefix(prefix)} rotated" for one in plan.objects if one.change == "rotated"
+    )
+    for service in plan.services:
+        yield from _service_summary(service.name.removeprefix(prefix), service)
+    yield from (f"{name} orphaned" for name in services("orphaned"))
+
+
+def _service_summary(name: str, service: ServicePlanView) -> Iterator[str]:
+    others = []
+    for one in service.fields:
+        if one.field == "Image":
+            yield image_change(name, one.old, one.new)
+        elif one.field in ("Replicas", "Count") and one.change == "changed":
+            yield f"{name}.Replicas {one.old} -> {one.new}"
+        else:
+            others.append(one.field.partition(".")[0])
+    if others:
+        yield f"{name}: {', '.join(dict.fromkeys(others))} changed"

@@ -1,0 +1,96 @@
+"""The workloads of a stack: those that it should have, and those that it has."""
+
+from collections.abc import Mapping
+
+from skep.controller.aside import aside
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import adopts, current_deploy, stack_of
+from skep.controller.repository.workload_index import stack_term
+from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
+from skep.model.text_cache import while_kept
+from skep.model.views import KeyView
+from skep.planner.stacks.deploy import ServiceFacts
+from skep.planner.stacks.objects import with_deployed_names
+from skep.specs.stack_service import workload_of
+from skep.store.documents import SpecDocument, spec_of
+
+
+def workloads_of(stack: StackSpec, cluster: str) -> tuple[WorkloadSpec, ...]:
+    """The workload of each service, in order. They refer to the deployed versions of configs and secrets."""
+    services = (with_deployed_names(service, stack.contents) for service in stack.contents.services)
+    return tuple(workload_of(service, stack.name, cluster, stack.resolve_image) for service in services)
+
+
+@while_kept
+def wanted_workloads(text: bytes, cluster: str) -> Mapping[str, WorkloadSpec]:
+    """The workloads of a stored stack, by service."""
+    stack = stack_of(text)
+    return dict(zip((one.name for one in stack.contents.services), workloads_of(stack, cluster), strict=True))
+
+
+def workload_key(stack: str, service: str) -> Key:
+    """The key of a service's workload."""
+    return Key(Kind.WORKLOAD, f"{stack}_{service}")
+
+
+def is_kept(workload: SpecDocument) -> bool:
+    """Whether a rollback of its stack leaves this workload as it is."""
+    spec = None if workload.removed or workload.fault else spec_of(workload.spec)
+    return isinstance(spec, WorkloadSpec) and spec.stack is not None and spec.stack.options.rollback == "keep"
+
+
+class OwnedWorkloads:
+    """Finds the stored workloads of a stack."""
+
+    def __init__(self, catalog: SpecCatalog) -> None:
+        self._catalog = catalog
+
+    async def of(self, stack: str) -> Mapping[str, SpecDocument]:
+        """The stack's workloads, by service."""
+        owned = await self._catalog.workloads_with([stack_term(stack)])
+        return {one.key.name.removeprefix(f"{stack}_"): one for one in owned if one.owner and one.owner.stack == stack}
+
+    async def facts(
+        self, stack: SpecDocument, cluster: str, owned: Mapping[str, SpecDocument], views: Mapping[str, KeyView]
+    ) -> tuple[ServiceFacts, ...]:
+        """The planner's input for each declared or owned service. `views` go by workload name."""
+        wanted = {} if stack.removed else await aside([stack.spec], lambda: wanted_workloads(stack.spec, cluster))
+        dependencies = {one.name: one.depends_on for one in stack_of(stack.spec).contents.services}
+        facts = []
+        for name in sorted({*wanted, *owned}):
+            stored = owned.get(name)
+            spec = wanted.get(name) or spec_of(owned[name].spec)
+            assert isinstance(spec, WorkloadSpec)
+            generation = stored.owner.generation if stored and stored.owner else 0
+            if stored and current_deploy(stack).restores and is_kept(stored):
+                generation = stack.generation  # Writing it again would retry a failed job.
+            facts.append(
+                ServiceFacts(
+                    name,
+                    declared=name in wanted,
+                    depends_on=dependencies.get(name, ()),
+                    view=views.get(spec.name),
+                    generation=generation,
+                    written_s=stored.history[0].when_s if stored and stored.history else 0.0,
+                    created_in=stored.owner.created_in if stored and stored.owner else 0,
+                    claims=_claims(spec),
+                    unchanged=stored is not None and spec_of(stored.spec) == spec,
+                    conflict="" if stored else _conflict(stack, await self._catalog.get(spec.key)),
+                )
+            )
+        return tuple(facts)
+
+
+def _claims(spec: WorkloadSpec) -> frozenset[str]:
+    ports = (f"port {port.published}/{port.protocol}" for port in spec.ports if port.published)
+    volumes = (f"volume {mount.source}" for mount in spec.mounts if mount.source and not mount.read_only)
+    return frozenset((*ports, *volumes))
+
+
+def _conflict(stack: SpecDocument, other: SpecDocument | None) -> str:
+    if other is None or other.removed:
+        return ""
+    if other.owner:
+        is_own = other.owner.stack == stack.key.name
+        return "" if is_own else f"{other.key} belongs to stack {other.owner.stack}. Rename the service"
+    return "" if adopts(stack) else f"{other.key} already exists. Delete it, or deploy the stack with --adopt"

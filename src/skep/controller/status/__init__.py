@@ -1,0 +1,1 @@
+"""Read-only views of objects, replicas, history and problems."""

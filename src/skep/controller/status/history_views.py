@@ -1,0 +1,123 @@
+"""Describes each kept revision of an object: its changes, its result, and whether a rollback can restore it."""
+
+import math
+from collections.abc import Callable, Iterator
+
+from skep.controller.repository.revisions import (
+    changes,
+    complete_generations,
+    has_stopped,
+    image_change,
+    same_but_for_count,
+    shown_spec,
+)
+from skep.controller.repository.stack_history import current_deploy, differs, since_deletion
+from skep.model.spec import Kind, WorkloadSpec
+from skep.model.state import Deploy, Record, Revision
+from skep.model.views import RevisionView
+from skep.specs.hidden_values import NO_VALUES, HiddenValues
+from skep.store.documents import SpecDocument, is_readable, spec_of
+
+
+def history_view(
+    document: SpecDocument, record: Record, hide: Callable[[str], str] | None = None, values: HiddenValues = NO_VALUES
+) -> tuple[RevisionView, ...]:
+    """Return the kept revisions, newest first. `hide` masks sensitive values with a keyed hash (W48).
+
+    Texts that contain one of `values` are sensitive too.
+    """
+    history, is_stack = document.history, document.key.kind is Kind.STACK
+
+    def view(newer: Revision | None, revision: Revision, before: Revision | None) -> RevisionView:
+        result = _deploy_result(document, revision) if is_stack else _rollout_result(document, revision, newer, record)
+        changed = (
+            _deploy_changes(before, revision)
+            if is_stack
+            else _changed(before, revision, values, hidden=hide is not None)
+        )
+        return RevisionView(
+            revision.generation,
+            revision.who,
+            revision.when_s,
+            revision.removed,
+            shown_spec(revision.spec, hide, values),
+            "" if revision.why in changed else revision.why,
+            changed,
+            revision.automatic,
+            "" if revision.removed else result,
+            _image(revision) if document.key.kind is Kind.WORKLOAD else "",
+            newer is not None and _is_restorable(document, revision),
+        )
+
+    return tuple(map(view, (None, *history), history, (*history[1:], None)))
+
+
+def _image(revision: Revision) -> str:
+    spec = spec_of(revision.spec) if is_readable(revision.spec) else None
+    return spec.image if isinstance(spec, WorkloadSpec) else ""
+
+
+def _is_restorable(document: SpecDocument, revision: Revision) -> bool:
+    if document.removed or document.fault or document.owner or revision.removed or not is_readable(revision.spec):
+        return False
+    if document.key.kind is not Kind.STACK:
+        return not same_but_for_count(revision.spec, document.spec)
+    deploy = current_deploy(document)
+    is_other = not deploy.succeeded or differs(revision, document, deploy.images)
+    return is_other and revision in since_deletion(document)
+
+
+def _changed(before: Revision | None, revision: Revision, values: HiddenValues, *, hidden: bool) -> tuple[str, ...]:
+    if revision.removed or before is None or before.removed:
+        return ()
+    return changes(before.spec, revision.spec, hidden=hidden, others=values)
+
+
+def _deploy_result(document: SpecDocument, revision: Revision) -> str:
+    deploy = revision.deploy or Deploy()
+    if deploy.succeeded or deploy.failed:
+        return "succeeded" if deploy.succeeded and not deploy.failed_later else "failed"
+    return _unfinished(document, revision)
+
+
+def _rollout_result(document: SpecDocument, revision: Revision, newer: Revision | None, record: Record) -> str:
+    """A generation that is missing between two kept revisions changed only the count."""
+    if revision.deploy and revision.deploy.failed:
+        return "failed"
+    complete, end = complete_generations(record), newer.generation if newer else math.inf
+    if any(revision.generation <= generation < end for generation in complete):
+        return "succeeded"
+    if (newer.automatic or revision.generation in record.failed) if newer else _has_stopped(document, record):
+        return "failed"
+    is_forgotten = newer and revision.generation < min(complete, default=math.inf)
+    return "" if is_forgotten else _unfinished(document, revision)
+
+
+def _has_stopped(document: SpecDocument, record: Record) -> bool:
+    """Whether skep has given up on the newest generation."""
+    if document.paused:
+        return document.paused.automatic
+    return record.observed_generation == document.generation and has_stopped(record.conditions)
+
+
+def _unfinished(document: SpecDocument, revision: Revision) -> str:
+    if revision.generation < document.generation:
+        return "incomplete"
+    return "paused" if document.paused else "deploying"
+
+
+def _deploy_changes(before: Revision | None, revision: Revision) -> tuple[str, ...]:
+    deploy = revision.deploy or Deploy()
+    failed = (f"{name} failed after the deploy" for name in deploy.failed_later)
+    if deploy.restores:
+        return (*failed, f"rollback to generation {deploy.restores}")
+    return tuple(dict.fromkeys((*failed, *deploy.changes, *(_moved_tags(before, revision) if before else ()))))
+
+
+def _moved_tags(before: Revision, revision: Revision) -> Iterator[str]:
+    """Describe the services of a stack whose unchanged tag has resolved to another image."""
+    earlier = {(one.service, one.image_spec): one.identity for one in before.deploy.images} if before.deploy else {}
+    for one in revision.deploy.images if revision.deploy else ():
+        old = earlier.get((one.service, one.image_spec), one.identity)
+        if old != one.identity:
+            yield image_change(one.service, f"@{old}", f"@{one.identity}")

@@ -1,0 +1,361 @@
+"""Keeps the overview and its problems up to date, for all watchers at once and for the event log.
+
+An update summarises only the objects that have changed. It uses the last reconciles and the last readings of the
+clusters, so it never waits for an engine.
+"""
+
+import asyncio
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from typing import TypeVar
+
+from skep.controller.loop.reconciler import LastReconcile
+from skep.controller.repository.specs import EventLog
+from skep.controller.status.overview.feed import Feed
+from skep.controller.status.overview.nodes import cluster_nodes, cluster_summary, group_nodes
+from skep.controller.status.overview.objects import ObjectSummary, summarise, tasks_of
+from skep.controller.status.overview.problem_events import ProblemEvents
+from skep.controller.status.overview.readers import ClusterReader, RunningTasks, Sources
+from skep.controller.status.overview.replicas import DOWN, ObjectState, replicas_of
+from skep.controller.status.replica_views import Now
+from skep.controller.status.views import Changes
+from skep.model.errors import SkepError
+from skep.model.leadership import LIVES_ELSEWHERE
+from skep.model.overview import Attention, ClusterSummary, NodeSummary, Overview, ProblemView
+from skep.model.spec import Key, Kind
+from skep.model.state import Role
+from skep.planner.explain.problems import (
+    Causes,
+    Incident,
+    NodeFacts,
+    Symptom,
+    aged,
+    by_urgency,
+    can_become_overdue,
+    node_problem,
+)
+from skep.ports import Store
+from skep.store.documents import PROBLEMS_PATH, ReportedProblems, decode, encode
+from skep.system.logs import log
+
+WATCHED_DELAY_S = 0.05
+"""How long changes are collected before an update for watchers."""
+
+REST_FACTOR, REST_MAX_S = 20, 10.0
+"""Without watchers, the pause after an update is this many times its length, so that reconciles keep their speed."""
+
+TICK_S = 1.0
+"""Interval of updates while time alone can change a problem or end a watch."""
+
+WATCH_S = 15.0
+"""A request for the overview counts as watching for this long."""
+
+FIRST_READING_S = 0.5
+"""How long the first watcher waits for the reservations."""
+
+SLICE_S = 0.004
+"""An update yields to the event loop after this much work."""
+
+T = TypeVar("T")
+
+
+class Monitor:
+    """`state_of` returns None for an object that is gone. `wake` schedules a reconcile."""
+
+    def __init__(
+        self,
+        sources: Sources,
+        changes: Changes,
+        event_log: EventLog,
+        state_of: Callable[[Key], Awaitable[ObjectState | None]],
+        seen: Callable[[Key], LastReconcile | None],
+        wake: Callable[[Key], None],
+    ) -> None:
+        self._sources, self._changes, self._event_log, self._clock = sources, changes, event_log, sources.clock
+        self._state_of, self._seen, self._wake = state_of, seen, wake
+        self._feed, self._events = Feed(f"{int(self._clock.wall_s() * 1000):x}"), ProblemEvents()
+        self._updating = asyncio.Lock()
+        self._watched_until_s, self._rest_s = -math.inf, TICK_S
+        self._readers: dict[str, ClusterReader] = {}
+        self._initial: Iterable[Key] = ()
+        self._is_passive = False
+        self._readings: object = None
+        self._groups: dict[Key, ObjectState] = {}
+        self._objects: dict[Key, ObjectSummary] = {}
+        self._troubled: dict[Key, ObjectSummary] = {}
+        self._clusters: list[ClusterSummary] = []
+        self._nodes: dict[str, NodeSummary] = {}
+        self._node_problems: list[Incident] = []
+        self._incidents: list[Incident] = []
+        self._problems: dict[str, ProblemView] = {}
+        self._failing: set[Key | str] = set()
+
+    # --- Requests
+
+    async def problems(self) -> tuple[ProblemView, ...]:
+        """Return the current problems, most urgent first. If the update fails, return the last known ones."""
+        await self._update_all()
+        return by_urgency(self._problems.values())
+
+    async def overview(self, since: str, wait_s: float) -> Overview:
+        """Return the changes after the version `since`, or else a snapshot. Waits up to `wait_s` for a change."""
+        was_watched = self._is_watched()
+        self._watched_until_s = max(self._watched_until_s, self._clock.monotonic_s() + wait_s + WATCH_S)
+        if not was_watched:
+            self._apply_watch()
+            self._changes.set_due()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(FIRST_READING_S):
+                    for reader in list(self._readers.values()):
+                        await reader.complete.wait()
+        if not was_watched or not since or self._is_passive:
+            await self._update_all()
+        await self._feed.wait(since, wait_s)
+        return self._feed.since(since, self._clock.wall_s())
+
+    def expect(self, keys: Iterable[Key]) -> None:
+        """Queue new, changed or deleted objects for the next request, in a monitor that does not `run`."""
+        self._is_passive = True
+        self._changes.keys.update(dict.fromkeys(keys))
+
+    async def _update_all(self) -> None:
+        """Include the objects that were not reconciled since the start. Background updates wait for that."""
+        self._changes.keys.update({key: None for key in self._initial if key not in self._objects})
+        self._initial = ()
+        await self._update()
+
+    def _is_watched(self) -> bool:
+        return self._clock.monotonic_s() < self._watched_until_s
+
+    def _apply_watch(self) -> None:
+        self._changes.delay_s = WATCHED_DELAY_S if self._is_watched() else self._rest_s
+        for reader in self._readers.values():
+            reader.set_watched(self._is_watched())
+
+    # --- Background work
+
+    async def run(self, keys: Iterable[Key], store: Store) -> None:
+        """Start with the existing `keys`, and update after each change. A failure must not stop the controller."""
+        self._initial = keys
+        self._apply_watch()
+        with self._isolated("stored problems"):
+            if stored := await store.get(PROBLEMS_PATH):
+                self._events.restore(decode(ReportedProblems, stored.value), self._clock.monotonic_s())
+        async with asyncio.TaskGroup() as group:
+            tasks: dict[str, asyncio.Task[None]] = {}
+            while True:
+                self._changes.due.clear()
+                began_s = self._clock.monotonic_s()
+                with self._isolated("background work"):
+                    await self._follow_clusters(group, tasks)
+                    await self._check_unchanged()
+                    await self._update()
+                    await self._record_events(store)
+                await self._rest(self._clock.monotonic_s() - began_s)
+
+    @contextmanager
+    def _isolated(self, part: Key | str) -> Iterator[None]:
+        """Keep a failure from stopping the other parts. It is logged once, until the part succeeds again."""
+        try:
+            yield
+        except Exception as error:
+            if part not in self._failing:
+                report = log.warning if isinstance(error, SkepError) else log.exception
+                report("cannot update the overview", part=str(part), error=str(error))
+            self._failing.add(part)
+        else:
+            self._failing.discard(part)
+
+    async def _rest(self, took_s: float) -> None:
+        """Wait for the next change, or until time alone may have changed something."""
+        await self._clock.sleep(min(TICK_S, took_s))
+        self._rest_s = TICK_S if self._is_watched() else min(REST_MAX_S, max(TICK_S, REST_FACTOR * took_s))
+        self._apply_watch()
+        if not self._is_watched():
+            self._poll_failed_nodes()
+        is_moving = self._events.pending or any(map(can_become_overdue, self._problems.values()))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._rest_s if is_moving or self._is_watched() else None):
+                await self._changes.due.wait()
+
+    def _poll_failed_nodes(self) -> None:
+        """Read the clusters whose nodes are being repaired, because events about nodes can be lost."""
+        failed = {incident.node.id for incident in self._node_problems}
+        for incident in self._incidents:
+            reader = self._readers.get(incident.node.cluster)
+            if reader and incident.node.id in failed and incident.problem.attention is Attention.UNDER_WAY:
+                reader.read_soon()
+
+    async def _follow_clusters(self, group: asyncio.TaskGroup, tasks: dict[str, asyncio.Task[None]]) -> None:
+        """Keep one reader running for each cluster."""
+        names = await self._sources.clusters.names()
+        for name in tasks.keys() - names:
+            tasks.pop(name).cancel()
+            del self._readers[name]
+        for name in names:
+            if name not in tasks:
+                self._readers[name] = ClusterReader(name, self._sources, self._changes.schedule, self._wake_outdated)
+                tasks[name] = group.create_task(self._readers[name].run(), name=f"read {name}")
+        self._apply_watch()
+
+    def cluster_changed(self, name: str) -> None:
+        """Read a cluster again, after an event about its nodes or engines."""
+        if name in self._readers:
+            self._readers[name].read_soon()
+        self._changes.schedule()
+
+    async def _wake_outdated(self, cluster: str, running: RunningTasks) -> None:
+        """Reconcile the services whose tasks have changed, instead of waiting for the resync."""
+        async for key, summary in self._paced(list(self._objects.items())):
+            if summary.cluster == cluster and (tasks := tasks_of(self._seen(key))):
+                known = {task.id for task in tasks if task.runs}
+                if known != running.get(tasks[0].service_id, set()):
+                    self._wake(key)
+
+    async def _check_unchanged(self) -> None:
+        """A reconcile that found the same counts may have found other tasks."""
+        keys, self._changes.rechecked = self._changes.rechecked, {}
+        async for key in self._paced(keys):
+            if key in self._failing:
+                self._changes.keys[key] = None
+            elif summary := self._objects.get(key):
+                tasks = tasks_of(self._seen(key))
+                if summary.symptom or tasks != summary.tasks:
+                    self._changes.keys[key] = None
+                summary.tasks = tasks
+
+    async def _record_events(self, store: Store) -> None:
+        groups = {incident.node.id: incident.node.group for incident in self._incidents}
+        self._events.end_holds(
+            key.name for key, one in self._groups.items() if one.seen and LIVES_ELSEWHERE not in one.seen.observed.why
+        )
+        if events := self._events.due(self._problems, groups, self._clock.monotonic_s()):
+            for event in events:
+                self._event_log.report(event.key, event.reason, event.message)
+            await self._event_log.flush()
+            await store.put(PROBLEMS_PATH, encode(self._events.reported()))
+
+    async def _paced(self, items: Iterable[T]) -> AsyncIterator[T]:
+        """Iterate, and let other tasks run after each slice of work."""
+        until_s = self._clock.monotonic_s() + SLICE_S
+        for item in items:
+            yield item
+            if self._clock.monotonic_s() >= until_s:
+                await asyncio.sleep(0)
+                until_s = self._clock.monotonic_s() + SLICE_S
+
+    # --- Updates
+
+    async def _update(self) -> None:
+        """Publish a new version. A key stays queued until its turn, so a cancelled request loses no change."""
+        async with self._updating:
+            with self._isolated("nodes"):
+                await self._update_objects(Kind.GROUP)
+                await self._update_nodes()
+            with self._isolated("problems"):
+                await self._update_objects(Kind.WORKLOAD)
+                await self._update_objects(Kind.STACK)
+                await self._update_problems()
+            self._feed.publish()
+
+    def _now(self) -> Now:
+        return Now(self._clock.monotonic_s(), self._clock.wall_s())
+
+    async def _update_objects(self, kind: Kind) -> None:
+        """An object whose update fails keeps its summary until its next reconcile."""
+        keys = [key for key in self._changes.keys if key.kind is kind]
+        clusters = await self._sources.clusters.names() if keys else ()
+        async for key in self._paced(keys):
+            with self._isolated(key):
+                await self._update_object(key, clusters)
+
+    async def _update_object(self, key: Key, clusters: tuple[str, ...]) -> None:
+        del self._changes.keys[key]
+        try:
+            state = await self._state_of(key)
+            replicas = [one async for one in self._paced(replicas_of(state, self._nodes, self._now()) if state else ())]
+        except asyncio.CancelledError:
+            self._changes.keys[key] = None
+            raise
+        old, new = self._objects.get(key) or ObjectSummary(), ObjectSummary()
+        if state is not None:
+            new = summarise(state, old, replicas, state.view.cluster in clusters, self._now())
+        _put(self._objects, key, new if state else None)
+        _put(self._troubled, key, new if new.symptom or new.side_problems else None)
+        if key.kind is Kind.GROUP:
+            _put(self._groups, key, state)
+            self._readings = None
+        if (new.machines, new.is_unreachable) != (old.machines, old.is_unreachable):
+            self.cluster_changed(new.cluster)
+        self._feed.stage("groups", old.groups, new.groups)
+        self._feed.stage("services", old.services, new.services)
+        self._feed.stage("replicas", old.replicas, new.replicas)
+
+    async def _update_nodes(self) -> None:
+        readers = list(self._readers.values())
+        readings = [(r.name, r.kind, r.sight, r.nodes, r.reserved, r.used) for r in readers]
+        if readings != self._readings:
+            facts = await self._node_facts(readers)
+            nodes = {id: one.node for id, one in facts.items()}
+            await self._queue_services_on({id for id, _, _ in _appearance(nodes) ^ _appearance(self._nodes)})
+            self._feed.stage("nodes", self._nodes.values(), nodes.values())
+            self._node_problems = [Incident(f.node, problem) for f in facts.values() if (problem := node_problem(f))]
+            self._nodes, self._readings = nodes, readings
+        clusters = [cluster_summary(reader, self._nodes) for reader in readers]
+        self._feed.stage("clusters", self._clusters, clusters)
+        self._clusters = clusters
+
+    async def _node_facts(self, readers: Iterable[ClusterReader]) -> dict[str, NodeFacts]:
+        facts: dict[str, NodeFacts] = {}
+        before: dict[str, list[NodeSummary]] = {}
+        for node in self._nodes.values():
+            before.setdefault(node.group, []).append(node)
+        for reader in readers:
+            async for one in self._paced(cluster_nodes(reader, self._sources.static, self._now())):
+                facts[one.node.id] = one
+        for key, group in self._groups.items():
+            async for one in self._paced(group_nodes(group, facts, before.get(key.name, ()), self._now())):
+                facts[one.node.id] = one
+        return facts
+
+    async def _queue_services_on(self, nodes: set[str]) -> None:
+        async for key, summary in self._paced(self._objects.items() if nodes else ()):
+            if any(replica.node in nodes for replica in summary.replicas):
+                self._changes.keys[key] = None
+
+    async def _update_problems(self) -> None:
+        wall_s = self._clock.wall_s()
+        deleted = {g.view.cluster for g in self._groups.values() if g.view.removed and g.view.role == Role.MANAGER}
+        outages = [cluster for cluster in self._clusters if cluster.stale and cluster.id not in deleted]
+        earlier = [one for one in self._incidents if one.node.cluster in ("", *self._readers)]
+        other_swarms = {name: reader.other_swarm() for name, reader in self._readers.items()}
+        causes = Causes(outages, self._node_problems, earlier, wall_s, other_swarms)
+        found: list[ProblemView] = []
+        async for summary in self._paced(sorted(self._troubled.values(), key=lambda summary: not summary.groups)):
+            found += summary.side_problems
+            if summary.symptom:
+                causes.add(summary.symptom)
+        stale = {cluster.id for cluster in outages}
+        async for key, summary in self._paced(self._objects.items() if stale else ()):
+            if summary.cluster in stale and not summary.symptom:
+                causes.add(Symptom(key.kind, key.name, summary.cluster, None))
+        found += causes.problems()
+        problems = {p.id: aged(p, self._previous(p), wall_s) async for p in self._paced(found)}
+        self._feed.stage("problems", self._problems.values(), problems.values())
+        self._problems, self._incidents = problems, causes.incidents()
+
+    def _previous(self, problem: ProblemView) -> ProblemView | None:
+        return self._events.before_restart(problem) or self._problems.get(problem.id)
+
+
+def _put(values: dict[Key, T], key: Key, value: T | None) -> None:
+    if value is None:
+        values.pop(key, None)
+    else:
+        values[key] = value
+
+
+def _appearance(nodes: Mapping[str, NodeSummary]) -> set[tuple[str, str, bool]]:
+    """The facts about nodes that affect the names and states of their replicas."""
+    return {(node.id, node.name, node.state in DOWN) for node in nodes.values()}

@@ -1,0 +1,182 @@
+"""Summarises one object from its last reconcile: its counts and its problems."""
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+
+from skep.controller.loop.reconciler import LastReconcile, failure_response
+from skep.controller.status.overview.releases import is_scaling, restored_by_rollback, undoable_release
+from skep.controller.status.overview.replicas import UP, ObjectState, ReplicaFacts, step_of, unplaced, wall_time_s
+from skep.controller.status.replica_views import Now, outlook_of
+from skep.controller.workloads.backend import NowhereActuator
+from skep.controller.workloads.swarm.backend import ServiceActuator
+from skep.model.engine import Task
+from skep.model.images import same_image
+from skep.model.overview import (
+    Attention,
+    GroupSummary,
+    ProblemView,
+    ReplicaState,
+    ReplicaSummary,
+    ServiceSummary,
+)
+from skep.model.spec import GroupSpec, Kind, WorkloadSpec
+from skep.model.state import EVERYTHING, ConditionType, Life, Member
+from skep.planner.explain.object_problems import NO_STEP, ObjectFacts, Shortfall, Step, object_problems
+from skep.planner.explain.problems import Symptom
+from skep.planner.members import LASTING_MAX_S, take
+from skep.store.documents import spec_of
+
+
+@dataclass(slots=True)
+class ObjectSummary:
+    """An object's share of the overview.
+
+    machines: the ID of each machine, and whether it is healthy.
+    tasks: those from which the replicas were derived.
+    """
+
+    cluster: str = ""
+    is_unreachable: bool = False
+    generation: int = 0
+    machines: tuple[tuple[str, bool], ...] = ()
+    groups: tuple[GroupSummary, ...] = ()
+    services: tuple[ServiceSummary, ...] = ()
+    replicas: tuple[ReplicaSummary, ...] = ()
+    symptom: Symptom | None = None
+    side_problems: tuple[ProblemView, ...] = ()
+    tasks: Sequence[Task] = field(default=(), repr=False)
+
+
+def tasks_of(seen: LastReconcile | None) -> Sequence[Task]:
+    """Return the tasks that a reconcile observed. Only services have any."""
+    return seen.actuator.tasks if seen and isinstance(seen.actuator, ServiceActuator) else ()
+
+
+def summarise(
+    state: ObjectState, before: ObjectSummary, replicas: list[ReplicaFacts], has_cluster: bool, now: Now
+) -> ObjectSummary:
+    """Summarise an object. While its members cannot be listed, it keeps the replicas and counts of `before`."""
+    view, seen, spec = state.view, state.seen, spec_of(state.document.spec)
+    summary = ObjectSummary(view.cluster, bool(seen and seen.observed.silent), view.generation, tasks=tasks_of(seen))
+    shortfalls: tuple[Shortfall, ...] = ()
+    is_unlisted = view.kind != Kind.STACK and (seen is None or EVERYTHING in seen.observed.silent)
+    if isinstance(spec, GroupSpec):
+        summary.groups = (GroupSummary(view.name, view.cluster, view.role, view.desired, view.ready),)
+        summary.machines = tuple((m.id, m.healthy) for m in seen.observed.members) if seen else ()
+        shortfalls = tuple(_missing_machines(state, now))
+    elif isinstance(spec, WorkloadSpec) and is_unlisted and before.services:
+        service, known = _service(state, spec, before.replicas), before.services[0]
+        desired = known.desired if spec.mode == "global" else service.desired
+        summary.services, summary.replicas = (replace(service, desired=desired, ready=known.ready),), before.replicas
+    elif isinstance(spec, WorkloadSpec):
+        replicas = replicas + unplaced(
+            view, spec, replicas, ReplicaState.UNKNOWN if is_unlisted else ReplicaState.WAITING
+        )
+        summary.replicas = tuple(replica.summary for replica in replicas)
+        summary.services = (_service(state, spec, summary.replicas),)
+        shortfalls = _shortfalls(replicas, before)
+    problems = object_problems(_facts(state, shortfalls, has_cluster, now))
+    main = next((problem for problem in problems if problem.id == view.key), None)
+    summary.side_problems = tuple(problem for problem in problems if problem is not main)
+    last = before.symptom.problem if before.symptom else None
+    if is_unlisted and last and last.attention is Attention.NEEDS_YOU and summary.generation == before.generation:
+        summary.symptom = before.symptom  # an outage does not end a crash loop
+    elif main or shortfalls:
+        summary.symptom = Symptom(view.kind, view.name, view.cluster, main, shortfalls)
+    return summary
+
+
+def _service(state: ObjectState, spec: WorkloadSpec, replicas: Sequence[ReplicaSummary]) -> ServiceSummary:
+    view, previous = state.view, state.record.settled_image_spec
+    has_old = not same_image(previous, view.image) and any(replica.state is ReplicaState.OLD for replica in replicas)
+    return ServiceSummary(
+        id=view.name,
+        cluster=view.cluster,
+        image=view.image,
+        mode="job" if spec.restart.once else spec.mode,
+        desired=view.desired,
+        ready=view.ready if spec.restart.once else sum(replica.state in UP for replica in replicas),
+        generation=view.generation,
+        previous_image=previous if has_old else "",
+        stack=view.stack,
+    )
+
+
+# --- Facts for problems
+
+
+def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: bool, now: Now) -> ObjectFacts:
+    document, record, seen = state.document, state.record, state.seen
+    retries = [failure.retry_s for failure in record.ledger.failures if failure.retry_s > now.monotonic_s]
+    unchanged_s = seen.rested_s + now.monotonic_s - seen.at_s if seen else 0.0
+    is_homeless = document.key.kind is not Kind.GROUP and not has_cluster
+    is_crashing = any(condition.type is ConditionType.CRASH_LOOPING for condition in state.view.conditions)
+    return ObjectFacts(
+        view=state.view,
+        notes=seen.plan.notes if seen else (),
+        has_sick_holder=seen is not None and any(one.volumes and not one.healthy for one in seen.observed.members),
+        shortfalls=shortfalls,
+        changed_s=document.history[0].when_s if document.history else 0.0,
+        paused_s=document.paused.when_s if document.paused else 0.0,
+        retry_s=wall_time_s(min(retries, default=0.0), now),
+        deadline=_deadline(state, now),
+        blocked=(is_homeless and (seen is not None or document.key.kind is Kind.STACK))
+        or bool(seen and _awaits_user(seen)),
+        stable=bool(seen and all(m.well_s + unchanged_s >= LASTING_MAX_S for m in seen.observed.members if m.healthy)),
+        vanished=record.vanished == document.generation,
+        can_roll_back=0 < record.settled < document.generation and restored_by_rollback(state) is not None,
+        scaling=is_scaling(state),
+        release=undoable_release(state) if is_crashing else None,
+        volume_trouble=seen.desired.volume_trouble if seen else None,
+    )
+
+
+def _awaits_user(seen: LastReconcile) -> bool:
+    return seen.desired.blocked or seen.differs_from_backup or isinstance(seen.actuator, NowhereActuator)
+
+
+def _deadline(state: ObjectState, now: Now) -> Step:
+    """Return skep's response to a rollout that misses its progress deadline (W46, W47)."""
+    seen, ledger = state.seen, state.record.ledger
+    if seen is None or not seen.desired.limits.failure_action or not (ledger.progress and ledger.progress.to_replace):
+        return NO_STEP
+    left_s = take(seen.desired, seen.observed, ledger).late_in_s(seen.at_s)
+    response = failure_response(state.document, state.record, seen.desired)
+    if left_s == math.inf or not response:
+        return NO_STEP
+    action = f"rolls back to generation {state.record.settled}" if response == "rollback" else "pauses the rollout"
+    return Step(f"without progress, skep {action}", wall_time_s(seen.at_s + left_s, now))
+
+
+def _missing_machines(state: ObjectState, now: Now) -> Iterator[Shortfall]:
+    if state.seen is None or state.view.converged:
+        return
+    forecast = outlook_of(state.seen, state.record.ledger, now)
+    for member in state.seen.observed.members:
+        if member.life in (Life.RUNNING, Life.PENDING) and not member.healthy and not state.view.removed:
+            name = machine_name(member)
+            yield Shortfall(name, step=Step(f"skep waits for {name} to become healthy"))
+    for opening in forecast.openings:
+        name = opening.slot or "a machine"
+        yield Shortfall(name, step=step_of(name, opening.next, now), error=opening.next.error)
+
+
+def machine_name(member: Member) -> str:
+    """Return the machine's host name, or else its logical ID or ID."""
+    return (member.node.hostname if member.node else "") or member.slot or member.id
+
+
+def _shortfalls(replicas: Sequence[ReplicaFacts], before: ObjectSummary) -> tuple[Shortfall, ...]:
+    """List the replicas that are not up. Their origin is remembered, because a lost node's containers vanish."""
+    short = [replica for replica in replicas if replica.summary.state not in UP]
+    if not short:
+        return ()
+    origins = {replica.id: replica.node for replica in before.replicas if replica.state in UP}
+    origins |= {one.name: one.origin for one in before.symptom.shortfalls} if before.symptom else {}
+    return tuple(
+        Shortfall(
+            r.summary.id, r.summary.node, origins.get(r.summary.id) or r.origin, r.step, r.summary.error, r.outdated
+        )
+        for r in short
+    )

@@ -1,0 +1,273 @@
+"""Reads the data that reconciles do not provide: a cluster's nodes, and their reserved and used CPU and memory.
+
+Requests never wait for a slow engine: they get the last reading. Reservations and use are read only for watchers.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import SILENT_MAX_PERCENT, StaticClusters
+from skep.controller.workloads.backend import CONTAINERS
+from skep.controller.workloads.swarm.status import ENDED
+from skep.model.engine import LIVE, NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Container, Node
+from skep.model.errors import NotFoundError, NotReadyError, SkepError, UnavailableError
+from skep.model.json import object_at
+from skep.planner.render.container_spec import SHARES_OF_A_CORE
+from skep.ports import Clock, Engine, InspectsContainers, MeasuresContainers, can
+from skep.system.logs import log
+
+POLL_S = 1.0
+"""Shortest pause between readings for watchers. A Swarm has no events for its tasks."""
+
+SLOW_POLL_S = 5.0
+"""Shortest pause between measurements of use, listings of plain Engines, and retries without watchers."""
+
+REST_FACTOR = 4
+"""A pause is at least this many times as long as the reading before it, so large clusters are read less often."""
+
+ANSWER_S = 3.0
+"""A cluster that has not responded within this time is stale. Its response is still awaited."""
+
+NODES_PER_LISTING = 20
+"""Tasks are listed for this many nodes at a time. Decoding 30,000 at once would block the event loop."""
+
+NODES_MEASURED, CONTAINERS_MEASURED = 8, 24
+"""Concurrent measurements in a cluster."""
+
+
+def node_id(cluster: str, name: str) -> str:
+    """The overview's ID for a Swarm node's ID or an engine's name. Empty for an empty name."""
+    return f"{cluster}/{name}" if name else ""
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """The dependencies of a reader. `engine_of` returns the engine of a cluster's node."""
+
+    clusters: ClusterRegistry
+    static: StaticClusters
+    engine_of: Callable[[str, Node], Awaitable[Engine]]
+    clock: Clock
+    resync_s: float
+
+
+RunningTasks = Mapping[str, set[str]]
+"""The IDs of the running tasks, by service ID."""
+
+
+class ClusterReader:
+    """The last reading of one cluster. `changed` is called after each reading, and `listed` with a Swarm's tasks."""
+
+    def __init__(
+        self,
+        name: str,
+        sources: Sources,
+        changed: Callable[[], None],
+        listed: Callable[[str, RunningTasks], Awaitable[None]],
+    ) -> None:
+        self.name, self._sources, self._changed, self._listed = name, sources, changed, listed
+        self._clock = sources.clock
+        self.kind = ClusterKind.UNKNOWN
+        self.sight: ClusterSnapshot | None = None
+        self.nodes: Sequence[Node] = ()
+        self.reserved: dict[str, Compute] = {}
+        self.used: dict[str, Compute] = {}
+        self.observed_s, self.error = 0.0, ""
+        self.complete = asyncio.Event()
+        """Set once the reservations have been read for the current watchers, or the cluster is stale."""
+        self._watched, self._due, self._nodes_read = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._reservations: dict[str, dict[str, Compute]] = {}
+
+    def other_swarm(self) -> str:
+        """The ID of another Swarm, if only that one responds."""
+        return self._sources.static.other_swarm(self.name) if self.sight else ""
+
+    def read_soon(self) -> None:
+        self._due.set()
+
+    def set_watched(self, watched: bool) -> None:
+        if watched and not self._watched.is_set():
+            self._watched.set()
+            self._nodes_read.clear()
+            self.read_soon()
+        elif not watched:
+            self._watched.clear()
+            self.complete.clear()
+            self.used = {}
+
+    async def run(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._follow_nodes())
+            group.create_task(self._follow_reservations())
+            group.create_task(self._follow_use())
+
+    async def _timed(self, read: Callable[[], Awaitable[None]]) -> float:
+        """Run one reading, and return the pause that it has earned. A failure must not stop the controller."""
+        began_s = self._clock.monotonic_s()
+        try:
+            await read()
+        except SkepError as error:
+            log.debug("cannot read a cluster", cluster=self.name, error=str(error))
+        except Exception:
+            log.exception("reading a cluster failed with an unexpected error", cluster=self.name)
+        self._changed()
+        return min(self._sources.resync_s, REST_FACTOR * (self._clock.monotonic_s() - began_s))
+
+    # --- Nodes
+
+    async def _follow_nodes(self) -> None:
+        while True:
+            self._due.clear()
+            await self._clock.sleep(min(POLL_S, await self._timed(self._read_nodes)))
+            is_failing = self.error or (self.sight and not all(engine.answers for engine in self.sight.engines))
+            pause_s = POLL_S if self._watched.is_set() else SLOW_POLL_S if is_failing else self._sources.resync_s
+            with suppress(TimeoutError):
+                async with asyncio.timeout(pause_s):
+                    await self._due.wait()
+
+    async def _read_nodes(self) -> None:
+        late = asyncio.get_running_loop().call_later(ANSWER_S, self._mark_late)
+        try:
+            self.kind = await self._kind()
+            if self.kind is ClusterKind.SWARM:
+                self.nodes = await self._list_nodes()
+            elif self.sight is not None:
+                _require_most_engines(self.sight)
+            self.observed_s, self.error = self._clock.wall_s(), ""
+        except SkepError as error:
+            self.error = str(error)
+        finally:
+            late.cancel()
+            self._nodes_read.set()
+
+    def _mark_late(self) -> None:
+        self.error = self.error or f"no response within {ANSWER_S:g} s"
+        self._changed()
+
+    async def _kind(self) -> ClusterKind:
+        """A Swarm that is still being formed is of unknown kind."""
+        if self._sources.static.has(self.name):
+            self.sight = await self._sources.static.sight(self.name)
+            return self.sight.kind
+        self.sight = None
+        try:
+            return ClusterKind.SWARM if (await self._sources.clusters.state(self.name)).id else ClusterKind.UNKNOWN
+        except NotReadyError:
+            return ClusterKind.UNKNOWN
+
+    async def _list_nodes(self) -> Sequence[Node]:
+        """If the usual manager fails, ask another one."""
+        clusters = self._sources.clusters
+        try:
+            return await (await clusters.manager(self.name)).nodes()
+        except UnavailableError:
+            clusters.doubt(self.name)
+            return await (await clusters.manager(self.name)).nodes()
+
+    # --- Reservations
+
+    async def _follow_reservations(self) -> None:
+        while await self._watched.wait() and await self._nodes_read.wait():
+            rest_s = await self._timed(self._read_reservations)
+            self.complete.set()
+            await self._clock.sleep(max(rest_s, SLOW_POLL_S if self.kind in CONTAINERS else POLL_S))
+
+    async def _read_reservations(self) -> None:
+        if self.kind is ClusterKind.SWARM and self.nodes and not self.error:
+            await self._read_tasks()
+        await asyncio.gather(*map(self._read_containers, self._engine_sources()))
+
+    def _engine_sources(self) -> list[str]:
+        return [e.source for e in self.sight.engines if e.answers] if self.sight and self.kind in CONTAINERS else []
+
+    async def _read_tasks(self) -> None:
+        manager, nodes = await self._sources.clusters.manager(self.name), [node.id for node in self.nodes]
+        reserved: dict[str, Compute] = {}
+        running: dict[str, set[str]] = {}
+        for at in range(0, len(nodes), NODES_PER_LISTING):
+            for task in await manager.tasks(
+                {"node": nodes[at : at + NODES_PER_LISTING], "desired-state": sorted(LIVE)}
+            ):
+                if task.state not in ENDED:
+                    reserved[task.node_id] = reserved.get(task.node_id, NO_COMPUTE) + task.reserved
+                if task.runs:
+                    running.setdefault(task.service_id, set()).add(task.id)
+        self.reserved = reserved
+        await self._listed(self.name, running)
+
+    async def _read_containers(self, source: str) -> None:
+        """Sum up an engine's reservations. Listings omit them, so each container is inspected once."""
+        engine, known = self._sources.static.engine(self.name, source), self._reservations.setdefault(source, {})
+        with suppress(SkepError):
+            running = await _running(engine)
+            for container in running:
+                if container.id not in known and self._watched.is_set():
+                    known[container.id] = await _reservation(engine, container.id)
+            self._reservations[source] = {c.id: known[c.id] for c in running if c.id in known}
+            self.reserved = self.reserved | self._sums(source, running, [known.get(c.id, NO_COMPUTE) for c in running])
+
+    def _sums(self, name: str, containers: Sequence[Container], amounts: Sequence[Compute]) -> dict[str, Compute]:
+        """Sum up by node. The manager of a classic Swarm reports the containers of all its nodes."""
+        behind = [node for e in self.sight.engines for node, is_up in e.nodes if is_up] if self.sight else []
+        sums = dict.fromkeys(behind or [name], NO_COMPUTE)
+        for container, amount in zip(containers, amounts, strict=True):
+            sums[container.node or name] = sums.get(container.node or name, NO_COMPUTE) + amount
+        return sums
+
+    # --- Use
+
+    async def _follow_use(self) -> None:
+        while await self._watched.wait() and await self._nodes_read.wait():
+            await self._clock.sleep(max(SLOW_POLL_S, await self._timed(self._read_use)))
+
+    async def _read_use(self) -> None:
+        nodes = {node.id: node for node in self.nodes} if self.kind is ClusterKind.SWARM else {}
+        names, limit = iter([*nodes, *self._engine_sources()]), asyncio.Semaphore(CONTAINERS_MEASURED)
+
+        async def measure_nodes() -> None:
+            for name in names:
+                if self._watched.is_set():
+                    await self._measure(name, nodes.get(name), limit)
+                    await asyncio.sleep(0)
+
+        await asyncio.gather(*(measure_nodes() for _ in range(NODES_MEASURED)))
+
+    async def _measure(self, name: str, node: Node | None, limit: asyncio.Semaphore) -> None:
+        sources, sums = self._sources, {}
+        with suppress(SkepError):
+            engine = await sources.engine_of(self.name, node) if node else sources.static.engine(self.name, name)
+            running = await _running(engine)
+            if can(engine, MeasuresContainers):
+                uses = await asyncio.gather(*map(partial(self._use, engine, limit), running))
+                sums = self._sums(name, running, uses)
+        if self._watched.is_set() and (sums or name in self.used):
+            self.used = {other: use for other, use in self.used.items() if other != name} | sums
+
+    async def _use(self, engine: MeasuresContainers, limit: asyncio.Semaphore, container: Container) -> Compute:
+        async with limit:
+            try:
+                return await engine.container_use(container.id) if self._watched.is_set() else NO_COMPUTE
+            except NotFoundError:
+                return NO_COMPUTE
+
+
+def _require_most_engines(sight: ClusterSnapshot) -> None:
+    """Raise UnavailableError if so many engines are unreachable that skep declares none of them lost (W36)."""
+    errors = [engine.error for engine in sight.engines if engine.error and not engine.answers]
+    if len(errors) * 100 > len(sight.engines) * SILENT_MAX_PERCENT:
+        raise UnavailableError(errors[0])
+
+
+async def _running(engine: Engine) -> list[Container]:
+    return [container for container in await engine.containers({}) if container.state == "running"]
+
+
+async def _reservation(engine: Engine, container: str) -> Compute:
+    origin = await engine.container_origin(container) if can(engine, InspectsContainers) else None
+    config = object_at(origin.container, "HostConfig") if origin else {}
+    shares, memory = (n if isinstance(n := config.get(name), int) else 0 for name in ("CpuShares", "MemoryReservation"))
+    return Compute(shares * 10**9 // SHARES_OF_A_CORE, memory)

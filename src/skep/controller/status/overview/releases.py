@@ -1,0 +1,75 @@
+"""Reads from an object's history whether it is being scaled, and which release a rollback would undo."""
+
+from itertools import takewhile
+
+from skep.controller.repository.image_digests import has_tag_moved
+from skep.controller.repository.revisions import complete_generations, revision_at, revision_to, same_but_for_count
+from skep.controller.repository.stack_history import rollback_target
+from skep.controller.status.overview.replicas import ObjectState
+from skep.controller.workloads.swarm.group_readiness import is_newer
+from skep.model.errors import RefusedError
+from skep.model.spec import GroupSpec, Kind, WorkloadSpec
+from skep.model.state import Revision
+from skep.planner.explain.object_problems import Release
+from skep.store.documents import SpecDocument, is_readable, spec_of
+
+
+def is_scaling(state: ObjectState) -> bool:
+    """Whether the generations after the last complete one have changed the count, and nothing else."""
+    document, record = state.document, state.record
+    if document.key.kind is Kind.STACK or not 0 < record.settled < document.generation or has_tag_moved(record):
+        return False
+    settled, alike = revision_at(document.history, record.settled), _newest_alike(document)
+    return settled in alike and len({_count(one) for one in alike[: alike.index(settled) + 1]}) > 1
+
+
+def _count(revision: Revision) -> int:
+    spec = spec_of(revision.spec)
+    assert isinstance(spec, GroupSpec | WorkloadSpec)
+    return spec.allocation.count if isinstance(spec, GroupSpec) else spec.count
+
+
+def _newest_alike(document: SpecDocument) -> list[Revision]:
+    """The revisions since the template last changed, newest first."""
+    return list(takewhile(lambda revision: _has_template(revision, document), document.history))
+
+
+def _has_template(revision: Revision, document: SpecDocument) -> bool:
+    return not revision.removed and is_readable(revision.spec) and same_but_for_count(revision.spec, document.spec)
+
+
+def restored_by_rollback(state: ObjectState) -> Revision | None:
+    """Return the revision that a rollback would restore, if any. For a stack's service, it is one of the stack."""
+    document = state.stack or state.document
+    if document.fault or document.removed:
+        return None
+    try:
+        if document.key.kind is Kind.STACK:
+            return rollback_target(document, None)
+        return revision_to(document, None, complete_generations(state.record))
+    except RefusedError:
+        return None
+
+
+def undoable_release(state: ObjectState) -> Release | None:
+    """Return the newest release, if it has begun and a rollback would return to an earlier complete one.
+
+    A template that was complete before is not a suspect: undoing a rollback would bring the failed release back.
+    """
+    document, record = state.document, state.record
+    alike, target = _newest_alike(document), restored_by_rollback(state)
+    if not alike or target is None:
+        return None
+    is_new_image = state.stack is not None and has_tag_moved(record)
+    release = alike[0] if is_new_image else alike[-1]
+    earlier = [revision_at(document.history, one) for one in record.complete if one < release.generation]
+    is_known = not is_new_image and any(one and _has_template(one, document) for one in earlier)
+    is_kept = state.stack is not None and not _precedes(target, release, state.stack)
+    if not earlier or is_known or is_kept or record.begun < release.generation:
+        return None
+    return Release(release.generation, release.when_s, complete=not is_newer(document, record))
+
+
+def _precedes(target: Revision, release: Revision, stack: SpecDocument) -> bool:
+    """Whether the stack's revision `target` was already replaced when a service's `release` was deployed."""
+    return any(one.generation > target.generation and one.when_s <= release.when_s for one in stack.history)

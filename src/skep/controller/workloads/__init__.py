@@ -1,0 +1,1 @@
+"""Runs workloads. `backend.py` chooses between `swarm/` and `containers/`."""

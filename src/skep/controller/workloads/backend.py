@@ -1,0 +1,238 @@
+"""The workload backend: uses a service on a Swarm, and containers on plain Engines."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from skep.controller.clusters.registry import Topology
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.loop.backend import Resolved
+from skep.controller.repository.image_digests import pin_restored
+from skep.controller.workloads.containers.backend import ContainerBackend
+from skep.controller.workloads.swarm.backend import ServiceBackend, is_reached
+from skep.model.engine import ClusterKind, ClusterSnapshot
+from skep.model.errors import NotReadyError
+from skep.model.spec import WorkloadSpec
+from skep.model.state import EVERYTHING, Desired, Entry, Life, Member, Observed, Record
+from skep.planner.explain.conditions import is_deletion_done
+from skep.planner.render.docker_limits import endpoint_refusal
+from skep.ports import Advance
+from skep.store.documents import SpecDocument, spec_of
+
+CONTAINERS = frozenset({ClusterKind.ENGINE, ClusterKind.CLASSIC})
+"""Cluster kinds on which skep manages containers directly."""
+
+
+LEFT_POLL_S = 1.0
+"""Polling interval while a workload waits for its predecessor's deletion. No event reports that."""
+
+
+class WorkloadBackend:
+    """Implements `Backend` by delegating each workload according to its cluster's kind."""
+
+    def __init__(
+        self, topology: Topology, book: StaticClusters, services: ServiceBackend, containers: ContainerBackend
+    ) -> None:
+        self._topology, self._book = topology, book
+        self._services, self._containers = services, containers
+
+    async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
+        if await self._begins_elsewhere(document, record):
+            left = await self._resolve_predecessor(document, record, world)
+            if left is not None:
+                return left
+            record = Record(record.key, record.observed_generation, record.conditions)
+        if record.unresolved and record.observed_generation != document.generation:
+            record = replace(record, unresolved=None)
+        resolved = await self._in_place(document, pin_restored(document, record), world)
+        unresolved = resolved.record.unresolved
+        return replace(resolved, desired=replace(resolved.desired, unresolved=unresolved)) if unresolved else resolved
+
+    async def _begins_elsewhere(self, document: SpecDocument, record: Record) -> bool:
+        """Whether the record belongs to a deleted predecessor on another cluster, or another kind of cluster (W22)."""
+        if document.removed or record.made_for not in document.lives:
+            return False
+        if _is_elsewhere(document, record):
+            return True
+        return self._book.has(record.made_in) and bool(
+            _changed(ClusterKind(record.made_on), await self._book.sight(record.made_in))
+        )
+
+    async def _resolve_predecessor(
+        self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]
+    ) -> Resolved | None:
+        """Resolve the deletion of the predecessor's members. Returns None once they are gone."""
+        resolved = await self._in_place(replace(document, removed=True), record, world)
+        # Withhold the new spec, so that the finished deletion does not count as converged.
+        desired = replace(resolved.desired, withheld=True)
+        resolved = replace(resolved, desired=desired, poll_s=LEFT_POLL_S)
+        seen = await resolved.actuator.observe(resolved.desired)
+        if is_deletion_done(seen, record.ledger):
+            return None
+        if _can_be_removed(seen) or (record.ledger.entries and EVERYTHING not in seen.silent):
+            return resolved
+        unknown = Observed(silent=frozenset({EVERYTHING}), why=_waiting_for_predecessor(document, record, seen))
+        return replace(resolved, actuator=NowhereActuator(unknown))
+
+    async def _in_place(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
+        wanted = self._topology.cluster_of(document, world)
+        cluster = record.made_in or wanted
+        if _is_elsewhere(document, record):
+            return _nowhere(document, record, cluster, _elsewhere(record, wanted))
+        if self._book.has(cluster):
+            return await self._on_static(document, record, world, await self._book.sight(cluster))
+        if record.made_on in CONTAINERS or (record.made_static and cluster not in self._topology.names(world)):
+            return _nowhere(document, record, cluster, _left_the_settings(document, record, cluster), may_be_left=True)
+        return await self._services_of(document, record, world, cluster)
+
+    async def _on_static(
+        self, document: SpecDocument, record: Record, world: Sequence[SpecDocument], sight: ClusterSnapshot
+    ) -> Resolved:
+        kind = ClusterKind(record.made_on) if record.made_on else sight.kind
+        refusal = endpoint_refusal(sight.kind, sight.name, sight.engines) or _changed(kind, sight)
+        if kind in CONTAINERS:
+            resolved = await self._containers.resolve(document, record, sight, refusal)
+            return resolved if resolved.refusal else _made_on(resolved, document, kind, static=True)
+        if kind is ClusterKind.SWARM and sight.kind in (ClusterKind.SWARM, ClusterKind.UNKNOWN):
+            return await self._services_of(document, record, world, sight.name, static=True)
+        may_be_left = kind is ClusterKind.SWARM and not _was_left(sight)
+        return _nowhere(document, record, sight.name, refusal or _silence(sight), may_be_left=may_be_left)
+
+    async def _services_of(
+        self,
+        document: SpecDocument,
+        record: Record,
+        world: Sequence[SpecDocument],
+        cluster: str,
+        *,
+        static: bool = False,
+    ) -> Resolved:
+        resolved = await self._services.resolve(document, record, world, cluster, static=static)
+        is_made = is_reached(resolved.actuator) and not resolved.refusal
+        return _made_on(resolved, document, ClusterKind.SWARM, static=static) if is_made else resolved
+
+    async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
+        await self._containers.forget(document.key)
+        await self._services.forgotten(document, world)
+
+
+def _made_on(resolved: Resolved, document: SpecDocument, kind: ClusterKind, *, static: bool) -> Resolved:
+    """Record the cluster, and its kind, on which the workload may have members from now on."""
+    record = replace(resolved.record, made_static=static or resolved.record.made_static)
+    if not document.removed:
+        record = replace(record, made_for=document.uid)
+    if not record.made_on:
+        record = replace(record, made_on=kind.value, made_in=resolved.cluster)
+    return replace(resolved, record=record)
+
+
+def _is_elsewhere(document: SpecDocument, record: Record) -> bool:
+    """Whether the spec explicitly names a cluster other than that of its members."""
+    spec = spec_of(document.spec)
+    named = spec.cluster if isinstance(spec, WorkloadSpec) else ""
+    return not document.removed and record.made_in not in ("", named) and bool(named)
+
+
+def _elsewhere(record: Record, wanted: str) -> str:
+    return (
+        f"cannot move the workload from cluster {record.made_in} to {wanted}. Set Cluster back to {record.made_in}, or "
+        "delete the workload and apply it again"
+    )
+
+
+def _changed(kind: ClusterKind, sight: ClusterSnapshot) -> str:
+    """Report a change of the cluster's kind, or return ""."""
+    if kind is sight.kind or sight.kind is ClusterKind.UNKNOWN:
+        return ""
+    return (
+        f"cluster {sight.name} changed from kind {kind} to {sight.kind} after this workload was created: delete the "
+        "workload and apply it again"
+    )
+
+
+def _left_the_settings(document: SpecDocument, record: Record, cluster: str) -> str:
+    """Explain that the workload's cluster was removed from the settings."""
+    what = "its containers are" if record.made_on in CONTAINERS else "its service is"
+    return (
+        f"{what} on cluster {cluster}, which is no longer in the settings. Add the cluster again, or stop managing the "
+        f"workload with `{_free_command(document)}`"
+    )
+
+
+def _free_command(document: SpecDocument) -> str:
+    return f"skep stack free {document.owner.stack}" if document.owner else f"skep workload free {document.key.name}"
+
+
+def _can_be_removed(seen: Observed) -> bool:
+    """Whether any member is reachable."""
+    return any(m.life is not Life.UNKNOWN and m.source not in seen.lost for m in seen.members)
+
+
+def _waiting_for_predecessor(document: SpecDocument, record: Record, seen: Observed) -> str:
+    """Explain that the workload waits for its predecessor's unreachable members."""
+    silent = ", ".join(sorted((seen.silent | seen.unlisted | seen.lost) - {EVERYTHING}))
+    why = seen.why or f"cannot reach {silent or 'its managers'}"
+    return (
+        f"waiting until the old containers on cluster {record.made_in} are removed: {why}. To leave them there, run "
+        f"`{_free_command(document)}` and {'deploy the stack' if document.owner else 'apply the workload'} again"
+    )
+
+
+def _silence(sight: ClusterSnapshot) -> str:
+    errors = "; ".join(e.error for e in sight.engines if e.error)
+    return f"no engine of cluster {sight.name} has responded yet" + (f": {errors}" if errors else "")
+
+
+def _was_left(sight: ClusterSnapshot) -> bool:
+    """Whether all former managers are now plain Engines, so that the Swarm's services are gone."""
+    return sight.kind in CONTAINERS and all(e.answers for e in sight.engines)
+
+
+def _nowhere(
+    document: SpecDocument, record: Record, cluster: str, refusal: str, *, may_be_left: bool = False
+) -> Resolved:
+    """Resolve a workload without a usable cluster. With `may_be_left`, members may remain, and a deletion waits."""
+    spec = spec_of(document.spec)
+    count = spec.count if isinstance(spec, WorkloadSpec) and spec.mode == "replicated" else 1
+    is_unknown = document.removed and may_be_left
+    left = Observed(silent=frozenset({EVERYTHING}), why=refusal) if is_unknown else Observed()
+    refusal = "" if document.removed else refusal
+    desired = Desired(
+        key=document.key,
+        generation=document.generation,
+        size=0 if document.removed else count,
+        fingerprint="",
+        removed=document.removed,
+        hold=refusal,
+    )
+    return Resolved(desired, record, NowhereActuator(left), cluster, refusal=refusal)
+
+
+class NowhereActuator:
+    """Implements ports.Actuator without a usable cluster: returns a fixed observation and rejects all actions."""
+
+    def __init__(self, left: Observed) -> None:
+        self._left = left
+
+    async def observe(self, desired: Desired) -> Observed:
+        return self._left
+
+    async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
+        raise self._nothing()
+
+    async def start(self, desired: Desired, member: Member) -> None:
+        raise self._nothing()
+
+    async def stop(self, desired: Desired, member: Member) -> None:
+        raise self._nothing()
+
+    async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        raise self._nothing()
+
+    async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
+        raise self._nothing()
+
+    async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        raise self._nothing()
+
+    def _nothing(self) -> NotReadyError:
+        return NotReadyError("the workload's cluster is unavailable")

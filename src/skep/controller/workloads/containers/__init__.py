@@ -1,0 +1,1 @@
+"""Workloads on plain Engines and classic Swarms, where skep manages each container."""

@@ -1,0 +1,1 @@
+"""Workloads on a Swarm: one service for each, whose replicas Swarm manages."""

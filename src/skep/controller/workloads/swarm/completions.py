@@ -1,0 +1,39 @@
+"""Keeps repairs away from a service whose replicas have all completed, because they would run it again.
+
+The ledger remembers the completion, so it outlives the tasks, their node and the service itself.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from skep.model.engine import Service, Task
+from skep.model.service_update import last_tasks
+from skep.model.state import Health, Member, Observed
+from skep.planner.render.service_spec import LEFT_SO, spec_fields
+
+UNREPAIRED = "Unrepaired"
+
+_BESIDE_TASKS = ("Labels", "UpdateConfig", "RollbackConfig")
+"""The fields whose repair runs nothing."""
+
+
+def removed(member: Member, count: int) -> Observed:
+    """Stand in for a completed service that another tool has removed, so that it is not created again."""
+    notice = "the service was removed outside skep. It had completed, so skep creates it only for a changed spec"
+    return Observed((_completed(member, count),), drifted=(UNREPAIRED, notice))
+
+
+def unrepaired(member: Member, service: Service, tasks: Sequence[Task], count: int, *, repairs: bool) -> Observed:
+    """The observation of a service that has completed with its current spec. With `repairs`, its drift stays due."""
+    if all(task.state in ("complete", "orphaned") for task in last_tasks(service, tasks)):
+        member = _completed(member, max(count, member.wanted))
+    if repairs or all(path.startswith(_BESIDE_TASKS) for path in member.drift):
+        return Observed((member,))
+    fields = ", ".join(spec_fields(path for path in member.drift if path not in LEFT_SO))
+    notice = f"{fields} changed outside skep. A repair would run the completed service again, so it waits for a release"
+    return Observed((replace(member, drift=()),), drifted=(UNREPAIRED, notice) if fields else None)
+
+
+def _completed(member: Member, count: int) -> Member:
+    counted = replace(member, running=0, wanted=count, completed=count, failed=0, finished=True)
+    return replace(counted, health=Health.HEALTHY, rolled_back=False, detail="", trouble=None)

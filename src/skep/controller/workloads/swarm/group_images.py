@@ -1,0 +1,122 @@
+"""Tells a service whether the groups of its cluster copy its image from this host to their machines."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
+
+from skep.controller.clusters.machine_identity import GROUP_TAG
+from skep.controller.clusters.registry import Topology
+from skep.controller.repository.image_digests import settled_image
+from skep.controller.repository.specs import SpecCatalog
+from skep.model.errors import SkepError
+from skep.model.images import alias, is_id, is_of_tag, same_image
+from skep.model.nodes import GROUP_LABEL
+from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
+from skep.model.state import Life, Record
+from skep.planner.explain.messages import UNBUILT_IMAGE, UNLISTED_IMAGE
+from skep.ports import Engine, HoldsImages, Plugins, can
+from skep.store.documents import spec_of
+
+PATIENCE_S = 5.0
+"""How long a machine may take to list its images."""
+
+
+def lists(group: GroupSpec, image: str) -> bool:
+    """Whether `Images` has the image, in any spelling."""
+    return any(same_image(listed, image) for listed in group.images)
+
+
+class GroupImages:
+    """Reads `Images` of the stored groups."""
+
+    def __init__(
+        self, catalog: SpecCatalog, topology: Topology, plugins: Plugins, record: Callable[[Key], Awaitable[Record]]
+    ) -> None:
+        self._catalog, self._topology, self._plugins, self._record = catalog, topology, plugins, record
+
+    async def is_outdated(
+        self, group: GroupSpec, image: str, leaving: Collection[str], healthy: Collection[str]
+    ) -> bool:
+        """Whether a machine may lack this host's current build.
+
+        `leaving` machines do not count. A machine that does not respond counts if it was `healthy` when last seen.
+        """
+        if (copier := self._copier(group)) is None:
+            return False
+
+        async def lacks(machine: str) -> bool:
+            try:
+                async with asyncio.timeout(PATIENCE_S):
+                    return bool(await copier.outdated_images(machine, [image]))
+            except (SkepError, TimeoutError):
+                return machine in healthy
+
+        try:
+            listed = await self._plugins.instance(group.instance.plugin).describe({GROUP_TAG: group.id})
+        except SkepError:
+            return bool(healthy)
+        staying = [one.id for one in listed if one.life is Life.RUNNING and one.id not in leaving]
+        return any(await asyncio.gather(*map(lacks, staying)))
+
+    async def pinned_builds(self, group: GroupSpec) -> list[str]:
+        """The IDs to which workloads have pinned the group's `Images`, for their current and settled revisions."""
+        builds = set()
+        for document in await self._catalog.list(Kind.WORKLOAD):
+            record = await self._record(document.key)
+            pins = (record.image_spec, record.image), (record.settled_image_spec, settled_image(record))
+            builds |= {pin for tag, pin in pins if is_id(pin) and lists(group, tag)}
+        return sorted(builds)
+
+    async def alias_on(self, cluster: str, spec: WorkloadSpec, manager: Engine) -> str:
+        """The image's alias, if every node gets the image from this host and it is not known to be in a registry.
+
+        If replicas still run the tag itself, as after a failed release, it stays, so that they are not replaced. If
+        they run a digest of it, the registry decides.
+        """
+        image = spec.image
+        if not alias(image) or not await self.reaches_all(cluster, image, manager):
+            return ""
+        held = await manager.image(image)
+        if held is None or held.digests or await manager.image(alias(image)) is None:
+            return ""
+        services = [one.id for one in await manager.services({"name": [spec.name]}) if one.name == spec.name]
+        tasks = await manager.tasks({"service": services}) if services else ()
+        running = next((task.image for task in tasks if task.runs and is_of_tag(task.image, image)), alias(image))
+        return "" if "@" in running else running
+
+    async def reaches_all(self, cluster: str, image: str, manager: Engine) -> bool:
+        """Whether this host has the image, and each node that has reported belongs to a group that copies it."""
+        groups = await self._groups(cluster)
+        copiers = [copier for group in groups if lists(group, image) and (copier := self._copier(group))]
+        if not groups or len(copiers) < len(groups) or await copiers[0].absent_images([image]):
+            return False
+        ids = {group.id for group in groups}
+        return all(node.engine_labels.get(GROUP_LABEL) in ids for node in await manager.nodes() if node.hostname)
+
+    async def is_listed(self, cluster: str, image: str) -> bool:
+        """Whether a group of the cluster has the image in `Images`."""
+        return any(lists(group, image) for group in await self._groups(cluster))
+
+    async def pull_advice(self, cluster: str, image: str) -> str:
+        """Advice for a failed pull, if groups could copy the image from this host, or are meant to."""
+        able = [(group, copier) for group in await self._groups(cluster) if (copier := self._copier(group))]
+        others = [str(group.key) for group, _ in able if not lists(group, image)]
+        with suppress(SkepError):
+            if able and await able[0][1].absent_images([image]):
+                return f"{UNBUILT_IMAGE}: build or pull it on this host" if len(others) < len(able) else ""
+            if others:
+                return f"{UNLISTED_IMAGE}: to copy it to the machines, add it to Images of {', '.join(others)}"
+        return ""
+
+    async def _groups(self, cluster: str) -> list[GroupSpec]:
+        documents = await self._catalog.list(Kind.GROUP)
+        here = {place.key for place in self._topology.places(documents) if place.cluster == cluster}
+        specs = (spec_of(d.spec) for d in documents if d.key in here and not (d.removed or d.fault))
+        return [spec for spec in specs if isinstance(spec, GroupSpec)]
+
+    def _copier(self, group: GroupSpec) -> HoldsImages | None:
+        try:
+            plugin = self._plugins.instance(group.instance.plugin)
+        except SkepError:
+            return None
+        return plugin if can(plugin, HoldsImages) else None

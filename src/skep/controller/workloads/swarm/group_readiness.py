@@ -1,0 +1,155 @@
+"""Tells a service when to wait for its cluster's groups: while they load its image or change machines.
+
+If a drain stops a task that an update has just created, the Swarm counts a failure and pauses the update.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from skep.controller.clusters.registry import Topology
+from skep.controller.loop.reconciler import LastReconcile
+from skep.controller.repository.image_digests import has_tag_moved
+from skep.controller.repository.revisions import revision_at, sized_like
+from skep.controller.workloads.swarm.group_images import GroupImages, lists
+from skep.model.images import same_image
+from skep.model.leadership import LIVES_ELSEWHERE
+from skep.model.plan import ActionKind, NoteKind
+from skep.model.spec import GroupSpec, Key, Kind
+from skep.model.state import Record
+from skep.planner.data_holds import holds_data
+from skep.planner.members import is_current
+from skep.ports import Clock
+from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument, spec_of
+
+STANDSTILL_S = 60.0
+"""Services stop waiting for a group that has been idle for this long.
+
+A new machine has joined by then, and any other obstacle may be permanent.
+"""
+
+_MOVES = frozenset({ActionKind.CREATE, ActionKind.DRAIN, ActionKind.DESTROY})
+
+_FOR_PEOPLE = frozenset({NoteKind.ROLL_REFUSED, NoteKind.PAUSED})
+"""Obstacles that only the user can clear. Services do not wait for these."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeyState:
+    """A key's last observation, its record, and the error of its last reconcile."""
+
+    seen: LastReconcile | None
+    record: Record
+    trouble: str
+
+
+class Readiness(Protocol):
+    """The reasons for a service to wait for its cluster's groups."""
+
+    async def pending_image(self, cluster: str, image: str, world: Sequence[SpecDocument], *, pins: bool) -> str:
+        """Describe the groups that are still loading this image, or return "".
+
+        `pins`: the tag is about to be pinned, so a rebuild since the groups' last observation counts too.
+        """
+
+    async def moves(self, cluster: str, world: Sequence[SpecDocument]) -> str:
+        """Describe the groups that are draining machines or changing them for a new spec, or return ""."""
+
+
+class GroupReadiness:
+    """Implements Readiness. Each check calls `standing` for the groups of the cluster."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        standing: Callable[[Key], Awaitable[KeyState]],
+        clock: Clock,
+        is_draining: Callable[[str], bool] = lambda cluster: False,
+        images: GroupImages | None = None,
+        wake: Callable[[Key], None] = lambda key: None,
+    ) -> None:
+        """`is_draining` tells whether a cluster has an unfinished `skep drain`."""
+        self._is_draining, self._images, self._wake = is_draining, images, wake
+        self._topology, self._standing, self._clock = topology, standing, clock
+        self._idle: dict[Key, tuple[int, float]] = {}
+
+    async def pending_image(self, cluster: str, image: str, world: Sequence[SpecDocument], *, pins: bool) -> str:
+        late = [str(d.key) for d in self._on(cluster, world) if not d.removed and await self._lacks(d, image, pins)]
+        return f"image {image} is not yet loaded on all machines of {', '.join(late)}" if late else ""
+
+    async def moves(self, cluster: str, world: Sequence[SpecDocument]) -> str:
+        if self._is_draining(cluster):
+            return "a node is being drained (see `skep node ls`)"
+        moving = [str(d.key) for d in self._on(cluster, world) if await self._is_moving(d)]
+        return f"machines of {', '.join(moving)} are being added, replaced or removed" if moving else ""
+
+    def _on(self, cluster: str, world: Sequence[SpecDocument]) -> list[SpecDocument]:
+        here = {p.key for p in self._topology.places(world) if p.cluster == cluster and p.key.kind is Kind.GROUP}
+        return [d for d in world if d.key in here]
+
+    async def _lacks(self, document: SpecDocument, image: str, pins: bool) -> bool:
+        """Asks the machines, unless the last observation is enough to rule it out."""
+        spec = spec_of(document.spec)
+        if self._images is None or not isinstance(spec, GroupSpec) or not lists(spec, image):
+            return False
+        standing = await self._standing(document.key)
+        seen = _seen_of(document, standing)
+        drifts = {f"image {listed}" for listed in spec.images if same_image(listed, image)}
+        is_noticed = seen is None or any(drifts.intersection(member.drift) for member in seen.observed.members)
+        leaving = {e.member for e in standing.record.ledger.entries if e.kind in (ActionKind.DRAIN, ActionKind.DESTROY)}
+        healthy = {member.id for member in seen.observed.members if member.healthy} if seen and pins else set()
+        lacks = (pins or is_noticed) and await self._images.is_outdated(spec, image, leaving, healthy)
+        if lacks and not is_noticed:
+            self._wake(document.key)
+        return lacks
+
+    async def _is_moving(self, document: SpecDocument) -> bool:
+        """Whether the group is changing machines. Uses spec and ledger, since its reconcile may be running now."""
+        standing = await self._standing(document.key)
+        if standing.seen is not None and LIVES_ELSEWHERE in standing.seen.observed.why:
+            return False
+        under_way = {e.kind for e in standing.record.ledger.entries}
+        if standing.record.settled == document.generation:
+            self._idle.pop(document.key, None)
+            return ActionKind.DRAIN in under_way
+        seen = _seen_of(document, standing)
+        if under_way & _MOVES or (seen is not None and seen.desired.hold_drain and not _only_data_is_left(seen)):
+            self._idle.pop(document.key, None)
+            return True
+        is_for_people = seen is not None and (
+            _only_data_is_left(seen) or any(n.kind in _FOR_PEOPLE for n in seen.plan.notes)
+        )
+        return not is_for_people and self._idle_s(document) < STANDSTILL_S
+
+    def _idle_s(self, document: SpecDocument) -> float:
+        """Return how long the group has been idle in this generation."""
+        now_s = self._clock.monotonic_s()
+        generation, since_s = self._idle.get(document.key, (0, now_s))
+        if generation != document.generation:
+            since_s = now_s
+        self._idle[document.key] = (document.generation, since_s)
+        return now_s - since_s
+
+
+def _only_data_is_left(seen: LastReconcile) -> bool:
+    """Whether the group holds machines for their data, and has finished with all others."""
+    others = (member for member in seen.observed.members if not holds_data(seen.desired, member))
+    is_held = any(note.kind is NoteKind.HOLDS_DATA for note in seen.plan.notes)
+    return is_held and all(member.healthy and is_current(seen.desired, member) for member in others)
+
+
+def _seen_of(document: SpecDocument, standing: KeyState) -> LastReconcile | None:
+    """Return the last observation, if it is of the newest generation."""
+    seen = standing.seen
+    return seen if seen is not None and seen.desired.generation == document.generation else None
+
+
+def is_newer(document: SpecDocument, record: Record) -> bool:
+    """Whether the template differs from the settled one. False for a new workload and after a rollback."""
+    if document.removed or not record.settled:
+        return False
+    if record.settled == document.generation or has_tag_moved(record):
+        return has_tag_moved(record)
+    before = revision_at(document.history, record.settled)
+    return before is None or to_json(sized_like(spec_of(before.spec), spec_of(document.spec))) != document.spec

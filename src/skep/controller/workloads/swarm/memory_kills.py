@@ -1,0 +1,49 @@
+"""Finds out whether Swarm tasks were killed for lack of memory. Only the engine of a task's node knows."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from skep.model.engine import KILLED_CODE, Node, Task
+from skep.model.errors import SkepError
+from skep.planner.render.container_spec import OUT_OF_MEMORY
+from skep.ports import Engine
+
+PATIENCE_S = 2.0
+"""The answer only improves a message, so a slow node must not hold up a reconcile."""
+
+REMEMBERED_MAX = 10_000
+
+UNCONFIRMED = "killed, possibly for exceeding its memory limit"
+
+
+class MemoryKills:
+    """Asks once for each killed task. `engine_of` returns the engine of a cluster's node."""
+
+    def __init__(self, engine_of: Callable[[str, Node], Awaitable[Engine]]) -> None:
+        self._engine_of = engine_of
+        self._known: dict[str, bool | None] = {}
+
+    async def explained(self, cluster: str, manager: Engine, tasks: Sequence[Task], *, limited: bool) -> Sequence[Task]:
+        """The tasks with the cause added to their errors. `limited`: they have a memory limit."""
+        killed = {task.id: task for task in tasks if task.error.endswith(f"exit ({KILLED_CODE})")}
+        if new := [task for id, task in killed.items() if id not in self._known]:
+            nodes = {node.id: node for node in await manager.nodes()}
+            found = await asyncio.gather(*(self._ask(cluster, nodes.get(task.node_id), task) for task in new))
+            self._known.update(zip((task.id for task in new), found, strict=True))
+        causes = {True: OUT_OF_MEMORY, False: "", None: UNCONFIRMED if limited else ""}
+        cause_of = {id: causes[self._known.get(id)] for id in killed}
+        while len(self._known) > REMEMBERED_MAX:
+            del self._known[next(iter(self._known))]
+        return [replace(t, error=f"{t.error}: {cause_of[t.id]}") if cause_of.get(t.id) else t for t in tasks]
+
+    async def _ask(self, cluster: str, node: Node | None, task: Task) -> bool | None:
+        """None if the node's engine is out of reach or has removed the container."""
+        if node is None or not task.container_id:
+            return None
+        with suppress(SkepError, TimeoutError):
+            async with asyncio.timeout(PATIENCE_S):
+                found = await (await self._engine_of(cluster, node)).container(task.container_id)
+                return found.oom_killed if found else None
+        return None

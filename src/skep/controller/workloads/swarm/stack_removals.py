@@ -1,0 +1,83 @@
+"""Tells `docker stack rm` from the loss of single services, which skep creates again.
+
+Docker removes a stack's services one by one. A missing service therefore waits until the others have stayed for a
+moment. If none stays, all of them wait for the user: their next generation creates them again.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.repository.stack_history import stack_of
+from skep.controller.workloads.swarm.backend import Timers, Workload, service_named
+from skep.model.engine import Service
+from skep.model.errors import NotFoundError, NotReadyError, UnavailableError
+from skep.model.stack import NAMESPACE_LABEL
+from skep.model.state import Record
+from skep.planner.stacks.deploy import removal_hold
+from skep.ports import Clock, Engine
+from skep.store.documents import SpecDocument
+
+QUIET_S = 3.0
+"""Docker needs one request for each service, which takes well under a second even over SSH."""
+
+UNDECIDED = "checking whether the whole stack is being removed"
+
+
+def declared_names(stack: SpecDocument) -> frozenset[str]:
+    """The full names of the services in the stack file."""
+    return frozenset(str(service.body["Name"]) for service in stack_of(stack.spec).contents.services)
+
+
+def surviving(stack: SpecDocument, services: Iterable[Service]) -> frozenset[str]:
+    """The declared services that exist."""
+    return declared_names(stack) & {service.name for service in services}
+
+
+class StackRemovals:
+    """Decides whether a stack's missing service may be created again."""
+
+    def __init__(self, clusters: ClusterRegistry, clock: Clock, timers: Timers) -> None:
+        """`timers` are shared between reconciles."""
+        self._clusters, self._clock, self._timers = clusters, clock, timers
+
+    async def check(
+        self, stack: SpecDocument, workload: Workload, record: Record, *, is_expected: bool
+    ) -> tuple[Record, str]:
+        """Return the record with `seen_on` and `vanished`, and the reason to hold the workload, if any.
+
+        `is_expected`: this generation has reached the service.
+        """
+        if stack.fault or len(stack_of(stack.spec).contents.services) < 2:
+            return replace(record, seen_on=""), ""
+        try:
+            return await self._check(stack, workload, record, is_expected)
+        except (UnavailableError, NotFoundError, NotReadyError) as error:
+            self._clusters.doubt(workload.cluster)
+            return record, str(error)
+
+    async def _check(
+        self, stack: SpecDocument, workload: Workload, record: Record, is_expected: bool
+    ) -> tuple[Record, str]:
+        engine, generation = workload.engine, workload.owner.generation
+        if engine is None or not (is_expected or (workload.is_asked_anew and record.seen_on)):
+            return record, ""
+        swarm = (await self._clusters.state(workload.cluster)).id
+        if await service_named(engine, workload.spec.name):
+            self._timers.forget(record.key)
+            return replace(record, seen_on=swarm, vanished=0), ""
+        if record.vanished == generation:
+            return record, removal_hold(stack.key.name)
+        if is_expected and record.seen_on == swarm:
+            if not (others := await self._others(stack, workload.cluster, engine)):
+                self._timers.forget(record.key)
+                return replace(record, seen_on="", vanished=generation), removal_hold(stack.key.name)
+            if self._timers.elapsed_s(record.key, "others", others, self._clock.monotonic_s()) < QUIET_S:
+                return record, UNDECIDED
+        self._timers.forget(record.key)
+        return replace(record, seen_on=""), ""
+
+    async def _others(self, stack: SpecDocument, cluster: str, manager: Engine) -> frozenset[str]:
+        services = await manager.services({"label": [f"{NAMESPACE_LABEL}={stack.key.name}"]})
+        await self._clusters.confirm(cluster, manager)
+        return surviving(stack, services)

@@ -1,0 +1,472 @@
+"""Runs the services of stacks on a Swarm, so that skep and `docker stack deploy` can take over from each other.
+
+Unlike other workloads, they get no canary and no defaults, and skep does not undo a failed release: Swarm follows the
+file's `update_config`.
+"""
+
+import random
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import takewhile
+
+from skep.controller.clusters import service_pages
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.loop import rounds
+from skep.controller.repository.image_digests import (
+    FindAlias,
+    answer_of,
+    is_awaited,
+    is_due,
+    pinned,
+    unresolved,
+    was_provided,
+)
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import stack_of
+from skep.controller.workloads.swarm import status as service_status
+from skep.controller.workloads.swarm import undo as service_undo
+from skep.controller.workloads.swarm.backend import (
+    SLOT,
+    MarkOfLogin,
+    Prepared,
+    ServiceActuator,
+    Timers,
+    Workload,
+    drained_nodes,
+    look_up_names,
+    released_fields,
+    service_named,
+)
+from skep.controller.workloads.swarm.group_images import GroupImages
+from skep.controller.workloads.swarm.stack_removals import UNDECIDED, StackRemovals
+from skep.controller.workloads.swarm.status import TaskCounts
+from skep.model.engine import PinnedImage, Service
+from skep.model.errors import NotReadyError
+from skep.model.images import is_of_tag, same_image
+from skep.model.json import JsonObject, object_at
+from skep.model.plan import ActionKind, NoteKind, Reason
+from skep.model.service_drain import halts_on_failure, is_updating, leaving
+from skep.model.service_update import CLIENT_LOGIN_LABEL, LOGIN_LABEL, Login
+from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.spec_time import spec_ms_of, time_label
+from skep.model.state import EVERYTHING, Desired, Entry, Health, Member, Observed, Phase, Record
+from skep.planner.explain.messages import DEPLOYED_ELSEWHERE
+from skep.planner.members import PROVEN_S
+from skep.planner.render import left_fields, service_spec, stack_service
+from skep.planner.render.service_spec import (
+    CONTROLLER_LABEL,
+    FINGERPRINT_LABEL,
+    FORMAT,
+    INTERRUPTED,
+    MONITOR_S,
+    MOVED,
+    RENEWED,
+    UID_LABEL,
+    WORKLOAD_LABEL,
+    image_of,
+)
+from skep.planner.render.stack_service import Difference, is_job, origin_of
+from skep.ports import Advance, Clock, Engine, Secrets
+from skep.store.documents import SpecDocument
+
+# --- Images and logins
+
+
+class ClientLogins:
+    """The registry logins of each stack's last deploy with --with-registry-auth. They are kept in memory only."""
+
+    def __init__(self) -> None:
+        self._logins: dict[str, Mapping[str, str]] = {}
+
+    def remember(self, stack: str, logins: Mapping[str, str]) -> None:
+        """Replace a stack's logins: values of X-Registry-Auth, by image."""
+        self._logins[stack] = logins
+
+    def of(self, spec: WorkloadSpec) -> str | None:
+        origin = origin_of(spec)
+        return self._logins.get(origin.stack, {}).get(image_of(origin.body))
+
+
+RECENT_IMAGE_S = 300.0
+
+
+class RecentImages:
+    """The images that recent plans chose. Registries limit requests, and an editor asks for a plan after every edit."""
+
+    def __init__(self, clock: Clock, group_images: GroupImages) -> None:
+        self._clock, self._group_images = clock, group_images
+        self._chosen: dict[object, tuple[float, PinnedImage]] = {}
+
+    async def choose(
+        self,
+        cluster: str,
+        manager: Engine,
+        spec: WorkloadSpec,
+        live: Service | None,
+        *,
+        resolve: bool,
+        login: str | None,
+        reuse: bool,
+    ) -> PinnedImage:
+        """Like `choose_image`. With `reuse`, repeats a recent choice if the service has not changed since."""
+        now_s, origin = self._clock.monotonic_s(), origin_of(spec)
+        service = (live.id, live.version) if live else cluster
+        key = (service, hash(login), image_of(origin.body), origin.resolve_image, resolve)
+        for old in [*takewhile(lambda one: now_s - self._chosen[one][0] >= RECENT_IMAGE_S, self._chosen)]:
+            del self._chosen[old]
+        if not reuse or key not in self._chosen:
+            find_alias = partial(self._group_images.alias_on, cluster, spec, manager)
+            image = await choose_image(manager, spec, live, find_alias, resolve=resolve, login=login)
+            self._chosen.pop(key, None)  # the oldest stay first
+            self._chosen[key] = (self._clock.monotonic_s(), image)
+        return self._chosen[key][1]
+
+    async def is_copied(self, cluster: str, spec: WorkloadSpec) -> bool:
+        """Whether a group of the cluster gets the image from this host."""
+        return await self._group_images.is_listed(cluster, spec.image)
+
+
+async def choose_image(
+    manager: Engine,
+    spec: WorkloadSpec,
+    live: Service | None,
+    find_alias: FindAlias,
+    *,
+    resolve: bool,
+    login: str | None = None,
+) -> PinnedImage:
+    """The image to deploy. The running one stays, unless the file names another one or `resolve` is set.
+
+    If the registry does not respond, a running digest of the tag stays too. No registry is asked about an image that
+    this host has copied to all nodes, unless one has provided it before.
+    """
+    origin = origin_of(spec)
+    tag = image_of(origin.body)
+    running = stack_service.running_image(live.spec, origin.body) if live else None
+    if running and not resolve:
+        return running
+    stays = running if running and is_of_tag(running.reference, tag) else None
+    if not resolve and origin.resolve_image == "never":
+        return PinnedImage(tag)
+    if not (stays and "@" in stays.reference) and (alias := await find_alias()):
+        return stays or PinnedImage(alias)
+    before = image_of(live.spec) if live else ""
+    told = await answer_of(manager.pin_image(tag, login, insist=was_provided(before, tag)))
+    if isinstance(told, PinnedImage):
+        return (
+            replace(told, reference=stays.reference) if stays and same_image(stays.reference, told.reference) else told
+        )
+    held = await manager.image(tag)
+    copies = [held] if held and not (stays and "@" in stays.reference) else []  # no local build replaces a digest
+    return replace(stays or PinnedImage(tag), unresolved=unresolved(tag, told, before, copies))
+
+
+# --- Desired state
+
+ORPHAN_REMOVED = "the service was removed outside skep, and is in no stack file"
+
+
+@dataclass(frozen=True, slots=True)
+class Deploy:
+    """The inputs of one reconcile, in addition to `Workload`.
+
+    spec: the desired service spec, with names instead of IDs.
+    networks: IDs by name.
+    claimed: the service belongs to this workload even without skep's labels.
+    delivered, settled: this generation has reached the service, and has been fully rolled out.
+    yielded: another tool has deployed the service since then.
+    orphaned: the service has left the stack file, so it is not created again.
+    was_seen: the service existed a moment ago. If it is missing now, the next reconcile decides about it.
+    """
+
+    spec: JsonObject = field(repr=False)
+    networks: Mapping[str, str]
+    api_version: str
+    claimed: bool
+    delivered: bool
+    settled: bool
+    yielded: bool
+    orphaned: bool
+    client_login: str | None = field(repr=False)
+    client_login_hash: str
+    was_seen: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class StackServices:
+    """The part of the Swarm backend that is specific to stacks."""
+
+    clusters: ClusterRegistry
+    secrets: Secrets
+    clock: Clock
+    rng: random.Random
+    mark_of_login: MarkOfLogin
+    client_logins: ClientLogins
+    catalog: SpecCatalog
+    timers: Timers = field(default_factory=Timers)
+
+    async def prepare(self, document: SpecDocument, record: Record, workload: Workload, desired: Desired) -> Prepared:
+        """Implements services.Prepare."""
+        spec, engine = workload.spec, workload.engine
+        record = await self._pin(document, _with_ownership(record), workload)
+        image = PinnedImage(pinned(record, spec.image), record.platforms)
+        service = stack_service.desired_spec(spec, image)
+        names, missing = await look_up_names(engine, *stack_service.references(service))
+        fingerprint = service_spec.fingerprint(service, self.secrets.keyed_hash)
+        client_login = self.client_logins.of(spec)
+        stack = await self.catalog.get(Key(Kind.STACK, origin_of(spec).stack))
+        deploy = Deploy(
+            spec=service,
+            networks=names.networks,
+            api_version=(await rounds.shared(engine, engine.info)).api_version
+            if engine and stack_service.needs_newer_api(service)
+            else "",
+            claimed=record.claimed,
+            delivered=not workload.is_asked_anew and record.ledger.applied == fingerprint,
+            settled=record.settled == document.generation,
+            yielded=record.yielded == document.generation,
+            orphaned=record.claimed and stack is not None and not _declares(stack, spec),
+            client_login=client_login,
+            client_login_hash=self._hash(client_login),
+        )
+        hold = "another tool has deployed the stack" if deploy.yielded else ""
+        if stack and not (deploy.yielded or deploy.orphaned or document.removed):
+            removals, is_expected = (
+                StackRemovals(self.clusters, self.clock, self.timers),
+                deploy.delivered or deploy.settled,
+            )
+            record, hold = await removals.check(stack, workload, record, is_expected=is_expected)
+            deploy = replace(deploy, was_seen=is_expected and bool(record.seen_on) and not hold)
+        if stack and document.owner and await _was_removed(workload, deploy, record, lacks_objects=bool(missing)):
+            # A deploy that has not reached a declared service yet must not inherit the notice.
+            record = replace(record, removed_in=stack.generation if deploy.orphaned else document.owner.generation)
+            hold = ORPHAN_REMOVED if deploy.orphaned else hold
+        elif deploy.orphaned:
+            record = replace(record, removed_in=0)
+        workload = replace(
+            workload,
+            rendered={} if missing else {FORMAT: stack_service.with_ids(service, names)},
+            login=self._hash(await self.mark_of_login(image.reference)),
+            released=released_fields(document, record, spec),
+        )
+        once = spec.restart.once
+        progress_s = 0.0 if once else stack_service.progress_deadline_s(spec)
+        desired = replace(
+            desired,
+            fingerprint=fingerprint,
+            lasting_s=0.0 if once else MONITOR_S if spec.restart.may_complete else PROVEN_S,
+            stack=origin_of(spec).stack,
+            hold=hold,
+            limits=replace(desired.limits, progress_s=progress_s, failure_action=""),
+        )
+        actuator = StackServiceActuator(workload, deploy, self.clusters, self.clock, self.rng)
+        return Prepared(record, desired, actuator, missing)
+
+    def _hash(self, login: str | None) -> str:
+        return self.secrets.keyed_hash(login) if login else ""
+
+    async def _pin(self, document: SpecDocument, record: Record, workload: Workload) -> Record:
+        """Pin the image once for each deploy. An adoption keeps the running image, even if its tag has moved."""
+        spec, engine = workload.spec, workload.engine
+        if engine is None or document.removed:
+            return record
+        if document.owner and document.owner.image and not is_due(document, record, spec.image):
+            return record  # a rollback of the stack has pinned it
+        takes_over = workload.is_asked_anew and (not record.claimed or record.yielded == record.observed_generation)
+        is_rollback = document.owner is not None and document.owner.image is not None
+        if not is_due(document, record, spec.image) and (is_rollback or not takes_over):
+            return record
+        live = await service_named(engine, spec.name)
+        if workload.awaits_image and not (live and stack_service.running_image(live.spec, origin_of(spec).body)):
+            return record
+        resolve, login = record.claimed and is_awaited(document, record), self.client_logins.of(spec)
+        image = await choose_image(engine, spec, live, workload.image_alias, resolve=resolve, login=login)
+        record = replace(record, image_spec=spec.image, resolved=document.resolve, unresolved=image.unresolved)
+        return replace(record, image=image.reference, platforms=image.platforms)
+
+
+def _declares(stack: SpecDocument, spec: WorkloadSpec) -> bool:
+    """An unreadable stack is assumed to declare all its workloads."""
+    name = origin_of(spec).service
+    return bool(stack.fault) or any(one.name == name for one in stack_of(stack.spec).contents.services)
+
+
+async def _was_removed(workload: Workload, deploy: Deploy, record: Record, *, lacks_objects: bool) -> bool:
+    """Whether another tool has removed the service. The ledger shows this, unless skep does not create it again."""
+    is_expected = deploy.settled and not deploy.yielded
+    if deploy.orphaned or (is_expected and lacks_objects):
+        return workload.engine is not None and await service_named(workload.engine, workload.spec.name) is None
+    return is_expected and any(entry.kind is ActionKind.CREATE for entry in record.ledger.entries)
+
+
+def is_taken_over(document: SpecDocument, record: Record) -> bool:
+    """Whether another tool has deployed the service. Any new generation of its workload takes it back."""
+    return _with_ownership(record).yielded == document.generation
+
+
+def _with_ownership(record: Record) -> Record:
+    """Keep two results of the last reconcile, which a new generation or an outage would erase."""
+    reasons = {condition.reason for condition in record.conditions}
+    return replace(
+        record,
+        claimed=record.claimed or bool(record.ledger.applied) or NoteKind.JOB_FAILED in reasons,
+        yielded=record.observed_generation if DEPLOYED_ELSEWHERE in reasons else record.yielded,
+    )
+
+
+# --- Observing and acting
+
+
+class StackServiceActuator(ServiceActuator):
+    """Implements ports.Actuator for a service of a stack.
+
+    Any update runs a job again. A job that matches its file is therefore never updated, not even to add labels.
+    """
+
+    def __init__(
+        self, workload: Workload, deploy: Deploy, clusters: ClusterRegistry, clock: Clock, rng: random.Random
+    ) -> None:
+        super().__init__(workload, clusters, clock, rng)
+        self._deploy = deploy
+
+    async def _find(self, engine: Engine, workload: Workload) -> Service | None:
+        if self._deploy.claimed:
+            return await service_named(engine, workload.spec.name)
+        return await super()._find(engine, workload)
+
+    async def _observe(self, engine: Engine, desired: Desired) -> Observed:
+        found = await self._find(engine, self._workload)
+        if found is None and self._deploy.was_seen:
+            return Observed(silent=frozenset({EVERYTHING}), why=UNDECIDED)
+        if found is None:
+            return Observed(deployed_elsewhere=self._notice("removed", ()) if self._deploy.yielded else "")
+        found, tasks = await self._with_tasks(engine, found)
+        spec = stack_service.with_mode_of(self._workload.spec, found.spec)
+        self.tasks, self.template = service_status.shown_tasks(spec, tasks), found.template
+        nodes = await service_pages.nodes_of(engine, found) if service_status.needs_nodes(spec, found, tasks) else ()
+        counts = service_status.counted(spec, found, tasks, nodes, self._clock.wall_s())
+        changed = self._differences(found, desired.fingerprint)
+        member = self._counted_member(found, counts, desired.fingerprint)
+        if self._is_deployed_elsewhere(found, changed):
+            return Observed((member,), deployed_elsewhere=self._notice("deployed", changed))
+        if is_job(found.spec) and not changed:
+            return Observed((member,))
+        interrupted = service_status.is_interrupted(found, tasks, nodes)
+        # A rollback to the desired spec has undone another tool's update, not this release.
+        is_restored = found.update_state in ("rollback_started", "rollback_completed") and not changed
+        if found.update_state in service_status.UNDONE and not interrupted and not is_restored:
+            detail = member.detail or found.update_message
+            member = replace(member, health=Health.UNHEALTHY, rolled_back=True, detail=detail)
+        repairs = {INTERRUPTED: interrupted, MOVED: counts.stranded, RENEWED: self._wants_renewal(found, tasks, counts)}
+        drift = (*_names(changed), *(repair for repair, is_needed in repairs.items() if is_needed))
+        return Observed((self._identified(replace(member, drift=drift), found),))
+
+    def _counted_member(self, found: Service, counts: TaskCounts, fingerprint: str) -> Member:
+        """The service as an up-to-date member."""
+        return Member(
+            id=found.id,
+            slot=SLOT,
+            fingerprint=fingerprint,
+            health=Health.HEALTHY if counts.is_through and not is_updating(found) else Health.UNHEALTHY,
+            source=self._workload.cluster,
+            created_s=found.created_s,
+            spec_ms=spec_ms_of(found.labels),
+            running=counts.running,
+            wanted=counts.wanted,
+            updated=counts.updated,
+            completed=counts.completed,
+            failed=counts.failed,
+            detail=counts.trouble.text,
+            trouble=counts.trouble.kind,
+            crash=counts.crash,
+            recovered=counts.trouble.is_over,
+        )
+
+    def _identified(self, member: Member, found: Service) -> Member:
+        """Mark the member as outdated or foreign according to its labels, and hide errors of earlier releases."""
+        workload = self._workload
+        applied = found.labels.get(FINGERPRINT_LABEL, "") if found.labels.get(UID_LABEL) == workload.owner.uid else ""
+        if applied != member.fingerprint and not self._deploy.delivered:
+            member = replace(member, detail="", trouble=None)
+        is_ours = workload.owner.owns(found) or self._deploy.delivered or (self._deploy.claimed and is_job(found.spec))
+        return replace(member, fingerprint=applied, foreign=not is_ours)
+
+    def _differences(self, found: Service, fingerprint: str) -> Sequence[Difference]:
+        """Once a spec has been sent, fields that an engine may have dropped are not drift, even after its upgrade."""
+        deploy, was_sent = self._deploy, found.labels.get(FINGERPRINT_LABEL) == fingerprint
+        api_version = stack_service.OLDEST_API if was_sent else deploy.api_version
+        desired = left_fields.with_left(deploy.spec, found.spec, self._workload.left(found, fingerprint))
+        return stack_service.differences(found.spec, desired, deploy.networks, api_version)
+
+    def _is_deployed_elsewhere(self, found: Service, changed: Sequence[Difference]) -> bool:
+        """Whether another tool has replaced this generation's spec.
+
+        The labels are also missing if Swarm has rolled back the update that adopted the service.
+        """
+        deploy = self._deploy
+        if not deploy.delivered:
+            return False
+        if is_job(found.spec):
+            return bool(changed)
+        is_own_failure = found.update_state.startswith("rollback") and not (deploy.settled or deploy.yielded)
+        return not self._workload.owner.owns(found) and not is_own_failure
+
+    def _notice(self, verb: str, changed: Sequence[Difference]) -> str:
+        stack = origin_of(self._workload.spec).stack
+        fields = f" with changes to {', '.join(_names(changed))}" if changed else ""
+        until = f"you deploy stack {stack} {'with --prune' if self._deploy.orphaned else 'again'}"
+        return f"the service was {verb} outside skep{fields}; skep leaves it alone until {until}"
+
+    def _login(self, found: Service | None) -> Login:
+        """The client's login or this host's if it has changed, otherwise the stored one."""
+        hashes = {LOGIN_LABEL: self._workload.login, CLIENT_LOGIN_LABEL: self._deploy.client_login_hash}
+        marks = {label: value for label, value in hashes.items() if value}
+        changed = [label for label, value in marks.items() if found is None or found.labels.get(label) != value]
+        is_stored = found is not None and not changed
+        return Login(self._deploy.client_login if CLIENT_LOGIN_LABEL in changed else "" if is_stored else None, marks)
+
+    def _may_remove(self, found: Service) -> bool:
+        return self._deploy.claimed or super()._may_remove(found)
+
+    def _labelled(self, fingerprint: str) -> JsonObject:
+        workload, _ = self._ready()
+        spec, owner = workload.rendered[FORMAT], workload.owner
+        own = {CONTROLLER_LABEL: owner.controller, WORKLOAD_LABEL: workload.spec.name, UID_LABEL: owner.uid}
+        own |= time_label(workload.spec_ms)
+        return {**spec, "Labels": {**object_at(spec, "Labels"), **own, FINGERPRINT_LABEL: fingerprint}}
+
+    async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
+        if self._deploy.orphaned:
+            raise NotReadyError(ORPHAN_REMOVED)
+        await self._create(self._labelled(desired.fingerprint), advance)
+
+    async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
+        await self._apply(desired.fingerprint, advance)
+
+    async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        is_retry = MOVED in member.drift or (bool(member.failed) and entry.reason is Reason.OUTDATED)
+        await self._apply(desired.fingerprint, advance, is_retry, entry.reason)
+
+    async def _apply_to(
+        self, found: Service, fingerprint: str, advance: Advance, is_retry: bool, reason: Reason
+    ) -> None:
+        workload, engine = self._ready()
+        live = self._own(found)
+        changed = self._differences(live, fingerprint)
+        if self._is_deployed_elsewhere(live, changed) or (is_job(live.spec) and not changed and not is_retry):
+            return
+        tasks = await engine.tasks({"service": [found.id]})
+        replaces = is_job(live.spec) or any(one.replaces_tasks for one in changed)
+        is_stuck = found.update_state == "paused" and service_undo.is_mixed(found, tasks)
+        force = (is_retry or is_stuck) and not replaces
+        desired = left_fields.with_left(self._labelled(fingerprint), live.spec, workload.left(live, fingerprint))
+        spec = stack_service.update_spec(live.spec, desired, changed, force=force)
+        await advance(Phase.BEGUN)
+        spec = await self._pinned(found, spec, replaces=replaces or force)
+        spec = leaving(spec, await drained_nodes(engine, found), halt=halts_on_failure(found.spec))
+        await self._send(found, tasks, spec, advance, reason)
+
+
+def _names(changed: Sequence[Difference]) -> list[str]:
+    return [one.name for one in stack_service.significant(changed)]

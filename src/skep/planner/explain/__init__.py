@@ -1,0 +1,1 @@
+"""Says what happens and why: conditions, problems, forecasts and messages."""

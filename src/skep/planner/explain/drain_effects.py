@@ -1,0 +1,126 @@
+"""Predicts the effect of draining a node on each service that runs there."""
+
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from skep.model.engine import LIVE, Node, Service, Task
+from skep.model.json import JsonObject, number_at, object_at, value_at
+from skep.model.service_drain import (
+    is_moved,
+    is_settled,
+    is_updating,
+    may_go_first,
+    nodes_left,
+    written_mounts,
+)
+from skep.model.service_update import disturbs_others
+from skep.model.views import DrainEffectView
+from skep.model.volumes import pins_of, volumes_on
+from skep.planner.explain.scheduler import Scheduler
+from skep.planner.render.constraints import is_open
+
+
+def drain_effects(
+    node: Node,
+    nodes: Sequence[Node],
+    services: Sequence[Service],
+    tasks: Sequence[Task],
+    is_shared: Callable[[str], bool] = lambda volume: False,
+) -> tuple[DrainEffectView, ...]:
+    """Return the effects, those on data first, and otherwise by service. Nothing runs on a node that is down.
+
+    `is_shared` says whether other nodes have the data of a named volume too.
+    """
+    up = {n.id for n in nodes if n.state != "down"}
+    running: defaultdict[str, list[Task]] = defaultdict(list)
+    own: defaultdict[str, list[Task]] = defaultdict(list)
+    for task in tasks:
+        own[task.service_id].append(task)
+        if task.runs and task.node_id in up:
+            running[task.service_id].append(task)
+    scheduler = Scheduler([n for n in nodes if n.id != node.id and is_open(n)], services, tasks, "other ")
+    ordered = sorted(services, key=lambda s: s.name)
+    effects = (_effect(node, s, running[s.id], scheduler, disturbs_others(s, own[s.id], node.id)) for s in ordered)
+    starting = {task.service_id for task in tasks if task.desired_state in LIVE and node.id in up and is_open(node)}
+    told = (
+        _with_data(effect, node, s, is_shared, s.id in starting) for effect, s in zip(effects, ordered, strict=True)
+    )
+    return tuple(sorted((effect for effect in told if effect.replicas or effect.needs_force), key=_worst_first))
+
+
+def _worst_first(effect: DrainEffectView) -> tuple[bool, bool]:
+    """A start without the data is worse than a wait for it."""
+    return not (effect.volumes and effect.effect != "stop"), not (effect.volumes and effect.needs_force)
+
+
+def _with_data(
+    effect: DrainEffectView, node: Node, service: Service, is_shared: Callable[[str], bool], is_starting: bool
+) -> DrainEffectView:
+    """Put the consequence for the service's data before all others. A pinned one cannot start elsewhere either."""
+    pinned = tuple(volume for volume in pins_of(service.spec) if volume in volumes_on(node))
+    if not (effect.replicas or (pinned and is_starting)):
+        return effect
+    if pinned:
+        detail = f"it would stop, and wait for volume {', '.join(pinned)} until the node is active again"
+        return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned)
+    own = (mount for mount in written_mounts(service) if _is_on_the_node(mount, is_shared))
+    volumes = tuple(str(mount.get("Source") or f"the anonymous volume at {mount.get('Target')}") for mount in own)
+    if not volumes:
+        return effect
+    if effect.effect == "stop":
+        return replace(
+            effect, detail=f"{effect.detail}, and its data stays on the node ({', '.join(volumes)})", volumes=volumes
+        )
+    empty = f"it would start empty elsewhere, and its data stays on the node ({', '.join(volumes)})"
+    return replace(effect, detail=f"{empty}; {effect.detail}", volumes=volumes)
+
+
+def _is_on_the_node(mount: JsonObject, is_shared: Callable[[str], bool]) -> bool:
+    driver, source = object_at(mount, "VolumeOptions", "DriverConfig"), str(mount.get("Source") or "")
+    options = object_at(driver, "Options")
+    is_remote = driver.get("Name") not in (None, "", "local") or options.get("type") not in (None, "none")
+    return mount.get("Type") == "bind" or not (is_remote or (source and is_shared(source)))
+
+
+def harm(effects: Sequence[DrainEffectView]) -> str:
+    """Describe the effects that need --force, with all others that leave data behind. Empty if none needs it."""
+    told = (one for one in effects if one.needs_force or (one.volumes and one.effect != "stop"))
+    return "; ".join(f"{one.service}: {one.detail}" for one in told) if any(e.needs_force for e in effects) else ""
+
+
+def _effect(
+    node: Node, service: Service, running: Sequence[Task], scheduler: Scheduler, stays: bool
+) -> DrainEffectView:
+    """`stays`: no update may move the service's replicas, so they stay until the drain stops them."""
+    here = sum(task.node_id == node.id for task in running)
+    stop = DrainEffectView(service.name, here, len(running), "stop", "", needs_force=bool(here))
+    mode = object_at(service.spec, "Mode")
+    if "Global" in mode:
+        if here == len(running):
+            return replace(stop, detail="this global service runs on no other node")
+        return replace(stop, detail="this global service keeps running on the other nodes", needs_force=False)
+    if "Replicated" not in mode or value_at(service.spec, "TaskTemplate", "RestartPolicy", "Condition") == "none":
+        return replace(stop, detail="this job would be interrupted")
+    # Replicas that are leaving another node need a place too, and can no longer come to this one.
+    leaving = {node.id, *nodes_left(service.spec)}
+    if obstacle := scheduler.place(service, {t.slot for t in running if t.node_id in leaving}):
+        return replace(stop, detail=obstacle, needs_force=True)
+    effect, detail, needs_force = _replacement(service, here, len(running), stays)
+    return replace(stop, effect=effect, detail=detail, needs_force=needs_force and bool(here))
+
+
+def _replacement(service: Service, here: int, running: int, stays: bool) -> tuple[str, str, bool]:
+    """Return how replicas that fit elsewhere get there: the effect, its description, and whether it needs --force."""
+    paced = is_moved(service, here) and not stays
+    if paced and not is_settled(service) and not is_updating(service):
+        return "replace", "its last rollout is unfinished, so its replicas here would stop at once", True
+    if paced and may_go_first(service):
+        return "move", "each replica stops after its replacement has started", False
+    if here == running and not paced:
+        return "replace", "it would be down until a replacement has started", True
+    wanted = number_at(service.spec, "Mode", "Replicated", "Replicas")
+    if running < wanted and not is_updating(service):
+        return "replace", f"only {running} of {wanted} replicas are running, and more would stop", True
+    pace = "at the pace of a rollout" if paced else "at once"
+    return "replace", f"replicas stop {pace}, then start elsewhere", False

@@ -1,0 +1,477 @@
+"""Derives the problems of one group, workload or stack from its conditions, notes and ledger.
+
+An object that is not ready has exactly one main problem, whose ID is the object's key. `problems.py` then merges it
+into the problem of a node or cluster, if that is the cause. A stack has only the problems that its workloads do not
+report.
+"""
+
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from skep.model.leadership import LIVES_ELSEWHERE
+from skep.model.overview import Attention, ProblemView
+from skep.model.plan import Note
+from skep.model.spec import Kind
+from skep.model.state import Condition, ConditionType, VolumeTrouble
+from skep.model.views import KeyView
+from skep.planner.explain.messages import LOST_BUILD, NOT_STARTED, UNBUILT_IMAGE, UNLISTED_IMAGE
+from skep.planner.members import LASTING_MAX_S
+from skep.planner.render.container_spec import OUT_OF_MEMORY
+
+AT_ONCE, NEVER = 0.0, math.inf
+ELECTION_S = 20.0
+"""A Swarm's new leader may call a healthy node down for less than this."""
+RETRYING_S = 60.0
+"""Failures and outages need a user after this long. Elections, restarts and brief network faults are over by then."""
+WAITING_S = 600.0
+"""Waits and repairs need a user after this long, which is the default progress deadline."""
+
+NAMES_SHOWN = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """An automatic step and its wall time, or 0 if it has no set time."""
+
+    text: str = ""
+    at_s: float = 0.0
+
+
+NO_STEP = Step()
+
+
+@dataclass(frozen=True, slots=True)
+class Shortfall:
+    """A replica or machine that is not running as it should. `origin` is the node on which it last ran.
+
+    outdated: its `error` comes from an earlier release.
+    """
+
+    name: str
+    node: str = ""
+    origin: str = ""
+    step: Step = NO_STEP
+    error: str = ""
+    outdated: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    """A change of the template: its generation and wall time, and whether its rollout has completed."""
+
+    generation: int
+    at_s: float
+    complete: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ObjectFacts:
+    """The inputs for one object. All times are wall times.
+
+    changed_s, paused_s: when its spec was last changed, and when it was paused.
+    retry_s: the next retry of a failed action.
+    deadline: skep's response if the rollout makes no more progress.
+    blocked: only a user can end its hold.
+    stable: all members have been healthy for long enough to end a crash loop.
+    scaling: only its count has changed since it was last complete.
+    vanished: its service was removed together with the rest of its stack.
+    has_sick_holder: a machine with pinned data is not healthy.
+    release: its newest release, if that has begun and a rollback would undo it.
+    """
+
+    view: KeyView
+    notes: tuple[Note, ...] = ()
+    shortfalls: tuple[Shortfall, ...] = ()
+    changed_s: float = 0.0
+    paused_s: float = 0.0
+    retry_s: float = 0.0
+    deadline: Step = NO_STEP
+    blocked: bool = False
+    stable: bool = False
+    can_roll_back: bool = False
+    scaling: bool = False
+    vanished: bool = False
+    has_sick_holder: bool = False
+    release: Release | None = None
+    volume_trouble: VolumeTrouble | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """The texts for a reason. The problem needs a user once it has lasted for `patience_s`.
+
+    `next` is the next step, or empty if there is none. None takes it from the members.
+    """
+
+    patience_s: float
+    cause: str
+    advice: str = ""
+    command: str = "skep {kind} describe {name}"
+    next: str | None = None
+
+
+_RETRY, _UNDO = "skep {kind} retry {name}", "skep {owner_kind} {undo} {owner}"
+_LOGS, _CLUSTERS = "skep workload logs {name}", "skep cluster ls"
+_WHEN_IT_RESPONDS = "skep continues when it gets a response"
+_FIX_AND_RETRY = "Fix the cause, then retry or apply a new spec."
+_FIX_RELEASE = "Apply a corrected spec, or {undo_words}."
+
+_FAILED_ACTIONS = {
+    f"Failed{action}": Rule(
+        RETRYING_S, f"cannot {action.lower()} a {{member}}", "Fix the error. A retry skips the back-off.", _RETRY
+    )
+    for action in ("Create", "Start", "Stop", "Update", "Delete", "Adopt")
+}
+
+RULES = {
+    "SpecUnreadable": Rule(AT_ONCE, "the stored spec is unreadable", "Apply its file again.", "skep apply -f FILE", ""),
+    "LookFailed": Rule(RETRYING_S, "its state cannot be read", "Fix the error.", next="skep retries"),
+    "Pending": Rule(WAITING_S, "generation {generation} is not reconciled yet", next="skep reconciles it"),
+    "DeployedElsewhere": Rule(
+        AT_ONCE, "another tool has deployed it", "Deploy the stack with skep again, or free the stack.", next=""
+    ),
+    "WaitingForVolume": Rule(
+        AT_ONCE, "waits for a volume", command="skep volume ls", next="it starts when it can have its data"
+    ),
+    "StackRemoved": Rule(
+        AT_ONCE,
+        "its services were removed with Docker, and skep does not restore them",
+        "Remove the stack, or deploy it again.",
+        "skep stack rm {name}",
+        "",
+    ),
+    "RolloutFailed": Rule(AT_ONCE, "skep paused a failed rollout", _FIX_RELEASE, _UNDO, ""),
+    "DeployFailed": Rule(AT_ONCE, "the deploy of generation {generation} stopped", _FIX_RELEASE, _UNDO, ""),
+    "ServiceFailed": Rule(AT_ONCE, "a service has failed", _FIX_AND_RETRY, _RETRY, ""),
+    "ObjectMissing": Rule(AT_ONCE, "a network, config or secret is missing", "Fix the error.", next="skep retries"),
+    "RollRefused": Rule(AT_ONCE, "the spec cannot be rolled out", "Fix the error.", next=""),
+    "HoldsData": Rule(
+        AT_ONCE,
+        "a machine with pinned data is not replaced or removed",
+        "The machine is healthy. To keep its data, undo the change to the group.",
+        "skep volume ls",
+        "skep continues when the machine holds no pinned volume",
+    ),
+    "RevisionFailed": Rule(AT_ONCE, "the release of generation {generation} failed", _FIX_RELEASE, _UNDO, ""),
+    "Failed": Rule(AT_ONCE, "the job failed", _FIX_AND_RETRY, _LOGS, ""),
+    "RetriesExhausted": Rule(AT_ONCE, "no restart attempts are left", _FIX_AND_RETRY, _LOGS, ""),
+    "NameConflict": Rule(AT_ONCE, "the name is taken", "Rename it, or remove or adopt the other object."),
+    "PartitionSuspected": Rule(
+        AT_ONCE, "most engines are unreachable", "Check the network of skep's host.", _CLUSTERS, _WHEN_IT_RESPONDS
+    ),
+    "ImagePullFailed": Rule(AT_ONCE, "cannot pull image {image}", "Push the image, or fix its name or the login."),
+    "CrashLooping": Rule(AT_ONCE, "containers keep exiting", "Read their output, and fix the cause.", _LOGS),
+    "Unplaceable": Rule(
+        AT_ONCE, "no node fits {short}", "Add a node, or change the constraints, resources, ports or replica count."
+    ),
+    **_FAILED_ACTIONS,
+    "RemediationRestricted": Rule(
+        AT_ONCE, "too many machines are unhealthy, so none is replaced", "Look for a common cause.", next=""
+    ),
+    "ManagerUnreachable": Rule(
+        AT_ONCE,
+        "skep cannot reach its first manager",
+        "Fix the error. To start again with new machines, delete the group and apply it.",
+        next=_WHEN_IT_RESPONDS,
+    ),
+    "SourceSilent": Rule(
+        RETRYING_S, "an engine or plugin is unreachable", "Check that it is running.", next=_WHEN_IT_RESPONDS
+    ),
+    "Unreachable": Rule(
+        RETRYING_S, "the health of its machines is unknown", "Check its flavor and Swarm.", next=_WHEN_IT_RESPONDS
+    ),
+    "ProgressDeadlineExceeded": Rule(AT_ONCE, "the rollout has stalled", _FIX_RELEASE, _UNDO),
+    "WaitingForQuorum": Rule(WAITING_S, "waiting for the managers' quorum", "Bring back any missing managers."),
+    "HostDown": Rule(
+        ELECTION_S, "a host is down", "Bring it back, or remove it from LogicalIDs.", next="skep waits for it to return"
+    ),
+    "Held": Rule(WAITING_S, "on hold", next="skep continues when the cause is gone"),
+    "NotReady": Rule(WAITING_S, "waiting to continue"),
+    "RolledBack": Rule(WAITING_S, "rolling back a failed release", command="skep {kind} history {name}"),
+    "Removing": Rule(NEVER, "being deleted"),
+    "Running": Rule(NEVER, "the job is running", command=_LOGS),
+    "Repairing": Rule(WAITING_S, "{repair}"),
+    "Updating": Rule(NEVER, "{change}", command="skep wait {kind}/{name}"),
+}
+"""The reasons for a main problem. The first one that applies is taken, so causes come before their symptoms."""
+
+_CRASHING_RELEASE = Rule(
+    AT_ONCE,
+    "containers keep exiting since the release of generation {release}",
+    f"Read their output with `{_LOGS}`. Apply a corrected spec, or roll back.",
+    "skep {owner_kind} rollback {owner}",
+)
+"""Replaces the rule for CrashLooping if the newest release is the likely cause."""
+
+_CRASH_CAUSES = {
+    NOT_STARTED: Rule(AT_ONCE, "containers cannot be started", "Fix the error in the spec or on the nodes."),
+    OUT_OF_MEMORY: Rule(
+        AT_ONCE, "containers run out of memory", "Raise Resources.Limits.Memory, or free memory on the nodes."
+    ),
+}
+"""Replace the rule for CrashLooping if its error has this text. The containers' output does not explain these."""
+
+_PULL_ADVICE = {
+    UNLISTED_IMAGE: "Add the image to Images of the groups, or push it.",
+    UNBUILT_IMAGE: "Build or pull the image on this host.",
+    LOST_BUILD: "Run `skep apply --resolve` with the workload's file.",
+}
+"""Replaces the advice for ImagePullFailed if its error has this text."""
+
+ELSEWHERE = Rule(
+    AT_ONCE,
+    "its machines live on another server",
+    "Let that server lead.",
+    "skep leader take",
+    "skep continues when that server leads",
+)
+"""Replaces the rule for Held, and the texts of a cluster's outage, if the error says so."""
+
+_DEPLOY_AGAIN = replace(
+    RULES["DeployFailed"],
+    advice="Deploy the files again: skep does not store the content of configs and secrets.",
+    command="skep stack deploy -c FILE {name}",
+)
+"""Replaces the rule for DeployFailed if a network, config or secret is missing."""
+
+SIDE_RULES = {
+    "Paused": Rule(
+        NEVER, "rollouts paused {paused}", "Resume them when you are ready.", "skep {kind} resume {name}", ""
+    ),
+    "RollFailed": Rule(
+        AT_ONCE, "skep rolled back a failed release", "Apply a corrected spec.", "skep {kind} history {name}", ""
+    ),
+    "Orphaned": Rule(NEVER, "has orphaned services", "To remove them, deploy with --prune.", next=""),
+    "RemovedElsewhere": Rule(
+        AT_ONCE,
+        "skep restores services that were removed with Docker",
+        "To remove the stack, run `skep stack rm {name}`. To keep it and clear this notice, deploy it again.",
+        next="",
+    ),
+    "DataLeftBehind": Rule(AT_ONCE, "has started without its data", command="skep volume ls", next=""),
+    "NotPinned": Rule(NEVER, "is not pinned to its data", command="skep volume ls", next=""),
+    "NotApplied": Rule(NEVER, "a network or volume differs from the stack file", next=""),
+    "DriftReturns": Rule(AT_ONCE, "another tool keeps changing it", next="skep keeps undoing the change"),
+    "Unrepaired": Rule(NEVER, "it has completed, and was changed outside skep", next=""),
+    "ScaledToZero": Rule(NEVER, "another tool has scaled it to 0", next=""),
+    "LeftAlone": Rule(AT_ONCE, "unmanaged containers have its name", "Remove or adopt them.", next=""),
+    "ImageMissing": Rule(
+        AT_ONCE, "an image cannot be copied to its machines", "Provide the image, or correct Images.", next=""
+    ),
+    "ImageUnresolved": Rule(
+        AT_ONCE,
+        "its tag could not be looked up, so an older build may run",
+        "Fix the error. Then apply with --resolve, or deploy the stack again.",
+        next="",
+    ),
+    "PromotedByHand": Rule(
+        AT_ONCE,
+        "a host that it lists as a worker is a manager",
+        "Move its address to the managers' group, or run `docker node demote` on a manager.",
+        next="",
+    ),
+    "LoginFailed": Rule(
+        AT_ONCE,
+        "skep cannot log in to a host",
+        "Fix the error. Its containers run on, but skep cannot open a shell in them or manage the Swarm through it.",
+        next="skep keeps trying",
+    ),
+}
+"""Problems that even a ready object can have. Their IDs end with the reason."""
+
+_OF_ANY_GENERATION = frozenset(
+    {"SpecUnreadable", "LookFailed", "Held", "Orphaned", "LeftAlone", "DataLeftBehind", "NotPinned"}
+)
+"""Reasons that do not judge a generation. The others are void from a change of the spec until its reconcile."""
+
+
+def object_problems(facts: ObjectFacts) -> tuple[ProblemView, ...]:
+    """Return the object's problems, the main one first. `since_s` is 0 where only the caller can know it."""
+    view = facts.view
+    if facts.vanished:
+        return ()  # the stack reports it once for all services
+    stated = {_reason(condition): condition for condition in view.conditions}
+    if view.observed_generation < view.generation:
+        stated = {reason: condition for reason, condition in stated.items() if reason in _OF_ANY_GENERATION}
+    reason = _stack_reason(view, stated) if view.kind == Kind.STACK else _main_reason(facts, stated)
+    main = [_problem(facts, reason, _rule(facts, reason, stated), stated.get(reason))] if reason else []
+    return (*main, *(replace(p, id=f"{p.id}/{p.reason}", nodes=()) for p in _side_problems(facts, stated, reason)))
+
+
+def _reason(condition: Condition) -> str:
+    return "NameConflict" if condition.type is ConditionType.NAME_CONFLICT else condition.reason
+
+
+def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
+    view = facts.view
+    if view.stack and "DeployedElsewhere" in stated:
+        return ""  # the stack reports it once for all services
+    if view.converged and facts.blocked and "Held" in stated:
+        return "Held"
+    if view.converged:
+        return "CrashLooping" if "CrashLooping" in stated and not facts.stable else ""
+    reasons = set(stated)
+    if view.observed_generation < view.generation or view.observed_age_s < 0:
+        reasons.add("Pending")
+    if view.given_up:
+        reasons.add("RolloutFailed")
+    if view.paused and "Paused" in stated:
+        fallback = "Repairing" if view.ready < view.desired else ""
+    else:
+        fallback = "Removing" if view.removed else "Updating"
+    return next((reason for reason in RULES if reason in reasons), fallback)
+
+
+def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
+    """A failed deploy is a problem of the stack only if no failed workload explains it."""
+    own = {"SpecUnreadable", "LookFailed", "DeployedElsewhere", "StackRemoved", "ObjectMissing", "Held"}
+    if not any(service.life == "failed" and service.health != "unknown" for service in view.members):
+        own |= {"DeployFailed", "ServiceFailed"}
+    return next((reason for reason in RULES if reason in own and reason in stated), "")
+
+
+def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule:
+    if reason == "Held" and LIVES_ELSEWHERE in stated[reason].message:
+        return ELSEWHERE
+    if reason == "ImagePullFailed":
+        advice = (advice for text, advice in _PULL_ADVICE.items() if text in stated[reason].message)
+        return replace(RULES[reason], advice=next(advice, RULES[reason].advice))
+    if reason == "HoldsData" and facts.has_sick_holder:
+        return replace(RULES[reason], advice="To keep the data, repair the machine.")
+    if reason == "CrashLooping":
+        return _crash_rule(facts.release, stated[reason])
+    return _DEPLOY_AGAIN if reason == "DeployFailed" and "ObjectMissing" in stated else RULES[reason]
+
+
+def _crash_rule(release: Release | None, loop: Condition) -> Rule:
+    """A release is blamed for a crash loop that began during its rollout, or soon after it was applied."""
+    known = next((rule for text, rule in _CRASH_CAUSES.items() if text in loop.message), None)
+    if release and 0 <= loop.since_s - release.at_s < (WAITING_S if release.complete else NEVER):
+        if known is None:
+            return _CRASHING_RELEASE
+        cause = f"{known.cause} since the release of generation {{release}}"
+        return replace(_CRASHING_RELEASE, cause=cause, advice=f"{known.advice} To undo the release, roll back.")
+    return known or RULES["CrashLooping"]
+
+
+def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) -> Iterator[ProblemView]:
+    if facts.view.paused and not facts.view.given_up:
+        paused = _problem(facts, "Paused", SIDE_RULES["Paused"], None)
+        waits = f"; generation {facts.view.generation} is waiting" if "Paused" in stated else ""
+        yield replace(paused, attention=Attention.ON_PURPOSE, cause=paused.cause + waits, error="")
+    for reason in sorted(stated.keys() & {"Orphaned", "NotApplied", "NotPinned", "Unrepaired", "ScaledToZero"}):
+        yield replace(_problem(facts, reason, SIDE_RULES[reason], stated[reason]), attention=Attention.ON_PURPOSE)
+    for reason in sorted(stated.keys() & {"DataLeftBehind", "DriftReturns"}):
+        yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
+    for reason in (
+        "RollFailed",
+        "RemovedElsewhere",
+        "LeftAlone",
+        "ImageMissing",
+        "ImageUnresolved",
+        "PromotedByHand",
+        "LoginFailed",
+    ):
+        if reason in stated and main not in ("Pending", "RolledBack", "RolloutFailed"):
+            yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
+
+
+def _problem(facts: ObjectFacts, reason: str, rule: Rule, condition: Condition | None) -> ProblemView:
+    view, words = facts.view, _words(facts)
+    step = _next_step(facts, reason) if rule.next is None else Step(rule.next)
+    then = facts.deadline if rule.next is None else NO_STEP
+    step, then = (step, then) if step.text else (then, NO_STEP)
+    needs_user = rule.patience_s == AT_ONCE or (reason == "Held" and facts.blocked)
+    problem = ProblemView(
+        id=view.key,
+        attention=Attention.NEEDS_YOU if needs_user else Attention.UNDER_WAY,
+        kind=view.kind,
+        subject=view.name,
+        name=view.name,
+        reason=reason,
+        cause=rule.cause.format_map(words),
+        cluster=view.cluster,
+        error=_error(facts, reason, condition),
+        since_s=_since_s(facts, reason, condition),
+        next=step.text,
+        next_at_s=step.at_s,
+        then=then.text,
+        then_at_s=then.at_s,
+        advice=rule.advice.format_map(words),
+        command=rule.command.format_map(words),
+        services=(view.name,) if view.kind == Kind.WORKLOAD else _failed_services(view),
+        nodes=tuple(sorted({one.node for one in facts.shortfalls if one.node})),
+    )
+    if (volume := facts.volume_trouble) and volume.reason == reason:
+        return replace(problem, cause=volume.cause, advice=volume.advice, command=volume.command, error="")
+    return problem
+
+
+def _failed_services(view: KeyView) -> tuple[str, ...]:
+    return tuple(one.id for one in view.members if view.kind == Kind.STACK and one.life in ("failed", "taken-over"))
+
+
+def _words(facts: ObjectFacts) -> dict[str, object]:
+    """The values for the placeholders of a rule."""
+    view = facts.view
+    member = "machine" if view.kind == Kind.GROUP else "replica"
+    short = listing([one.name for one in facts.shortfalls])
+    count = f"{view.desired} {member}{'' if view.desired == 1 else 's'}"
+    return {
+        "kind": view.kind,
+        "name": view.name,
+        "owner_kind": Kind.STACK if view.stack else view.kind,
+        "owner": view.stack or view.name,
+        "image": view.image,
+        "generation": view.generation,
+        "release": facts.release.generation if facts.release else view.generation,
+        "change": f"scaling to {count}" if facts.scaling else f"rolling out generation {view.generation}",
+        "paused": view.paused,
+        "member": member,
+        "short": short or f"a {member}",
+        "repair": f"restoring {short}" if short else f"{member}s are being moved, updated or removed",
+        "undo": "rollback" if facts.can_roll_back else "retry",
+        "undo_words": "roll back" if facts.can_roll_back else "retry",
+    }
+
+
+def listing(names: list[str]) -> str:
+    """Name the first few, and count the rest: `web.1, web.2, web.3 and 4 more`."""
+    more = len(names) - NAMES_SHOWN
+    return ", ".join(names[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+
+
+def soonest(steps: list[Step]) -> Step:
+    """Return the earliest step with a time, or else the first step."""
+    return min((step for step in steps if step.text), key=lambda step: step.at_s or math.inf, default=NO_STEP)
+
+
+def _next_step(facts: ObjectFacts, reason: str) -> Step:
+    if reason in _FAILED_ACTIONS or reason == "NameConflict":
+        return Step("skep retries", facts.retry_s)
+    if reason == "CrashLooping" and not facts.shortfalls:
+        return Step(f"resolved if the containers stay up for {LASTING_MAX_S:g} s")
+    return soonest([*map(Step, facts.view.doing[:1]), *(one.step for one in facts.shortfalls)])
+
+
+def _error(facts: ObjectFacts, reason: str, condition: Condition | None) -> str:
+    if reason == "RolloutFailed":
+        return f"paused {facts.view.paused}"
+    if reason == "Pending":
+        return ""
+    if condition is None or reason in ("Repairing", "Updating", "Removing", "Running"):
+        current = (one for one in facts.shortfalls if not (one.outdated and reason == "Updating"))
+        return next((one.error for one in current if one.error), "")
+    return next((note.detail for note in facts.notes if note.kind == reason), condition.message)
+
+
+def _since_s(facts: ObjectFacts, reason: str, condition: Condition | None) -> float:
+    """Progressing stays true from one change to the next, so its time does not say when a change began."""
+    if reason in ("Paused", "RolloutFailed"):
+        return facts.paused_s
+    if reason == "Repairing":
+        return next((c.since_s for c in facts.view.conditions if c.reason == "MinimumReplicasUnavailable"), 0.0)
+    if reason in ("Updating", "Removing"):
+        return facts.changed_s
+    return condition.since_s if condition else 0.0

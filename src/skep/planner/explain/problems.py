@@ -1,0 +1,422 @@
+"""Derives the problems of nodes and clusters, and merges all problems so that each cause is reported once.
+
+A cluster's outage explains its unreachable objects and managers. A node's problem explains the services that lost
+replicas there, and its group's repair.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from skep.model.leadership import LIVES_ELSEWHERE
+from skep.model.nodes import Drain
+from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, ProblemView
+from skep.model.state import Life, Role
+from skep.planner.explain.object_problems import (
+    ELSEWHERE,
+    NEVER,
+    NO_STEP,
+    RETRYING_S,
+    RULES,
+    WAITING_S,
+    Shortfall,
+    Step,
+    listing,
+    soonest,
+)
+
+RECOVERY_S = 20.0
+"""A node's problem lasts at least this long, because a Swarm reports the node's lost replicas with a delay."""
+
+JITTER_S = 1.0
+"""A step whose time moves by less than this keeps its time, so that the problem does not count as changed."""
+
+_PATIENCE_S = {reason: rule.patience_s for reason, rule in RULES.items()} | {
+    "ClusterUnreachable": RETRYING_S,
+    "MachineStopped": WAITING_S,
+    "MachineLost": WAITING_S,
+    "MachineUnhealthy": WAITING_S,
+    "NodeRecovering": WAITING_S,
+    "NodeDraining": WAITING_S,
+}
+
+_OUTAGE_SYMPTOMS = frozenset(
+    {
+        "LookFailed",
+        "Pending",
+        "SourceSilent",
+        "Unreachable",
+        "PartitionSuspected",
+        "Held",
+        "WaitingForQuorum",
+        "NotReady",
+        "HostDown",
+        "Repairing",
+    }
+)
+_SERVICE_SYMPTOMS = frozenset({"Repairing", "SourceSilent", "Unplaceable"})
+_GROUP_SYMPTOMS = frozenset({"Repairing", "NotReady", "WaitingForQuorum", "Unreachable", "HostDown"})
+_DELIBERATE = frozenset({"NodeDraining", "NodeDrained", "NodePaused"})
+_COVERS_MACHINES = frozenset({"RemediationRestricted", "FailedCreate", "FailedStart", "FailedDelete"})
+"""Reasons for which a group cannot repair its failed machines."""
+
+_PAST: Mapping[str, str] = {
+    "MachineStopped": "machine had stopped",
+    "MachineLost": "machine was lost",
+    "MachineUnhealthy": "machine was unhealthy",
+    "MachineNotReady": "machine was not ready",
+    "HostDown": "host was down",
+    "EngineUnreachable": "engine was unreachable",
+    "EngineLost": "engine was lost",
+}
+
+
+# --- Nodes
+
+
+@dataclass(frozen=True, slots=True)
+class NodeFacts:
+    """The inputs for one node.
+
+    life: the state of its machine, or None if skep does not manage one.
+    step, then: the next steps for the machine or engine.
+    overdue: the machine has been joining, or of unknown health, for too long.
+    is_host: its machine is somebody's own host, which skep cannot start or replace.
+    """
+
+    node: NodeSummary
+    life: Life | None = None
+    error: str = ""
+    since_s: float = 0.0
+    step: Step = NO_STEP
+    then: Step = NO_STEP
+    drain: Drain | None = None
+    overdue: bool = False
+    is_host: bool = False
+
+
+def node_problem(facts: NodeFacts) -> ProblemView | None:
+    """Return the node's problem, if it has one. Ordinary joins and removals belong to the group's rollout."""
+    node = facts.node
+    is_drained = node.availability == "drain"
+    is_down = node.state in (NodeState.DOWN, NodeState.LOST)
+    if facts.life is not None and (is_down or facts.overdue):
+        return _machine_problem(facts)
+    if is_down and not is_drained:
+        return _unmanaged_problem(facts)
+    if node.state is not NodeState.LEAVING and node.availability in ("drain", "pause"):
+        return _drain_problem(facts)
+    return None
+
+
+def _on_node(facts: NodeFacts, attention: Attention, reason: str, cause: str, advice: str, command: str) -> ProblemView:
+    node = facts.node
+    return ProblemView(
+        id=f"node/{node.id}",
+        attention=attention,
+        kind="node",
+        subject=node.id,
+        name=node.name,
+        reason=reason,
+        cause=cause,
+        cluster=node.cluster,
+        error=facts.error,
+        since_s=facts.since_s,
+        next=facts.step.text,
+        next_at_s=facts.step.at_s,
+        then=facts.then.text,
+        then_at_s=facts.then.at_s,
+        advice=advice,
+        command=command,
+        nodes=(node.id,),
+    )
+
+
+def _machine_problem(facts: NodeFacts) -> ProblemView:
+    command = f"skep group describe {facts.node.group}"
+    if facts.is_host and facts.node.state is not NodeState.LOST:
+        advice = f"Bring it back, or remove its address from group {facts.node.group} and apply the file."
+        cause = "host is down, and skep does not replace hosts"
+        waiting = replace(facts, step=Step("skep waits for it to return"))
+        return _on_node(waiting, Attention.UNDER_WAY, "HostDown", cause, advice, command)
+    if facts.node.state is NodeState.JOINING:
+        advice = "Check its init script and its network."
+        return _on_node(facts, Attention.NEEDS_YOU, "MachineNotReady", "machine is still not ready", advice, command)
+    word = "lost" if facts.node.state is NodeState.LOST else "stopped" if facts.life is Life.STOPPED else "unhealthy"
+    return _on_node(facts, Attention.UNDER_WAY, f"Machine{word.title()}", f"machine {word}", "", command)
+
+
+def _unmanaged_problem(facts: NodeFacts) -> ProblemView:
+    node = facts.node
+    command = f"skep cluster describe {node.cluster}"
+    if node.node_id:
+        demotion = f"`docker node demote {node.node_id}` and " if node.role == Role.MANAGER else ""
+        advice = f"Start its machine, or remove the node with {demotion}`docker node rm {node.node_id}`."
+        return _on_node(
+            facts, Attention.NEEDS_YOU, "NodeDown", "node is down, and no group replaces it", advice, command
+        )
+    advice = "Start the engine, or remove it from the cluster."
+    if node.state is NodeState.LOST:
+        return _on_node(facts, Attention.NEEDS_YOU, "EngineLost", "engine lost", advice, command)
+    attention = Attention.UNDER_WAY if facts.step.text else Attention.NEEDS_YOU
+    return _on_node(facts, attention, "EngineUnreachable", "engine unreachable", advice, command)
+
+
+def _drain_problem(facts: NodeFacts) -> ProblemView:
+    node, drain = facts.node, facts.drain
+    by = f"by {drain.who}{f': {drain.why}' if drain.why else ''}" if drain else "outside skep"
+    facts = NodeFacts(node, since_s=float(drain.since_s) if drain else 0.0)
+    command = f"skep activate {node.name}"
+    if drain and not drain.done:
+        facts = replace(facts, step=Step("skep moves its replicas to other nodes"))
+        advice = "To cancel the drain, activate the node."
+        return _on_node(facts, Attention.UNDER_WAY, "NodeDraining", f"being drained {by}", advice, command)
+    word = "drained" if node.availability == "drain" else "paused"
+    advice = "It gets no new replicas until you activate it."
+    return _on_node(facts, Attention.ON_PURPOSE, f"Node{word.title()}", f"{word} {by}", advice, command)
+
+
+# --- Clusters
+
+
+def cluster_problem(cluster: ClusterSummary, other_swarm: str = "") -> ProblemView:
+    """Describe the outage of a stale cluster. `other_swarm` is the ID of another Swarm, if only that one responds."""
+    is_swarm = cluster.kind == "swarm"
+    outage = ProblemView(
+        id=f"cluster/{cluster.id}",
+        attention=Attention.UNDER_WAY,
+        kind="cluster",
+        subject=cluster.id,
+        name=cluster.id,
+        reason="ClusterUnreachable",
+        cause="the Swarm is unreachable or has no quorum" if is_swarm else "most or all of its engines are unreachable",
+        cluster=cluster.id,
+        error=cluster.error,
+        next="skep continues when the cluster responds",
+        advice=f"Start the missing managers. If most are permanently gone, use `skep recover {cluster.id}`."
+        if is_swarm
+        else "Check the engines, and the network of skep's host.",
+        command=f"skep cluster describe {cluster.id}",
+    )
+    if other_swarm:
+        return replace(
+            outage,
+            attention=Attention.NEEDS_YOU,
+            reason="OtherSwarm",
+            cause="only a manager of another Swarm responds",
+            next="skep continues when its own Swarm responds",
+            advice="Bring back the Swarm's managers. If they are gone for good, accept the new Swarm.",
+            command=f"skep cluster accept {cluster.id} {other_swarm}",
+        )
+    if LIVES_ELSEWHERE not in cluster.error:
+        return outage
+    told = replace(outage, cause=ELSEWHERE.cause, advice=ELSEWHERE.advice, command=ELSEWHERE.command)
+    return replace(told, attention=Attention.NEEDS_YOU, next=ELSEWHERE.next or "")
+
+
+# --- Merging
+
+
+@dataclass(frozen=True, slots=True)
+class Symptom:
+    """An object and its main problem. That is None if its reconcile has not noticed a failed node or cluster yet."""
+
+    kind: str
+    name: str
+    cluster: str
+    problem: ProblemView | None
+    shortfalls: tuple[Shortfall, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Incident:
+    """A node's problem. It outlives the node's failure until the replicas and the group have recovered."""
+
+    node: NodeSummary
+    problem: ProblemView
+
+
+class Causes:
+    """Collects the problems of one moment. Call `add` for each symptom, then `problems`.
+
+    `current` are the incidents of nodes that are in trouble now, and `earlier` those of the previous moment.
+    `other_swarms` has the ID of the Swarm that responds in a cluster's place.
+    """
+
+    def __init__(
+        self,
+        outages: Iterable[ClusterSummary],
+        current: Sequence[Incident],
+        earlier: Sequence[Incident],
+        wall_s: float,
+        other_swarms: Mapping[str, str] | None = None,
+    ) -> None:
+        self._outages = {one.id: cluster_problem(one, (other_swarms or {}).get(one.id, "")) for one in outages}
+        self._current = {incident.node.id for incident in current}
+        self._wall_s = wall_s
+        before = {one.node.id: one.problem for one in earlier}
+        self._incidents = {one.node.id: one for one in earlier if one.problem.reason not in _DELIBERATE} | {
+            one.node.id: Incident(one.node, aged(one.problem, before.get(one.node.id), wall_s)) for one in current
+        }
+        self._own: dict[str, ProblemView] = {}
+        self._explained: dict[str, list[Symptom]] = {}
+        self._repairs: dict[str, ProblemView] = {}
+        """The main problems of the groups that have a failed machine."""
+
+    def add(self, symptom: Symptom) -> None:
+        """Attribute a symptom to a cluster or to nodes, or keep it as a problem of its own. Add groups first."""
+        problem = symptom.problem
+        reason = problem.reason if problem else "Repairing"
+        outage = self._outages.get(symptom.cluster)
+        has_failed_machine = symptom.kind == "group" and any(
+            one.node.group == symptom.name and one.problem.reason not in _DELIBERATE for one in self._incidents.values()
+        )
+        if has_failed_machine and problem and reason not in ("Updating", "Removing", "HoldsData"):
+            self._repairs[symptom.name] = problem
+        if outage and reason in _OUTAGE_SYMPTOMS:
+            self._explained.setdefault(outage.id, []).append(symptom)
+        elif causes := self._causes(symptom, reason):
+            for node in causes:
+                self._explained.setdefault(f"node/{node}", []).append(symptom)
+        elif problem and not (has_failed_machine and reason in _GROUP_SYMPTOMS):
+            self._own[problem.id] = problem
+            # A rollout stays a problem of its own, even if a failed node has set it back.
+            for node in {one.origin for one in symptom.shortfalls} & self._current if reason == "Updating" else ():
+                self._explained.setdefault(f"node/{node}", []).append(symptom)
+
+    def _causes(self, symptom: Symptom, reason: str) -> set[str]:
+        """Return the nodes that explain all of a service's missing replicas, or none."""
+        if symptom.kind != "workload" or reason not in _SERVICE_SYMPTOMS:
+            return set()
+        if not symptom.shortfalls:
+            wanted = ("EngineUnreachable", "EngineLost") if reason == "SourceSilent" else ("NodeDraining",)
+            here = (one for one in self._incidents.values() if one.node.cluster == symptom.cluster)
+            return {one.node.id for one in here if one.problem.reason in wanted}
+        nodes = {one.origin if one.origin in self._incidents else one.node for one in symptom.shortfalls}
+        return nodes if all(self._explains(node, reason) for node in nodes) else set()
+
+    def _explains(self, node: str, reason: str) -> bool:
+        incident = self._incidents.get(node)
+        if incident is None:
+            return False
+        if reason == "Unplaceable":
+            return self._is_open(incident)
+        return incident.problem.reason != "NodePaused"
+
+    def _is_open(self, incident: Incident) -> bool:
+        is_recent = 0 <= self._wall_s - incident.problem.since_s < RECOVERY_S
+        node = incident.node
+        return node.id in self._current or node.group in self._repairs or (is_recent and bool(node.node_id))
+
+    def incidents(self) -> list[Incident]:
+        """Return the incidents that are not over."""
+        return [one for one in self._incidents.values() if self._is_open(one) or one.problem.id in self._explained]
+
+    def problems(self) -> list[ProblemView]:
+        """Return one problem for each cause."""
+        found = self._own | {p.id: replace(p, services=self._services(p.id)) for p in self._outages.values()}
+        parts: dict[str, list[ProblemView]] = {}
+        for incident in self.incidents():
+            problem = self._with_effects(incident)
+            if wider := self._wider_cause(incident):
+                parts.setdefault(wider, []).append(problem)
+            else:
+                found[problem.id] = problem
+        return [_including(p, parts[p.id]) if p.id in parts else p for p in found.values()]
+
+    def _services(self, problem: str) -> tuple[str, ...]:
+        return tuple(sorted(one.name for one in self._explained.get(problem, ()) if one.kind == "workload"))
+
+    def _wider_cause(self, incident: Incident) -> str:
+        """Return the ID of the cluster's or group's problem that covers this node, or ""."""
+        node, group = incident.node, self._repairs.get(incident.node.group)
+        if incident.problem.reason in _DELIBERATE:
+            return ""
+        if node.cluster in self._outages and node.role != Role.WORKER:
+            return self._outages[node.cluster].id
+        return group.id if group and group.id in self._own and group.reason in _COVERS_MACHINES else ""
+
+    def _with_effects(self, incident: Incident) -> ProblemView:
+        problem = replace(incident.problem, services=self._services(incident.problem.id))
+        symptoms = self._explained.get(problem.id, [])
+        steps = [one.step for s in symptoms for one in s.shortfalls if incident.node.id in (one.origin, one.node)]
+        if incident.node.id not in self._current:
+            return _recovering(problem, self._repairs.get(incident.node.group), soonest(steps))
+        stuck = next((s.problem for s in symptoms if s.problem and s.problem.reason == "Unplaceable"), None)
+        if stuck and (problem.reason in _DELIBERATE or not incident.node.group):
+            advice = "Bring this node back, or make room on another one."
+            cause = f"{problem.cause}; {stuck.cause}"
+            return replace(problem, attention=Attention.NEEDS_YOU, cause=cause, error=stuck.error, advice=advice)
+        step = soonest(steps)
+        return problem if problem.next else replace(problem, next=step.text, next_at_s=step.at_s)
+
+
+def _recovering(problem: ProblemView, repair: ProblemView | None, step: Step) -> ProblemView:
+    """Describe a node whose failure is over, while its replicas or its group are still recovering.
+
+    The cause names only the failure, because it is shown again once the problem is resolved.
+    """
+    step = Step(repair.next, repair.next_at_s) if repair and repair.next else step
+    return replace(
+        problem,
+        attention=Attention.UNDER_WAY,
+        reason="NodeRecovering",
+        cause=_PAST.get(problem.reason, "node was down"),
+        error="",
+        next=step.text or "skep waits for the recovery to finish",
+        next_at_s=step.at_s,
+        then="",
+        then_at_s=0.0,
+        advice="",
+    )
+
+
+def _including(problem: ProblemView, parts: Sequence[ProblemView]) -> ProblemView:
+    """Add the problems of nodes to the problem that covers them. Restarting a manager needs no quorum."""
+    restart = next((p for p in parts if p.reason == "MachineStopped" and problem.kind == "cluster"), problem)
+    if restart is not problem:
+        advice = "If a machine does not start, fix its error."
+        problem = replace(problem, advice=advice, command=restart.command, error=restart.error or problem.error)
+    return replace(
+        problem,
+        cause=f"{problem.cause} (failed: {listing(sorted(p.name for p in parts))})",
+        next=f"{restart.name}: {restart.next}" if restart in parts else problem.next,
+        next_at_s=restart.next_at_s,
+        services=tuple(sorted({name for p in (problem, *parts) for name in p.services})),
+        nodes=tuple(sorted(p.subject for p in parts)),
+    )
+
+
+# --- Time
+
+
+def aged(problem: ProblemView, before: ProblemView | None, wall_s: float) -> ProblemView:
+    """Continue a problem from its previous state, and hand it to the user once waiting has not helped."""
+    since_s, next_at_s, then_at_s = problem.since_s or wall_s, problem.next_at_s, problem.then_at_s
+    if before is not None and is_same_cause(problem, before):
+        since_s = before.since_s
+        next_at_s = before.next_at_s if abs(next_at_s - before.next_at_s) < JITTER_S else next_at_s
+        then_at_s = before.then_at_s if abs(then_at_s - before.then_at_s) < JITTER_S else then_at_s
+    is_overdue = wall_s - since_s >= _PATIENCE_S.get(problem.reason, NEVER)
+    attention = Attention.NEEDS_YOU if is_overdue else problem.attention
+    kept = (problem.attention, problem.since_s, problem.next_at_s, problem.then_at_s)
+    if (attention, since_s, next_at_s, then_at_s) == kept:
+        return problem
+    return replace(problem, attention=attention, since_s=since_s, next_at_s=next_at_s, then_at_s=then_at_s)
+
+
+def can_become_overdue(problem: ProblemView) -> bool:
+    """Whether time alone can hand the problem to the user."""
+    return problem.attention is Attention.UNDER_WAY and _PATIENCE_S.get(problem.reason, NEVER) < NEVER
+
+
+def is_same_cause(problem: ProblemView, before: ProblemView) -> bool:
+    """Whether a problem continues an earlier one with the same ID."""
+    if problem.kind == "node":
+        return (problem.reason in _DELIBERATE) == (before.reason in _DELIBERATE)
+    return problem.reason == before.reason and (problem.reason != "Updating" or problem.cause == before.cause)
+
+
+def by_urgency(problems: Iterable[ProblemView]) -> tuple[ProblemView, ...]:
+    """Sort by who acts next, then oldest first."""
+    rank = {attention: number for number, attention in enumerate(Attention)}
+    return tuple(sorted(problems, key=lambda p: (rank[p.attention], p.since_s, p.id)))

@@ -1,0 +1,1 @@
+"""Turns specs into Docker's requests, and compares them with what runs."""

@@ -1,0 +1,1 @@
+"""Decides the steps of a stack's deploy, and the changes to its networks, configs and secrets."""

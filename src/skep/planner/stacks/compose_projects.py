@@ -1,0 +1,76 @@
+"""Finds the containers of Docker Compose that a stack's new services would run beside, or take the place of."""
+
+from collections.abc import Iterator, Sequence
+
+from skep.model.engine import Container
+from skep.model.errors import Fault
+from skep.model.spec import WorkloadSpec
+from skep.model.state import Life
+from skep.planner.render.anonymous_volumes import is_named_by_docker
+from skep.planner.render.container_spec import life_of
+from skep.planner.render.service_spec import WORKLOAD_LABEL
+from skep.planner.render.stack_service import origin_of
+
+PROJECT_LABEL = "com.docker.compose.project"
+_SERVICE_LABEL = "com.docker.compose.service"
+_CONFIG_LABEL = "com.docker.compose.config-hash"
+"""Compose writes the other two labels into the images that it builds, from which any container inherits them."""
+
+
+def stop_advice(project: str) -> str:
+    """Tell the user how to make room for the stack."""
+    return f"Stop it first with `docker compose -p {project} down`; its named volumes are kept"
+
+
+def faults(new: Sequence[WorkloadSpec], containers: Sequence[Container]) -> Iterator[Fault]:
+    """A fault for each Compose project that still runs one of the `new` services."""
+    twins = _twins(new, containers)
+    for project in sorted({one.labels[PROJECT_LABEL] for one in twins if life_of(one) is Life.RUNNING}):
+        own = [one for one in twins if one.labels[PROJECT_LABEL] == project]
+        names = ", ".join(one.name for one in own if life_of(one) is Life.RUNNING)
+        problem = f"the stack would run beside Compose project {project} ({names}), which skep cannot adopt"
+        yield Fault(". ".join([problem, stop_advice(project), *_left_behind(new, own)]))
+
+
+def notes(new: Sequence[WorkloadSpec], containers: Sequence[Container]) -> Iterator[str]:
+    """Warn about stopped containers of Compose. One with a restart policy may start again with the engine."""
+    twins = _twins(new, containers)
+    for project in sorted({one.labels[PROJECT_LABEL] for one in twins}):
+        own = [one for one in twins if one.labels[PROJECT_LABEL] == project]
+        problem = (
+            f"Compose project {project} still has {', '.join(one.name for one in own)}, which must not start again"
+        )
+        yield ". ".join([problem, f"Remove it with `docker compose -p {project} down`", *_left_behind(new, own)])
+
+
+def _twins(new: Sequence[WorkloadSpec], containers: Sequence[Container]) -> list[Container]:
+    composed = (one for one in containers if {PROJECT_LABEL, _CONFIG_LABEL} <= one.labels.keys())
+    found = (one for one in composed if WORKLOAD_LABEL not in one.labels and any(_is_twin(one, spec) for spec in new))
+    return sorted(found, key=lambda one: one.name)
+
+
+def _is_twin(container: Container, spec: WorkloadSpec) -> bool:
+    """The same service of the same project, or one with the same name or image that has the same volume."""
+    origin, labels = origin_of(spec), container.labels
+    if (labels[PROJECT_LABEL], labels.get(_SERVICE_LABEL)) == (origin.stack, origin.service):
+        return True
+    written = {(one.source, one.target.rstrip("/")) for one in spec.mounts if not one.read_only}
+    is_alike = labels.get(_SERVICE_LABEL) == origin.service or _repository(container.image) == _repository(spec.image)
+    return is_alike and any((one.name, one.target) in written for one in container.volumes)
+
+
+def _repository(image: str) -> str:
+    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+
+
+def _left_behind(new: Sequence[WorkloadSpec], containers: Sequence[Container]) -> Iterator[str]:
+    mounted = {mount.source for spec in new for mount in spec.mounts}
+    volumes = [
+        f"{volume.name} ({volume.target} of {container.name})"
+        for container in containers
+        for volume in container.volumes
+        if is_named_by_docker(volume.name) and volume.name not in mounted
+    ]
+    if volumes:
+        yield f"These anonymous volumes would be left behind: {', '.join(volumes)}"
+        yield "To keep using one, mount it as a volume with `external: true` and that `name`"

@@ -1,0 +1,446 @@
+"""Plans a stack: which services to deploy or remove next, and whether its deploy has succeeded or failed.
+
+A *deploy* is one generation of a stack. It writes the workload of each service once, in `depends_on` order. The
+workloads then roll out and heal by themselves.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+
+from skep.model.stack import Dependency
+from skep.model.state import Condition, ConditionType
+from skep.model.views import KeyView, ObjectPlanView
+from skep.planner.explain.messages import DEPLOYED_ELSEWHERE, EventText
+
+DEPLOY_FAILED = "DeployFailed"
+REMOVED_ELSEWHERE = "RemovedElsewhere"
+STACK_REMOVED = "StackRemoved"
+
+TOLERATED_S = {
+    ConditionType.NAME_CONFLICT: 0.0,
+    ConditionType.WAITING_FOR_VOLUME: 30.0,
+    ConditionType.IMAGE_PULL_FAILED: 30.0,
+    ConditionType.REPLICA_FAILURE: 60.0,
+    ConditionType.UNPLACEABLE: 120.0,
+    ConditionType.CRASH_LOOPING: 120.0,
+}
+"""How long a service may have each condition before it has failed. Many services exit until their database is up."""
+
+OBJECT_ERROR_S = 30.0
+"""A deploy fails if a network, config or secret cannot be created for this long."""
+
+_WORKLOAD_ADVICE = re.compile(r" \([^()]*skep (workload|stack) [^()]*\)")
+"""The commands that a workload's message suggests. A stack has its own."""
+
+_MONITORING = "checking that it stays up"
+_AWAITED = {"started": "to start", "healthy": "to be healthy", "completed": "to complete"}
+
+
+class ServiceState(StrEnum):
+    """The state of a service within its stack. `degraded`: not ready, although the deploy succeeded."""
+
+    WAITING = "waiting"
+    DEPLOYING = "deploying"
+    READY = "ready"
+    COMPLETED = "completed"
+    DEGRADED = "degraded"
+    FAILED = "failed"
+    TAKEN_OVER = "taken-over"
+    REMOVING = "removing"
+    ORPHANED = "orphaned"
+    UNMANAGED = "unmanaged"
+
+
+UP = frozenset({ServiceState.READY, ServiceState.COMPLETED})
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceFacts:
+    """A service that the stack declares, or whose workload it still owns. `name` is its short name.
+
+    view: its workload, or None before the first deploy.
+    generation, written_s: the stack's generation that last wrote the workload, and the workload's last change.
+    created_in: the stack's generation that created the service, or 0 if it was adopted.
+    claims: its published ports and writable volumes, which a removed service must release first.
+    conflict: the reason why the stack cannot own a workload of this name, if any.
+    unchanged: its workload already has the spec that this deploy gives it.
+    """
+
+    name: str
+    declared: bool = True
+    depends_on: tuple[Dependency, ...] = ()
+    view: KeyView | None = None
+    generation: int = 0
+    written_s: float = 0.0
+    created_in: int = 0
+    claims: frozenset[str] = frozenset()
+    conflict: str = ""
+    unchanged: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterFacts:
+    """A stack's state on its cluster.
+
+    hold: the reason why nothing may be deployed now, if any.
+    object_error: the reason why a network, config or secret is missing. With `needs_deploy`, retries cannot help.
+    refusal: the reason why this deploy must not start, if any.
+    unmanaged: the full names of services that have the stack's label but no workload.
+    is_outrun: the deploy is held because later ones, which the store has lost, have followed it.
+    unapplied: the networks and volumes that keep other settings than the file has.
+    volume_originals: as in `Record`. Unknown during a hold.
+    """
+
+    hold: str = ""
+    object_error: str = ""
+    needs_deploy: bool = False
+    refusal: str = ""
+    unmanaged: tuple[str, ...] = ()
+    is_outrun: bool = False
+    unapplied: tuple[ObjectPlanView, ...] = ()
+    volume_originals: tuple[tuple[str, str], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class StackFacts:
+    """The inputs of a plan. All times are wall times.
+
+    succeeded: all services of this generation were ready once.
+    restores: the generation that this deploy rolls back to, or 0.
+    cannot_undo: a rollback on failure was requested, but no earlier deploy has succeeded.
+    undone: the failure that made skep roll back, if any.
+    conditions: those of the previous plan, if it was for this generation.
+    removed_elsewhere: the services that another tool has removed during this generation.
+    vanished: the reason to wait if another tool has removed all of them at once.
+    """
+
+    generation: int
+    services: tuple[ServiceFacts, ...]
+    cluster: ClusterFacts = ClusterFacts()
+    prune: bool = False
+    removed: bool = False
+    paused: str = ""
+    succeeded: bool = False
+    restores: int = 0
+    cannot_undo: bool = False
+    undone: str = ""
+    conditions: tuple[Condition, ...] = ()
+    removed_elsewhere: frozenset[str] = frozenset()
+    vanished: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceStatus:
+    """A service's state, and the reason for it."""
+
+    state: ServiceState
+    detail: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class StackPlan:
+    """The next steps and the status of a stack. Services go by their short names, unmanaged ones by their full names.
+
+    ready: all declared services are ready or completed, and nothing is left to remove.
+    failure: the reason why this deploy has failed, if it has.
+    """
+
+    services: Mapping[str, ServiceStatus]
+    deploy: tuple[str, ...] = ()
+    remove: tuple[str, ...] = ()
+    remove_unmanaged: tuple[str, ...] = ()
+    ready: bool = False
+    failure: str = ""
+    conditions: tuple[Condition, ...] = ()
+
+
+def plan_stack(facts: StackFacts, wall_s: float) -> StackPlan:
+    """Plan the next steps. A failed deploy takes no more steps, but still succeeds if its services become ready."""
+    states = {service.name: _status(facts, service, wall_s) for service in facts.services}
+    unmanaged = facts.cluster.unmanaged if facts.prune and not facts.succeeded else ()
+    hold = facts.cluster.hold or facts.cluster.object_error
+    is_up = all(status.state in (*UP, ServiceState.ORPHANED) for status in states.values())
+    ready = is_up and not (hold or unmanaged or facts.removed)
+    failure = "" if ready or facts.succeeded or facts.removed else _failure(facts, states, wall_s)
+    waits = {s.name: _awaited(facts, s, states) for s in facts.services if states[s.name].state is ServiceState.WAITING}
+    states |= {s.name: _unreached_status(facts, s, waits[s.name], failure) for s in facts.services if s.name in waits}
+    plan = StackPlan(states, ready=ready, failure=failure)
+    if not (hold or failure or (facts.paused and not facts.removed)):
+        leaving = (s for s in facts.services if states[s.name].state is ServiceState.REMOVING)
+        plan = replace(
+            plan,
+            deploy=tuple(name for name, awaited in waits.items() if not awaited),
+            remove=tuple(service.name for service in leaving if service.view and not service.view.removed),
+            remove_unmanaged=unmanaged,
+        )
+    return replace(plan, conditions=tuple(_dated(one, facts, wall_s) for one in _conditions(facts, plan)))
+
+
+# --- Services
+
+
+def _status(facts: StackFacts, service: ServiceFacts, wall_s: float) -> ServiceStatus:
+    view = service.view
+    if facts.removed or not service.declared:
+        is_added_since = 0 < facts.restores < service.created_in
+        is_gone = service.name in facts.removed_elsewhere
+        if facts.removed or facts.prune or is_added_since or is_gone or (view and view.removed):
+            return ServiceStatus(ServiceState.REMOVING, trouble(view) if view and view.removed else "")
+        return ServiceStatus(ServiceState.ORPHANED, "no longer in the stack file; deploy with --prune to remove it")
+    if service.conflict:
+        return ServiceStatus(ServiceState.FAILED, service.conflict)
+    if view is None or view.removed or service.generation != facts.generation:
+        return ServiceStatus(ServiceState.WAITING)
+    return _workload_status(facts, view, service.written_s, wall_s)
+
+
+def _unreached_status(facts: StackFacts, service: ServiceFacts, awaited: str, failure: str) -> ServiceStatus:
+    """The status of a service that this deploy has not reached. A pause withholds nothing from an unchanged one."""
+    if failure:
+        return ServiceStatus(ServiceState.WAITING, "was skipped because the deploy failed")
+    if not facts.paused:
+        return ServiceStatus(ServiceState.WAITING, awaited)
+    if service.unchanged and service.view and service.view.converged:
+        return _up_status(service.view)
+    return ServiceStatus(ServiceState.WAITING, "waits for the stack to be resumed")
+
+
+def _workload_status(facts: StackFacts, view: KeyView, written_s: float, wall_s: float) -> ServiceStatus:
+    unready = ServiceState.DEGRADED if facts.succeeded else ServiceState.DEPLOYING
+    if error := next(_errors(view, written_s, wall_s), ""):
+        is_taken = facts.succeeded and any(one.reason == DEPLOYED_ELSEWHERE for one in view.conditions)
+        return ServiceStatus(ServiceState.TAKEN_OVER if is_taken else ServiceState.FAILED, error)
+    if not view.converged:
+        return ServiceStatus(unready, _activity(view))
+    if view.unproven_s and not facts.succeeded:
+        return ServiceStatus(unready, _MONITORING)
+    return _up_status(view)
+
+
+def _up_status(view: KeyView) -> ServiceStatus:
+    state = ServiceState.COMPLETED if 0 < view.desired <= view.completed else ServiceState.READY
+    remarks = (one.message for one in view.conditions if one.type is ConditionType.IMAGE_UNRESOLVED)
+    return ServiceStatus(state, next(remarks, ""))
+
+
+def _is_observed(view: KeyView) -> bool:
+    """Whether the view describes the workload's newest generation, as this process has seen it."""
+    return view.observed_generation >= view.generation and view.observed_age_s >= 0
+
+
+def _errors(view: KeyView, written_s: float, wall_s: float) -> Iterator[str]:
+    """The reasons why a workload has failed. A workload that rolled itself back has failed, even if it is ready."""
+    if not _is_observed(view):
+        return
+    if view.given_up:
+        yield f"paused {view.paused}"
+    for one in view.conditions:
+        has_stopped = one.type is ConditionType.PROGRESSING and not one.status and one.reason != "Paused"
+        lasted_s = wall_s - max(one.since_s, written_s)
+        is_overdue = one.type in TOLERATED_S and not view.converged and lasted_s >= TOLERATED_S[one.type]
+        if has_stopped or is_overdue or one.type is ConditionType.ROLLED_BACK:
+            yield _WORKLOAD_ADVICE.sub("", one.message) or one.reason
+
+
+def trouble(view: KeyView) -> str:
+    """The error that keeps a workload from becoming ready, if any."""
+    kinds = (*TOLERATED_S, ConditionType.UNREACHABLE) if _is_observed(view) else (ConditionType.UNREACHABLE,)
+    return next((c.message for c in view.conditions if c.type in kinds and not view.converged), "")
+
+
+def _activity(view: KeyView) -> str:
+    if not _is_observed(view):
+        return trouble(view)
+    if view.outdated:
+        counts = f"{_replicas_are(view.outdated, view.current)} outdated"
+    else:
+        counts = f"{_replicas_are(view.ready, view.desired)} ready" if view.ready < view.desired else _MONITORING
+    return trouble(view) or (*view.doing, *view.waiting, counts)[0]
+
+
+def _replicas_are(count: int, total: int) -> str:
+    """Begin a sentence: `2 of 3 replicas are`, `1 of 1 replica is`."""
+    return f"{count} of {total} {'replica' if total == 1 else 'replicas'} {'is' if 1 in (count, total) else 'are'}"
+
+
+# --- Order
+
+
+def _awaited(facts: StackFacts, service: ServiceFacts, states: Mapping[str, ServiceStatus]) -> str:
+    """Describe what the service waits for, or return "" if it can be deployed."""
+    declared = {one.name: one for one in facts.services if one.declared}
+    waits = [
+        f"{one.service} {_AWAITED[one.condition]}"
+        for one in service.depends_on
+        if one.service in declared and not _is_met(facts, one, declared[one.service].view, states[one.service].state)
+    ]
+    waits += [
+        f"{other.name} to be removed"
+        for other in facts.services
+        if states[other.name].state is ServiceState.REMOVING and other.claims & service.claims
+    ]
+    return f"waits for {' and '.join(waits)}" if waits else ""
+
+
+def _is_met(facts: StackFacts, dependency: Dependency, view: KeyView | None, state: ServiceState) -> bool:
+    if state is ServiceState.FAILED:
+        return not dependency.required or bool(facts.restores)
+    if view is None or state is ServiceState.WAITING or not _is_observed(view):
+        return False
+    if dependency.condition == "started":
+        return view.converged or (view.current > view.outdated and not view.doing)
+    return state in UP and (dependency.condition == "healthy" or view.completed >= view.desired)
+
+
+# --- Failure
+
+
+def _failure(facts: StackFacts, states: Mapping[str, ServiceStatus], wall_s: float) -> str:
+    before = {one.reason: one for one in facts.conditions}
+    if ended := before.get(DEPLOY_FAILED) or before.get(DEPLOYED_ELSEWHERE):
+        return ended.message
+    if facts.cluster.refusal:
+        return facts.cluster.refusal
+    missing_s = wall_s - before["ObjectMissing"].since_s if "ObjectMissing" in before else 0.0
+    if facts.cluster.object_error and (facts.cluster.needs_deploy or missing_s >= OBJECT_ERROR_S):
+        return facts.cluster.object_error
+    failed = _named(states, ServiceState.FAILED)
+    # A rollback restores as much as it can, and an optional dependency does not stop the services that wait for it.
+    can_continue = facts.restores or all(_is_optional(name, facts.services) for name in failed)
+    if not failed or (can_continue and _named(states, ServiceState.WAITING)):
+        return ""
+    note = " (not rolled back: no earlier deploy has succeeded)" if facts.cannot_undo else ""
+    return _explained(states, failed) + note
+
+
+def _is_optional(name: str, services: Sequence[ServiceFacts]) -> bool:
+    return {one.required for service in services for one in service.depends_on if one.service == name} == {False}
+
+
+def _named(states: Mapping[str, ServiceStatus], *wanted: ServiceState) -> list[str]:
+    return [name for name, status in states.items() if status.state in wanted]
+
+
+def _explained(states: Mapping[str, ServiceStatus], names: Sequence[str]) -> str:
+    """The first service's reason, and the names of the others."""
+    others = f" (also failed: {', '.join(names[1:])})" if len(names) > 1 else ""
+    return f"service {names[0]}: {states[names[0]].detail}{others}" if names else ""
+
+
+# --- Conditions
+
+
+def ready_count(facts: StackFacts, plan: StackPlan) -> int:
+    """The number of ready services. A waiting or taken-over service counts if the replicas that it has are ready."""
+    others = _named(plan.services, ServiceState.WAITING, ServiceState.TAKEN_OVER)
+    views = (one.view for one in facts.services if one.name in others and one.view and not one.view.removed)
+    return len(_named(plan.services, *UP)) + sum(view.ready >= view.desired for view in views)
+
+
+def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
+    ready, wanted = ready_count(facts, plan), sum(service.declared for service in facts.services)
+    reason = "ServicesReady" if ready == wanted else "ServicesNotReady"
+    yield Condition(ConditionType.AVAILABLE, ready == wanted, reason, f"{ready} of {wanted} services")
+    yield Condition(ConditionType.PROGRESSING, *_progress(facts, plan))
+    if facts.vanished:
+        yield Condition(ConditionType.WAITING, True, STACK_REMOVED, facts.vanished)
+    elif hold := facts.cluster.hold or facts.cluster.object_error:
+        yield Condition(ConditionType.WAITING, True, "Held" if facts.cluster.hold else "ObjectMissing", hold)
+    if facts.undone:
+        yield Condition(ConditionType.ROLLED_BACK, True, "RollFailed", facts.undone)
+    unmanaged = () if plan.remove_unmanaged or facts.removed else facts.cluster.unmanaged
+    if orphans := [*_named(plan.services, ServiceState.ORPHANED), *unmanaged]:
+        message = f"not in the stack file: {', '.join(orphans)}"
+        yield Condition(ConditionType.UNOWNED, True, "Orphaned", message)
+    if unapplied := [f"{one.kind} {one.name}: {one.note}" for one in facts.cluster.unapplied]:
+        yield Condition(ConditionType.DRIFTED, True, "NotApplied", "; ".join(unapplied))
+    if not facts.vanished and (removed := _declared_but_removed(facts)):
+        yield Condition(ConditionType.DRIFTED, True, REMOVED_ELSEWHERE, f"removed outside skep: {', '.join(removed)}")
+
+
+def removal_hold(stack: str) -> str:
+    """The message for a stack whose services have all vanished together."""
+    return (
+        f"all services of the stack were removed outside skep. To remove the stack, run `skep stack rm {stack}`. To "
+        "keep it, deploy it again"
+    )
+
+
+def _declared_but_removed(facts: StackFacts) -> list[str]:
+    return [one.name for one in facts.services if one.declared and one.name in facts.removed_elsewhere]
+
+
+def _progress(facts: StackFacts, plan: StackPlan) -> tuple[bool, str, str]:
+    """The status, reason and message of Progressing. False means that a user has to act."""
+    if facts.removed or plan.ready:
+        return True, "Removing" if facts.removed else "Complete", ""
+    if (facts.succeeded or plan.failure) and (taken := deployed_elsewhere(facts)):
+        advice = "Deploy the stack with skep again, or free it"
+        return False, DEPLOYED_ELSEWHERE, f"another tool has deployed {', '.join(taken)}. {advice}"
+    if plan.failure or facts.vanished:
+        return False, DEPLOY_FAILED if plan.failure else STACK_REMOVED, plan.failure or facts.vanished
+    if facts.succeeded:
+        failure = _explained(plan.services, _named(plan.services, ServiceState.FAILED))
+        return (False, "ServiceFailed", failure) if failure else (True, "Repairing", "")
+    if pause := next(_pauses(facts), ""):
+        return False, "Paused", pause
+    return True, "RollingBack" if facts.restores else "Updating", ""
+
+
+def _pauses(facts: StackFacts) -> Iterator[str]:
+    if facts.paused:
+        yield f"generation {facts.generation} is paused {facts.paused}"
+    for one in facts.services:
+        if one.view and one.view.paused and not one.view.converged and one.generation == facts.generation:
+            yield f"service {one.name} is paused {one.view.paused}"
+
+
+def _dated(condition: Condition, facts: StackFacts, wall_s: float) -> Condition:
+    same = (one for one in facts.conditions if (one.type, one.reason) == (condition.type, condition.reason))
+    return replace(condition, since_s=next((one.since_s for one in same), wall_s))
+
+
+def deployed_elsewhere(facts: StackFacts) -> list[str]:
+    """The declared services that another tool has deployed since this deploy reached them."""
+    reached = (one for one in facts.services if one.declared and one.generation == facts.generation)
+    views = {one.name: one.view for one in reached if one.view and _is_observed(one.view)}
+    return [name for name, view in views.items() if any(c.reason == DEPLOYED_ELSEWHERE for c in view.conditions)]
+
+
+# --- Reports
+
+
+def new_events(facts: StackFacts, plan: StackPlan) -> Iterator[EventText]:
+    """The events of a plan that was carried out."""
+    generation, known = f"generation {facts.generation}", {(one.reason, one.message) for one in facts.conditions}
+    if plan.remove and not facts.removed:
+        yield EventText("Pruned", f"{generation}: removing {', '.join(plan.remove)}")
+    if plan.deploy:
+        yield EventText("Deploying", f"{generation}: {', '.join(plan.deploy)}")
+    if plan.ready and not facts.succeeded:
+        yield EventText("Deployed", f"{generation}: all services are ready")
+    for one in plan.conditions:
+        if one.reason in (DEPLOY_FAILED, REMOVED_ELSEWHERE, "Orphaned") and (one.reason, one.message) not in known:
+            yield EventText(one.reason, f"{generation}: {one.message}")
+
+
+def redeploy_reasons(facts: StackFacts, plan: StackPlan) -> Iterator[str]:
+    """The reasons to start a new deploy although the stack file is unchanged."""
+    if plan.failure or facts.undone:
+        yield "the last deploy failed"
+    elif facts.vanished:
+        yield "its services were removed outside skep"
+    elif facts.cluster.object_error:
+        yield "a network, config or secret is missing"
+    taken = deployed_elsewhere(facts)
+    for service in facts.services:
+        state = plan.services[service.name].state
+        is_struggling = state is ServiceState.DEPLOYING and service.view and trouble(service.view)
+        if service.name in taken:
+            yield f"service {service.name} was deployed by another tool"
+        elif is_struggling or state in (ServiceState.FAILED, ServiceState.DEGRADED):
+            yield f"service {service.name} is not ready"
+    yield from (f"service {name} is not in the stack file" for name in facts.cluster.unmanaged if facts.prune)
+    yield from (f"service {name} was removed outside skep" for name in _declared_but_removed(facts))

@@ -1,0 +1,1 @@
+"""Decides where volumes live, and what a change would do to their data."""

@@ -1,0 +1,227 @@
+"""Plans `skep volume pin` and `skep volume rm`. `controller/operations/volumes.py` carries the plans out."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from skep.model.engine import Node, Service
+from skep.model.errors import RefusedError, UnavailableError
+from skep.model.json import JsonObject, list_at
+from skep.model.service_drain import is_settled, is_updating
+from skep.model.spec import WorkloadSpec
+from skep.model.volumes import VolumeSite, VolumeState, kept_volumes, pins_of, volumes_on, without_pins
+from skep.planner.render.constraints import holds
+from skep.planner.volumes.pins import Newcomer, Sightings, first_node, linked, pinned_by, unmet
+from skep.planner.volumes.sites import SwarmData, name_of, site_of, successor
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """A whole Swarm, its declared workloads, and the sites of its volumes by name."""
+
+    data: SwarmData
+    specs: Sequence[WorkloadSpec]
+    sites: Mapping[str, VolumeSite]
+
+    def site(self, volume: str) -> VolumeSite:
+        return self.sites.get(volume) or site_of(self.data, volume)
+
+
+def survey_of(data: SwarmData, specs: Sequence[WorkloadSpec], sites: Sequence[VolumeSite]) -> Survey:
+    """Add the volumes and the services that are declared, but wait to be created."""
+    found = {volume: site_of(data, volume) for one in specs for volume in pinned_by(one)}
+    found |= {site.volume: site for site in sites}
+    for volume, site in found.items():
+        services = {*site.services, *(one.name for one in specs if volume in kept_volumes(one))}
+        found[volume] = replace(site, services=tuple(sorted(services)))
+    return Survey(data, specs, dict(sorted(found.items())))
+
+
+def together(survey: Survey, volume: str) -> list[str]:
+    """The volume, and then those that must share its node. Services that skep does not manage link them too."""
+    volumes: set[str] = set()
+    more = {volume}
+    while more:
+        volumes |= more
+        more = set().union(*(linked(one, survey.specs)[0] for one in more))
+        more.update(*(pins for one in survey.data.services if volumes.intersection(pins := pins_of(one.spec))))
+        more = {one for one in more - volumes if one in survey.sites}
+        more = {one for one in more if survey.site(one).state is not VolumeState.REMOTE}
+    return [volume, *sorted(volumes - {volume})]
+
+
+# --- The node
+
+
+def present_node(survey: Survey, site: VolumeSite, seen: Sightings) -> Node:
+    """The node that has the volume. Raises RefusedError rather than guess."""
+    volume, pin = site.volume, site.pin
+    if site.state is VolumeState.REMOTE or seen.remote:
+        raise RefusedError(f"volume {volume} needs no pin: its data is not on a node's disk")
+    if pin and pin.strayed_to:
+        raise RefusedError(_two_copies(site))
+    if site.node and site.state is not VolumeState.SPLIT:
+        return site.node
+    nodes = survey.data.nodes
+    holders = [node for node in nodes if node.id in seen.has]
+    unasked = [node for node in nodes if node.id not in seen.has | seen.lacks]
+    heir = successor(survey.data, site)
+    if heir in holders or (pin is None and len(holders) == 1 and not unasked and site.state is not VolumeState.LOST):
+        return heir or holders[0]
+    facts = [f"its node {pin.node_name} has left the Swarm"] if pin and not site.node else []
+    facts += ["its node has left the Swarm"] if pin is None and site.state is VolumeState.LOST else []
+    facts += ["its services write it on several nodes"] if site.state is VolumeState.SPLIT else []
+    facts += [f"there is a copy on {_names(holders)}"] if holders else [] if unasked else ["no node has it"]
+    facts += [f"skep cannot look on {_names(unasked)}"] if unasked else []
+    raise RefusedError(
+        f"cannot tell the node of volume {volume}: {'; '.join(facts)}. Name it: `skep volume pin {volume} NODE`"
+    )
+
+
+def _two_copies(site: VolumeSite) -> str:
+    assert site.pin is not None
+    volume, old, new = site.volume, site.pin.node_name, site.pin.strayed_to
+    return (
+        f"volume {volume} has its earlier data on node {old}, and a newer copy on node {new}. Choose one: "
+        f"`skep volume pin {volume} NODE --force`"
+    )
+
+
+def fresh_node(survey: Survey, site: VolumeSite, seen: Sightings) -> Node:
+    """The node on which the services of a volume start anew. Its old node is left out, so that a group can take it."""
+    volume, data = site.volume, survey.data
+    if site.pin and site.pin.strayed_to:
+        raise RefusedError(_two_copies(site))
+    if site.state is VolumeState.REMOTE:
+        raise RefusedError(f"volume {volume} is mounted by {', '.join(site.services)}, and is not on a node's disk")
+    volumes = together(survey, volume)
+    taken = {*seen.has, *seen.errors, *([site.pin.node_id] if site.pin else [])}
+    nodes = [node for node in data.nodes if node.id not in taken and not _excluded(survey, volumes, node)]
+    service: JsonObject = next((without_pins(one.spec) for one in data.users(volume)), {})
+    found = first_node(Newcomer(volume, service, (), (), was_deployed=False), replace(data, nodes=nodes), Sightings())
+    if not isinstance(found, Node):
+        raise RefusedError(
+            f"no other node can run {', '.join(site.services)} on an empty volume {volume}. Add a node first, or "
+            "remove the services that mount it"
+        )
+    if others := volumes[1:]:
+        raise RefusedError(
+            f"the data of {', '.join(others)} would stay behind too, because it shares the services of {volume}. To "
+            f"start them all empty, run `skep volume pin {volume} {name_of(found)} --force`"
+        )
+    return found
+
+
+def _names(nodes: Sequence[Node]) -> str:
+    return ", ".join(sorted(map(name_of, nodes)))
+
+
+# --- Consequences
+
+
+def moves(site: VolumeSite, node: Node) -> bool:
+    """Whether a pin to this node changes which copy of the volume counts."""
+    has_choice = site.state in (VolumeState.SPLIT, VolumeState.LEFT_BEHIND)
+    return has_choice or site.pin is None or site.pin.node_id != node.id
+
+
+def loss(survey: Survey, site: VolumeSite, node: Node, seen: Sightings) -> str:
+    """The data that the volume's services lose by a pin to this node, or "". UnavailableError if the node fails."""
+    if not moves(site, node) or site.state is VolumeState.REMOTE:
+        return ""
+    volume, name, is_empty = site.volume, name_of(node), node.id in seen.lacks
+    behind = _behind(survey, site, node, seen)
+    if not behind and node.id in seen.errors:
+        raise UnavailableError(f"cannot look for volume {volume} on node {name}: {seen.errors[node.id]}")
+    has_run = any(task.container_id for one in survey.data.users(volume) for task in survey.data.tasks_of(one))
+    had_data = site.state is VolumeState.LOST or (site.pin is None and has_run)
+    if not behind and not (is_empty and had_data):
+        return ""
+    if is_empty:
+        copy = f"an empty volume {volume} on node {name}"
+    elif node.id in seen.has or (site.pin and site.pin.node_id == node.id):
+        copy = f"the copy of volume {volume} on node {name}"
+    else:
+        copy = f"volume {volume} on node {name}, which may be empty"
+    stays = f", without the data on {', '.join(behind)}" if behind else ""
+    if site.pin and site.pin.machine and site.pin.node_name in behind:
+        stays += ". A group that replaces or removes that machine then destroys the data, at once if it is on hold"
+    return f"{', '.join(site.services) or 'its next service'} will run on {copy}{stays}"
+
+
+def _behind(survey: Survey, site: VolumeSite, node: Node, seen: Sightings) -> list[str]:
+    """The other nodes that have data in use. If the place is open, a user who names a copy has made the choice."""
+    data, pin = survey.data, site.pin
+    is_open = site.node is None or (successor(data, site) == node and node.id not in seen.lacks)
+    ids = set(seen.has) if node.id not in seen.has or site.state is VolumeState.SPLIT else set()
+    if pin and not is_open and pin.node_id not in seen.lacks:
+        ids.add(pin.node_id)
+    if not is_open:
+        ids.update(task.node_id for one in data.users(site.volume) for task in data.tasks_of(one) if task.runs)
+    names = {name_of(one) for one in data.nodes if one.id in ids and one.id != node.id}
+    return sorted(names | ({pin.strayed_to} - {"", name_of(node)} if pin else set()))
+
+
+def to_constrain(survey: Survey, volumes: Sequence[str]) -> list[Service]:
+    """The services that lack a constraint."""
+    names = {name for volume in volumes for name in survey.site(volume).unpinned}
+    return [service for service in survey.data.services if service.name in names]
+
+
+def require_settled(service: Service) -> None:
+    """Any update cancels Swarm's rollback of a failing one, and erases the record of a failed one."""
+    if not is_settled(service):
+        state, way = "has an unfinished rollout", "Wait for its end"
+        if not is_updating(service):
+            state, way = "has a failed rollout", "Roll it back, or deploy a working release, which pins it too"
+        raise RefusedError(f"service {service.name} {state}, which a pin would interrupt. {way}")
+
+
+def label_step(site: VolumeSite, node: Node) -> str:
+    """What happens to the volume's label, or "" if it is in place."""
+    if not moves(site, node) and site.volume in volumes_on(node):
+        return ""
+    before = f" instead of {site.pin.node_name}" if site.pin and site.pin.node_id != node.id else ""
+    return f"pin volume {site.volume} to node {name_of(node)}{before}"
+
+
+def service_steps(survey: Survey, volumes: Sequence[str], node: Node, jobs: Sequence[Service]) -> Iterator[str]:
+    """What happens to each service. `jobs` get no update."""
+    unpinned = to_constrain(survey, volumes)
+    for service in survey.data.services:
+        runs_elsewhere = any(task.runs and task.node_id != node.id for task in survey.data.tasks_of(service))
+        is_bound = service in unpinned or not set(volumes).isdisjoint(pins_of(service.spec))
+        if service in jobs:
+            continue
+        if is_bound and runs_elsewhere:
+            yield f"restart service {service.name} on node {name_of(node)}"
+        elif service in unpinned:
+            yield f"add the constraint to service {service.name}, which may restart"
+
+
+def notes(survey: Survey, seen: Mapping[str, Sightings], node: Node, jobs: Sequence[Service]) -> Iterator[str]:
+    """What else the user must know about the pins of these volumes."""
+    name = name_of(node)
+    for service, constraints in _excluded(survey, list(seen), node).items():
+        yield f"{service} waits until you deploy it with other constraints: node {name} does not meet {constraints}"
+    if node.state == "down" or node.availability != "active":
+        yield f"no service starts on node {name} while it is {'down' if node.state == 'down' else 'not active'}"
+    yield from (f"job {one.name} is not run again: its next run gets the constraint" for one in jobs)
+    for volume, sightings in seen.items():
+        site = survey.site(volume)
+        if not site.services:
+            yield f"no service mounts volume {volume} yet"
+        elif moves(site, node) and node.id not in sightings.has | sightings.lacks:
+            yield f"skep cannot look on node {name}: if it has no volume {volume}, that starts empty"
+
+
+def _excluded(survey: Survey, volumes: Sequence[str], node: Node) -> dict[str, str]:
+    """The services of these volumes whose own constraints exclude the node, with those constraints."""
+    names = {name for volume in volumes for name in survey.site(volume).services}
+    found = {one.name: _unmet(one, node) for one in survey.data.services if one.name in names}
+    found |= {one.name: unmet(one, node) for one in survey.specs if one.name in names}
+    return {name: ", ".join(constraints) for name, constraints in found.items() if constraints}
+
+
+def _unmet(service: Service, node: Node) -> list[str]:
+    constraints = map(str, list_at(without_pins(service.spec), "TaskTemplate", "Placement", "Constraints"))
+    return [one for one in constraints if not holds(one, node)]

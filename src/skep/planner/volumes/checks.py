@@ -1,0 +1,175 @@
+"""Finds what a new spec would do to data: the faults that refuse it, and the warnings of its plan."""
+
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from skep.model.engine import Service, Task
+from skep.model.images import repository
+from skep.model.json import list_at, object_at, value_at
+from skep.model.service_drain import written_mounts
+from skep.model.spec import Mount, WorkloadSpec
+from skep.model.stack import NAMESPACE_LABEL
+from skep.model.volumes import VolumeSite, VolumeState, constraint_of, is_local, is_on_disk, kept_volumes
+from skep.planner.explain.object_problems import listing
+from skep.planner.render.constraints import constraint_parts
+from skep.planner.render.service_spec import image_of
+from skep.planner.render.stack_service import is_job, replicas_of
+from skep.planner.volumes.pins import excluded, pinned_by, start_empty, unmet
+
+_NO_DATA = re.compile(r"/(dev|proc|sys|run|var/run|etc/localtime|etc/timezone)(/.*)?|.*\.sock")
+"""Host paths that containers mount to talk to their node."""
+
+
+def _data_mounts(spec: WorkloadSpec) -> list[Mount]:
+    mounts = (one for one in spec.mounts if one.type in ("volume", "bind") and not (one.read_only or one.disposable))
+    return [one for one in mounts if one.type == "volume" or not _NO_DATA.fullmatch(one.source)]
+
+
+# --- Two servers on one directory
+
+
+@dataclass(frozen=True, slots=True)
+class Writer:
+    """A service, with the volumes and host paths that it writes.
+
+    once: it is never restarted, as a job. `is_busy`: one of its tasks is known to run.
+    """
+
+    name: str
+    sources: frozenset[str]
+    program: tuple[object, ...]
+    stack: str = ""
+    once: bool = False
+    is_busy: bool = False
+
+
+def writer_of(spec: WorkloadSpec) -> Writer:
+    """A stopped service writes nothing."""
+    runs = spec.count or spec.mode == "global"
+    sources = frozenset(one.source for one in _data_mounts(spec) if runs and one.source and "{{" not in one.source)
+    program = (repository(spec.image), spec.command, spec.args)
+    return Writer(spec.name, sources, program, spec.stack.stack if spec.stack else "", spec.restart.once)
+
+
+def live_writer(service: Service, tasks: Sequence[Task]) -> Writer:
+    """Like `writer_of`, for a service that skep may not manage."""
+    spec, container = service.spec, object_at(service.spec, "TaskTemplate", "ContainerSpec")
+    is_once = is_job(spec) or value_at(spec, "TaskTemplate", "RestartPolicy", "Condition") == "none"
+    mounts = written_mounts(service) if is_once or replicas_of(spec) else ()
+    sources = frozenset(str(one["Source"]) for one in mounts if one.get("Source"))
+    program = (repository(image_of(spec)), *(tuple(list_at(container, key)) for key in ("Command", "Args")))
+    is_busy = any(task.state == "running" for task in tasks)
+    return Writer(service.name, sources, program, service.labels.get(NAMESPACE_LABEL, ""), is_once, is_busy)
+
+
+def second_writers(
+    spec: WorkloadSpec, request: Mapping[str, Writer], running: Mapping[str, Writer], pruned: Collection[str]
+) -> Iterator[str]:
+    """Refuse a service that takes over the data of one that still runs, as after a rename.
+
+    Services may share data if they do so in one request, have done so before, or run different programs in different
+    stacks.
+    """
+    new = request[spec.name]
+    taken = _taken(new, running)
+    for old in (one for name, one in running.items() if name != new.name and name not in pruned):
+        kept = request[old.name].sources if old.name in request else frozenset()
+        if not (both := sorted(taken & (old.sources - kept))) or not _may_overlap(new, old):
+            continue
+        if old.name in request:
+            advice = f"First deploy without the mount on {old.name}, or scale that to 0"
+        elif old.stack and old.stack == new.stack:
+            advice = f"Use --prune, which stops {old.name} first"
+        elif old.program == new.program:
+            advice = f"Remove {old.name} first, or scale it to 0. If they are meant to share it, apply them together"
+        else:
+            continue
+        yield f"{_harm(new, old, both)}. {advice}"
+
+
+def revived_writers(new: Writer, running: Mapping[str, Writer], declared: Collection[str]) -> Iterator[str]:
+    """Refuse to scale a stack's service up from 0 beside itself under another name. `declared` are in the file."""
+    for old in running.values():
+        is_renamed = _is_twin(new, old) and not (new.name in declared and old.name in declared)
+        if is_renamed and _may_overlap(new, old) and (both := sorted(_taken(new, running) & old.sources)):
+            yield f"{_harm(new, old, both)}. Scale {old.name} to 0 first"
+
+
+def _taken(new: Writer, running: Mapping[str, Writer]) -> frozenset[str]:
+    return new.sources - (running[new.name].sources if new.name in running else frozenset())
+
+
+def _is_twin(new: Writer, old: Writer) -> bool:
+    return bool(old.stack) and (old.stack, old.program) == (new.stack, new.program)
+
+
+def _may_overlap(new: Writer, old: Writer) -> bool:
+    """Jobs share data freely. But a server may be declared without restarts too, and then be renamed."""
+    return not (new.once or old.once) or (old.is_busy and _is_twin(new, old))
+
+
+def _harm(new: Writer, old: Writer, sources: Sequence[str]) -> str:
+    return f"{new.name} would write to {_named(sources)} while {old.name} still does, which can destroy the data"
+
+
+def _named(sources: Sequence[str]) -> str:
+    kind = "" if any(one.startswith("/") for one in sources) else "volume " if len(sources) == 1 else "volumes "
+    return kind + listing(list(sources))
+
+
+# --- Pins
+
+
+def pin_faults(spec: WorkloadSpec, before: WorkloadSpec | None, sites: Mapping[str, VolumeSite]) -> Iterator[str]:
+    """Refuse new constraints that keep a service from its data."""
+    for volume in kept_volumes(spec):
+        if constraint_of(volume) in spec.constraints:
+            yield f"remove the constraint {constraint_of(volume)}: skep adds it by itself"
+        site = sites.get(volume)
+        if site is None or site.pin is None or site.node is None or site.pin.exempt or site.pin.strayed_to:
+            continue
+        known = before.constraints if before and volume in kept_volumes(before) else ()
+        follows = spec.name in site.services if spec.count > 1 else spec.name not in site.unpinned
+        is_bound = volume in pinned_by(spec) or (site.pin.labelled and spec.mode == "replicated" and follows)
+        if is_bound and (new := [one for one in unmet(spec, site.node) if one not in known]):
+            yield f"{excluded(site, new)}. Change the constraint, or first {start_empty(volume)}"
+
+
+# --- Warnings
+
+
+def unpinned_data(spec: WorkloadSpec, pinned: Collection[str]) -> Iterator[str]:
+    """Warn about data on a Swarm that no pin protects. `pinned` are the volumes whose constraint the service gets."""
+    mounts, name = _data_mounts(spec), spec.name
+    local = [one.source for one in mounts if is_local(one)]
+    is_several = spec.mode == "global" or spec.count > 1
+    if is_several and (shared := [one for one in local if one in pinned and spec.mode != "global"]):
+        yield f"all replicas of {name} run on one node, and write to {_named(shared)} at the same time"
+    elif is_several and local and not _has_one_node(spec):
+        yield f"{name} has several replicas, so skep does not pin {_named(local)}: each node has its own copy"
+    elif local and (spec.updating.order == "start-first" or (spec.updating.max_surge and not spec.stack)):
+        yield f"{name} starts each release before it stops the old one, so both write to {_named(local)} for a while"
+    if anonymous := [one.target for one in mounts if not one.source]:
+        yield f"{name} loses {listing(anonymous)} with each new container. To keep the data, name the volume"
+    templated = [one.source for one in mounts if one.type == "volume" and "{{" in one.source and is_on_disk(one)]
+    paths = [one.source for one in mounts if one.type == "bind"]
+    if (loose := [*templated, *paths]) and not (spec.mode == "global" or pinned or _has_one_node(spec)):
+        yield f"skep cannot pin {_named(loose)}: if Swarm moves {name} to another node, that data stays behind"
+
+
+def _has_one_node(spec: WorkloadSpec) -> bool:
+    parts = map(constraint_parts, spec.constraints)
+    return any(key.lower() in ("node.id", "node.hostname") and operator == "==" for key, operator, _ in parts)
+
+
+def site_note(site: VolumeSite) -> str:
+    """Say where a volume is that a service mounts for the first time under skep. Empty if that is not known."""
+    node = site.pin.node_name if site.pin else ""
+    if site.state is VolumeState.SPLIT:
+        return f"volume {site.volume} is not pinned: {listing(list(site.services))} run on different nodes"
+    if site.state is VolumeState.LOST:
+        return f"volume {site.volume} was on {f'node {node}, which' if node else 'a node that'} has left the Swarm"
+    if site.state is VolumeState.LEFT_BEHIND and site.pin:
+        return f"volume {site.volume} has copies on {node} and {site.pin.strayed_to}: choose one with `skep volume pin`"
+    return f"volume {site.volume} is on node {node}" if node and site.state is not VolumeState.REMOTE else ""

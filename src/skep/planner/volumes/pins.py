@@ -1,0 +1,280 @@
+"""Decides where a volume is pinned, which constraints a service gets, and what its status says about its data."""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from skep.model.engine import LIVE, Node, Service, Task
+from skep.model.errors import NotReadyError
+from skep.model.json import JsonObject, number_at, object_at
+from skep.model.spec import WorkloadSpec
+from skep.model.state import ConditionType, VolumeTrouble
+from skep.model.volumes import (
+    VolumeSite,
+    VolumeState,
+    is_closed,
+    is_single,
+    kept_volumes,
+    pins_of,
+    volumes_on,
+    with_pins,
+    without_pins,
+)
+from skep.planner.explain.object_problems import listing
+from skep.planner.explain.scheduler import Scheduler
+from skep.planner.render.constraints import holds
+from skep.planner.volumes.sites import SwarmData, name_of
+
+# --- Constraints
+
+
+@dataclass(frozen=True, slots=True)
+class ServicePins:
+    """The pins of one service.
+
+    kept: the volumes whose constraints may stay. Any other one counts as drift, and is removed.
+    due: the volumes whose constraints are added as soon as that restarts nothing.
+    trouble: what its status says.
+    hold: why no task may be created, if so: the place of a volume is open.
+    """
+
+    kept: tuple[str, ...] = ()
+    due: tuple[str, ...] = ()
+    trouble: VolumeTrouble | None = None
+    hold: str = ""
+
+    @staticmethod
+    def unknown(kept: tuple[str, ...], error: str) -> "ServicePins":
+        """The pins of a service whose Swarm does not respond. That has a condition of its own."""
+        return ServicePins(kept, hold=f"cannot find out where its volumes are: {error}" if kept else "")
+
+    def hidden(self, live: JsonObject) -> JsonObject:
+        """A live spec as it is compared with the workload's."""
+        return without_pins(live, self.kept)
+
+    def on_new(self, spec: JsonObject) -> JsonObject:
+        """The spec of a new service. Replicas that are meant to spread keep their own copies."""
+        self._require_places()
+        spreads = not is_single(spec) and number_at(spec, "TaskTemplate", "Placement", "MaxReplicas")
+        return spec if _is_global(spec) or spreads else with_pins(spec, self.due)
+
+    def on_update(self, spec: JsonObject, live: JsonObject, *, replaces: bool) -> JsonObject:
+        """The spec of an update. `replaces`: it creates new tasks anyway."""
+        if _is_global(spec):
+            return spec
+        volumes = [volume for volume in pins_of(live) if volume in self.kept]
+        if replaces or object_at(live, "Mode", "Replicated").get("Replicas") == 0:
+            self._require_places()
+            volumes += self.due if is_single(spec) or volumes else ()
+        return with_pins(spec, volumes)
+
+    def _require_places(self) -> None:
+        if self.hold:
+            raise NotReadyError(self.hold)
+
+
+def _is_global(spec: JsonObject) -> bool:
+    return any(mode.startswith("Global") for mode in object_at(spec, "Mode"))
+
+
+def pinned_by(spec: WorkloadSpec) -> tuple[str, ...]:
+    """The volumes that are pinned because this workload writes them."""
+    return kept_volumes(spec, written=True) if spec.mode == "replicated" and spec.count <= 1 else ()
+
+
+def linked(volume: str, specs: Sequence[WorkloadSpec]) -> tuple[frozenset[str], list[WorkloadSpec]]:
+    """The volumes and workloads that must share this volume's node, also by way of other volumes."""
+    volumes, left = {volume}, [one for one in specs if one.mode == "replicated"]
+    sharers: list[WorkloadSpec] = []
+    while joining := [one for one in left if volumes.intersection(kept_volumes(one))]:
+        sharers, left = sharers + joining, [one for one in left if one not in joining]
+        volumes.update(*map(kept_volumes, joining))
+    return frozenset(volumes), sharers
+
+
+def unmet(spec: WorkloadSpec, node: Node) -> list[str]:
+    """The workload's constraints that exclude the node."""
+    return [one for one in spec.constraints if not holds(one, node)]
+
+
+# --- The node of a volume that has no pin
+
+
+@dataclass(frozen=True, slots=True)
+class Sightings:
+    """What the nodes' own engines say about one volume, by node ID. Nodes that are in no field cannot be asked.
+
+    remote: some node mounts it from elsewhere.
+    """
+
+    has: frozenset[str] = frozenset()
+    lacks: frozenset[str] = frozenset()
+    errors: Mapping[str, str] = field(default_factory=dict)
+    remote: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Newcomer:
+    """A volume that a service is about to mount.
+
+    service: the spec that is about to be sent.
+    sharers: the workloads that must run on the same node.
+    beside: the nodes of their other volumes.
+    was_deployed: an earlier deploy may have created the volume.
+    """
+
+    volume: str
+    service: JsonObject
+    sharers: Sequence[WorkloadSpec]
+    beside: Collection[str]
+    was_deployed: bool
+
+
+def first_node(new: Newcomer, data: SwarmData, seen: Sightings) -> Node | VolumeTrouble:
+    """The node that has the volume already, or else the best one for it. Never a guess about existing data."""
+    allowed = [node for node in data.nodes if not any(unmet(one, node) for one in new.sharers)]
+    allowed = [node for node in allowed if all(node.id == other for other in new.beside)]
+    holders = [node for node in data.nodes if node.id in seen.has]
+    unasked = [node for node in allowed if node.id not in seen.has | seen.lacks]
+    if error := next((f"{name_of(node)}: {seen.errors[node.id]}" for node in unasked if node.id in seen.errors), ""):
+        return _open(new.volume, f"cannot look for volume {new.volume} on node {error}")
+    if len(allowed) == 1 and allowed[0] in holders:
+        return allowed[0]
+    if holders:
+        usable = [node for node in holders if node in allowed]
+        if len(usable) == 1 and not unasked:
+            return usable[0]
+        more = f", and perhaps on {_names(unasked)}" if unasked else "" if usable else ", where it may not run"
+        return _open(new.volume, f"volume {new.volume} exists on {_names(holders)}{more}")
+    if new.was_deployed and unasked and len(allowed) > 1:
+        return _open(new.volume, f"the node of volume {new.volume} is unknown: skep cannot look on {_names(unasked)}")
+    return _best_node(new, data, allowed)
+
+
+def _best_node(new: Newcomer, data: SwarmData, allowed: Sequence[Node]) -> Node | VolumeTrouble:
+    """Volumes are spread over the nodes, because their services cannot move later."""
+    name = str(new.service.get("Name"))
+    service = Service("", 0, name, {}, new.service, "", "", 0.0)
+    others = [one for one in data.services if one.name != name]
+    ready = [node for node in data.nodes if node.state == "ready"]
+    fitting, obstacle = Scheduler(ready, [*others, service], data.tasks).fitting(service)
+    if candidates := [node for node in fitting if node in allowed]:
+        return min(candidates, key=lambda node: len(volumes_on(node)))
+    sharers = listing(sorted({one.name for one in new.sharers}))
+    return VolumeTrouble(
+        ConditionType.UNPLACEABLE,
+        "Unplaceable",
+        f"no node fits volume {new.volume}: {obstacle or f'none suits all of {sharers} and their other volumes'}",
+        "Add a node, or change the constraints, resources or ports.",
+    )
+
+
+def _names(nodes: Iterable[Node]) -> str:
+    return listing(sorted(map(name_of, nodes)))
+
+
+def _open(volume: str, cause: str) -> VolumeTrouble:
+    return waiting(cause, f"Name the node that has the data, or shall get it: `skep volume pin {volume} NODE`.")
+
+
+def waiting(cause: str, advice: str) -> VolumeTrouble:
+    """The trouble of a service that cannot start without a volume."""
+    return VolumeTrouble(ConditionType.WAITING_FOR_VOLUME, "WaitingForVolume", cause, advice)
+
+
+# --- Status
+
+
+def service_pins(
+    spec: WorkloadSpec, live: Service | None, tasks: Sequence[Task], sites: Sequence[VolumeSite], node_count: int
+) -> ServicePins:
+    """The pins of a workload's service, given the sites of its volumes."""
+    is_waiting = (live is None and spec.count > 0) or any(t.desired_state in LIVE and not t.node_id for t in tasks)
+    constrained = pins_of(live.spec) if live else ()
+    due = [one for one in sites if _is_due(one) and not (live and _stays_apart(spec, one, constrained))]
+    binding = [one for one in sites if one.volume in constrained or (live is None and one in due)]
+    blocked = [trouble for one in sites if (trouble := _blocked(spec, live, one, is_bound=one in due))]
+    absent = [trouble for one in binding if is_waiting and (trouble := _absent(one))]
+    own = [one for one in sites if live and one.volume in pinned_by(spec)]
+    strayed = [_left_behind(spec, one) for one in own if one.state is VolumeState.LEFT_BEHIND]
+    loose = [_not_pinned(one) for one in own if node_count > 1 and _is_loose(one, constrained)]
+    return ServicePins(
+        kept=kept_volumes(spec),
+        due=tuple(one.volume for one in due),
+        trouble=next(iter((*blocked, *absent, *strayed, *loose)), None),
+        hold=blocked[0].cause if blocked else "",
+    )
+
+
+def _is_due(site: VolumeSite) -> bool:
+    """A service that has left its data behind is moved back only on request: it may have written newer data."""
+    return site.state is VolumeState.LOST if site.pin is None else site.pin.labelled and not site.pin.strayed_to
+
+
+def _stays_apart(spec: WorkloadSpec, site: VolumeSite, constrained: Collection[str]) -> bool:
+    """Whether a service that only shares the volume has always run elsewhere, so that a pin would stop it for good."""
+    return site.volume not in (*pinned_by(spec), *constrained) and bool(site.node and unmet(spec, site.node))
+
+
+def _is_loose(site: VolumeSite, constrained: Collection[str]) -> bool:
+    return site.pin is not None and not site.pin.exempt and site.volume not in constrained
+
+
+def _blocked(spec: WorkloadSpec, live: Service | None, site: VolumeSite, *, is_bound: bool) -> VolumeTrouble | None:
+    """Why the workload's spec must not be sent."""
+    if live is None and site.state is VolumeState.LEFT_BEHIND and site.volume in pinned_by(spec):
+        return waiting(_left_behind(spec, site).cause, _left_behind(spec, site).advice)
+    if is_bound and site.node and site.volume in pinned_by(spec) and (excluding := unmet(spec, site.node)):
+        return waiting(excluded(site, excluding), f"Change the constraint, or {start_empty(site.volume)}.")
+    return None
+
+
+def excluded(site: VolumeSite, constraints: Sequence[str]) -> str:
+    """Say that constraints keep a service from its data."""
+    node = site.pin.node_name if site.pin else ""
+    return f"volume {site.volume} is on node {node}, which does not meet {', '.join(constraints)}"
+
+
+def start_empty(volume: str) -> str:
+    """The way past a pin, as the end of a sentence."""
+    return f"start without the data on another node: `skep volume pin {volume} NODE --force`"
+
+
+def _absent(site: VolumeSite) -> VolumeTrouble | None:
+    volume, node = site.volume, site.node
+    waits = f"waits for volume {volume} on node {site.pin.node_name}" if site.pin else f"waits for volume {volume}"
+    if node is None:
+        cause = f"{waits}, which has left the Swarm" if site.pin else f"{waits}, whose node has left the Swarm"
+        advice = f"If a node has the data, run `skep volume pin {volume} NODE`. Otherwise {start_empty(volume)}."
+        return waiting(cause, advice)
+    if node.state == "down":
+        return waiting(f"{waits}, which is down", f"Bring the node back, or {start_empty(volume)}.")
+    if node.availability != "active":
+        state = "drained" if node.availability == "drain" else "paused"
+        return waiting(f"{waits}, which is {state}", f"Run `skep activate {name_of(node)}`, or {start_empty(volume)}.")
+    if is_closed(node, volume):
+        return waiting(f"{waits}, where its old container has yet to stop", "If this lasts, restart Docker there.")
+    return None
+
+
+def _left_behind(spec: WorkloadSpec, site: VolumeSite) -> VolumeTrouble:
+    assert site.pin is not None
+    volume, old, new = site.volume, site.pin.node_name, site.pin.strayed_to
+    who = "" if site.pin.strayed_by in ("", spec.name) else f"{site.pin.strayed_by} "
+    return VolumeTrouble(
+        ConditionType.UNPINNED,
+        "DataLeftBehind",
+        f"{who}started on node {new} without the data of volume {volume}, which is on node {old}",
+        f"Both copies are kept. Return to the data with `skep volume pin {volume} {old} --force`, or keep the new "
+        f"copy with `skep volume pin {volume} {new} --force`.",
+    )
+
+
+def _not_pinned(site: VolumeSite) -> VolumeTrouble:
+    assert site.pin is not None
+    return VolumeTrouble(
+        ConditionType.UNPINNED,
+        "NotPinned",
+        f"not pinned to volume {site.volume} on node {site.pin.node_name}",
+        "If that node fails, Swarm starts it elsewhere without its data. Its next release pins it.",
+        f"skep volume pin {site.volume}",
+    )

@@ -1,0 +1,225 @@
+"""Builds a control plane and its adapters from the settings."""
+
+import os
+import random
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Literal
+
+from skep import __version__
+from skep.api.control_plane_api import Info
+from skep.controller.clusters.event_watch import Wakeups
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.docker.engine import DockerEngines
+from skep.docker.node_image import NodeImages, build_example_image
+from skep.docker.registry_auth import Logins
+from skep.docker.routes import Access, check_for_machines, check_permission, docker_folder, find_engine, host_tls
+from skep.infrakit.remote_plugins import PluginFolder
+from skep.model.errors import NotFoundError, RefusedError, StaleTermError
+from skep.model.leadership import Host, LeaderView
+from skep.model.state import Limits
+from skep.plugins import builtin
+from skep.plugins.docker.instances import DockerInstances
+from skep.plugins.flavors.combo import ComboFlavor
+from skep.plugins.registry import PluginRegistry, UnavailableInstances
+from skep.ports import Fence, InstancePlugin, Store, no_fence
+from skep.settings import Settings
+from skep.store.state_dir import StoredSecrets, check_alone
+from skep.system.clock import SystemClock
+from skep.system.folders import home_or_root, plugins_folder
+from skep.system.http_client import UrlFetch
+from skep.system.logs import log
+from skep.system.ssh.connections import Ssh, SshLogins
+from skep.system.ssh.keys import MachineKeys
+
+# --- This host's engine
+
+
+@dataclass(frozen=True, slots=True)
+class HostEngine:
+    """The result of checking this host's engine at the start.
+
+    `error` says why it cannot run machines. It is a NotFoundError, and `endpoint` is empty, if there is no engine.
+    """
+
+    endpoint: str
+    cgroup_version: str = ""
+    error: NotFoundError | RefusedError | None = None
+
+
+async def check_host(settings: Settings) -> HostEngine:
+    """A local engine is optional. NotFoundError is raised only if this server has machines on it, and no clusters.
+
+    Raises RefusedError if another server manages this controller's machines.
+    """
+    has_machines = any((settings.state_dir / "m").glob("*"))
+    try:
+        endpoint = find_engine(settings.engine, os.environ, home_or_root(), settings.state_dir)
+        if not has_machines:
+            check_permission(endpoint)
+    except NotFoundError as error:
+        if has_machines and not settings.clusters:
+            raise  # the engine may be starting, and a service manager tries again
+        # Debug level is enough: a request for machines gets the same error.
+        log.debug("cannot create machines on this host", reason=str(error))
+        return HostEngine("", error=error)
+    engines = engines_of(settings)
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(engines.close)
+        try:
+            host = HostEngine(endpoint, (await check_for_machines(engines.engine(endpoint))).cgroup_version)
+        except RefusedError as error:
+            return HostEngine(endpoint, error=error)
+        images = NodeImages(engines.engine(endpoint), settings.pull_timeout_s)
+        check_alone(settings.controller, await docker_instances(settings, host, engines, images).other_state_dirs())
+    return host
+
+
+def docker_instances(
+    settings: Settings, host: HostEngine, engines: DockerEngines, images: NodeImages
+) -> DockerInstances:
+    """The plugin for machines on this host's engine."""
+    engine, node_image = engines.engine(host.endpoint), partial(images.ensure, settings.node_image)
+    name, folder = settings.controller, settings.state_dir
+    return DockerInstances(engine, engines, name, folder, node_image, SystemClock(), cgroup_version=host.cgroup_version)
+
+
+def engines_of(settings: Settings, fence: Fence = no_fence, ssh: Ssh | None = None) -> DockerEngines:
+    """This host's engine takes its TLS files from the environment, as the Docker CLI does."""
+    home, given = home_or_root(), settings.engine or os.environ.get("DOCKER_HOST", "")
+    own = host_tls(os.environ, home) if given.startswith("tcp://") else None
+    tls = ({given: own} if own else {}) | dict(settings.tls())
+    tls |= {f"#{one.cluster}": one.files for one in settings.cluster_tls}
+    access = Access(tls, docker_folder(os.environ, home), ssh, fence=fence)
+    return DockerEngines(settings.call_limit, settings.engine_timeout_s, access)
+
+
+def file_instances(settings: Settings) -> Path:
+    """The directory of the file plugin's machines."""
+    return settings.state_dir / "instances"
+
+
+# --- The control plane
+
+
+@dataclass(frozen=True, slots=True)
+class StoreAccess:
+    """A control plane's store. `fence` is set if other servers share it, and `host` if they may have machines."""
+
+    store: Store
+    secrets: StoredSecrets
+    host: Host | None = None
+    fence: Fence = no_fence
+
+
+class Daemon(ControlPlane):
+    """The control plane, plus the API calls that concern this host."""
+
+    def __init__(
+        self, world: Dependencies, options: Options, settings: Settings, host: HostEngine, images: NodeImages | None
+    ) -> None:
+        """`images` is None if this host has no engine."""
+        super().__init__(world, options)
+        self._settings, self._host, self._images = settings, host, images
+
+    def info(self) -> Info:
+        settings = self._settings
+        return Info(settings.controller, __version__, self._host.endpoint, str(settings.state_dir), os.getpid())
+
+    def is_ready(self) -> bool:
+        try:
+            self._world.fence()
+        except StaleTermError:
+            return False
+        return super().is_ready()
+
+    def leader_view(self) -> LeaderView:
+        name = self._settings.server_name
+        return LeaderView(name, "leader", name, "", self._require_records().term, str(self._settings.store))
+
+    async def announce(self, key: str, reason: str, message: str) -> None:
+        self._event_log.report(key, reason, message)
+        await self._event_log.flush()
+
+    async def build_image(self, which: Literal["node", "example"]) -> str:
+        if self._images is None:
+            raise NotFoundError(str(self._host.error))
+        if which == "example":
+            return await build_example_image(self._world.engines.engine(self._host.endpoint))
+        return await self._images.ensure(self._settings.node_image)
+
+
+def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access: StoreAccess) -> Daemon:
+    """Does no I/O. `stack` closes the connections."""
+    keys = MachineKeys(access.store, access.secrets.ssh_seed())
+    ssh = Ssh(fence=access.fence, keys=keys)
+    stack.push_async_callback(ssh.close)
+    engines, wakeups, clock = engines_of(settings, access.fence, ssh), Wakeups(), SystemClock()
+    stack.push_async_callback(engines.close)
+    static = StaticClusters(settings.clusters, engines, clock, wakeups.cluster_changed)
+    clusters = ClusterRegistry(access.store, engines, clock, wakeups.cluster_changed, static)
+    # Shared, so that machines that boot together need only one pull or build.
+    images = NodeImages(engines.engine(host.endpoint), settings.pull_timeout_s) if host.endpoint else None
+    docker: InstancePlugin = UnavailableInstances(str(host.error), out_of_sight=images is None)
+    if images and not host.error:
+        docker = docker_instances(settings, host, engines, images)
+    instances = builtin.instances(docker, file_instances(settings), ssh, engines, clock)
+    flavors = builtin.flavors(clusters, engines, clock, UrlFetch())
+    external = _external_plugins([*instances, *flavors, "flavor-combo"], access.fence)
+    stack.push_async_callback(external.close)
+    # A combo looks up its flavors in this registry, and handles nested combos itself.
+    flavors["flavor-combo"] = ComboFlavor(PluginRegistry(instances, flavors, external))
+    world = Dependencies(
+        store=access.store,
+        clock=clock,
+        rng=random.SystemRandom(),
+        plugins=PluginRegistry(instances, flavors, external, external.socket_of),
+        watched=instances,
+        secrets=access.secrets,
+        engines=engines,
+        static=static,
+        clusters=clusters,
+        wakeups=wakeups,
+        mark_of_login=Logins(docker_folder(os.environ, home_or_root()), clock).mark,
+        node_endpoints=_node_endpoints(settings),
+        shared_volumes=frozenset(settings.shared_volumes),
+        logins=SshLogins(ssh, keys),
+        fence=access.fence,
+    )
+    return Daemon(world, _options(settings, access.host), settings, host, images)
+
+
+def _external_plugins(built_in: Sequence[str], fence: Fence) -> PluginFolder:
+    """Plugins that run as separate programs."""
+    folder = plugins_folder(os.environ)
+    hint = f"; built-in plugins: {', '.join(sorted(built_in))}; others need a socket in {folder}"
+    return PluginFolder(folder, hint, fence=fence)
+
+
+def _node_endpoints(settings: Settings) -> dict[str, str]:
+    """A template that uses TLS files names its cluster, because two clusters may have one template."""
+    with_tls = {one.cluster for one in settings.cluster_tls}
+    found = {}
+    for one in settings.node_endpoint:
+        uses_tls = one.cluster in with_tls and one.template.startswith(("tcp://", "https://"))
+        found[one.cluster] = f"{one.template}#{one.cluster}" if uses_tls else one.template
+    return found
+
+
+def _options(settings: Settings, host: Host | None) -> Options:
+    return Options(
+        controller=settings.controller,
+        resync_s=settings.resync_s,
+        poll_s=settings.poll_s,
+        drain_wait_s=settings.drain_wait_s,
+        history=settings.history,
+        events_kept=settings.events_kept,
+        call_limit=settings.call_limit,
+        host=host,
+        limits=replace(Limits(), parallel=settings.parallel),
+    )

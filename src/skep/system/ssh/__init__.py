@@ -1,0 +1,1 @@
+"""Other hosts, through OpenSSH's client. Engines and plugins share its connections."""

@@ -1,0 +1,41 @@
+"""The formats of the log."""
+
+import json
+import logging
+import re
+import warnings
+
+import pytest
+
+from skep.system.logs import VALUE_MAX, configure, log
+
+TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z"
+
+
+@pytest.fixture(autouse=True)
+def restored(monkeypatch):
+    for owner, name in ((log, "lowest"), (log, "write"), (logging, "lastResort"), (warnings, "showwarning")):
+        monkeypatch.setattr(owner, name, getattr(owner, name))
+
+
+def test_console_lines_sort_and_quote_their_fields(capsys):
+    configure("info")
+    log.debug("hidden")
+    log.info("stopped")
+    log.warning("a file was ignored", path="/a b", count=2, plain="x", broken="a\nb", escape="\x1b[2J")
+    log.error("a call failed", exc_info=ValueError("broken"))
+    assert re.sub(TIME, "TIME", capsys.readouterr().err).splitlines() == [
+        "TIME [info     ] stopped",
+        r"TIME [warning  ] a file was ignored             broken='a\nb' count=2 escape='\x1b[2J' path='/a b' plain=x",
+        "TIME [error    ] a call failed",
+        "ValueError: broken",
+    ]
+
+
+def test_json_lines_are_bounded_and_take_any_value(capsys):
+    configure("debug", "json")
+    log.debug("a call failed", long="x" * 2 * VALUE_MAX, odd={1}, exc_info=ValueError("broken"))
+    line = json.loads(capsys.readouterr().err)
+    assert re.fullmatch(TIME, line.pop("timestamp"))
+    assert len(line.pop("long")) == VALUE_MAX + 1
+    assert line == {"event": "a call failed", "level": "debug", "odd": "{1}", "exception": "ValueError: broken"}
