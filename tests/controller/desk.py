@@ -3,15 +3,19 @@
 from collections.abc import Sequence
 from random import Random
 
+from skep.controller.admission.conflicts import ConflictCheck
 from skep.controller.admission.preview import EffectPredictor
-from skep.controller.admission.validation import ClusterKinds, ConflictCheck, SafetyCheck, Validator
-from skep.controller.clusters.registry import ClusterRegistry, Topology
+from skep.controller.admission.safety import SafetyCheck
+from skep.controller.admission.validation import ClusterKinds, Validator
+from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
+from skep.controller.clusters.topology import Topology
 from skep.controller.commands.commands import Commands
 from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.groups.hosts.group import HostParts
 from skep.controller.groups.hosts.roster import Roster
-from skep.controller.repository.specs import EventLog, SpecCatalog
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.specs import SpecCatalog
 from skep.model.engine import StaticCluster
 from skep.model.spec import Key
 from skep.model.state import Record

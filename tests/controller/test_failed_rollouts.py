@@ -5,8 +5,8 @@ from typing import Literal
 import pytest
 
 from skep.controller.loop.reconciler import FailedRollouts
+from skep.controller.repository.records import RecordRepository
 from skep.controller.repository.revisions import as_settled
-from skep.controller.repository.specs import RecordRepository
 from skep.model.errors import StaleTermError, UnavailableError
 from skep.model.plan import ActionKind
 from skep.model.state import Desired, Failure, Ledger, Limits, Record

@@ -14,14 +14,17 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
+from skep.controller.admission.conflicts import ConflictCheck
 from skep.controller.admission.preview import EffectPredictor, Preview, with_origin
-from skep.controller.admission.validation import ClusterKinds, ConflictCheck, SafetyCheck, Validator
+from skep.controller.admission.safety import SafetyCheck
+from skep.controller.admission.validation import ClusterKinds, Validator
 from skep.controller.admission.volume_checks import VolumeChecks, with_notes
 from skep.controller.aside import aside
 from skep.controller.clusters.event_watch import EventWatch, Wakeups
 from skep.controller.clusters.quorum_recovery import Recovery
-from skep.controller.clusters.registry import ClusterRegistry, Topology
+from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
+from skep.controller.clusters.topology import Topology
 from skep.controller.commands.commands import Commands
 from skep.controller.groups.backend import GroupBackend
 from skep.controller.groups.data_guard import DataGuard
@@ -42,8 +45,10 @@ from skep.controller.operations.logs.stream import MergedLog, SavedLog, Workload
 from skep.controller.operations.node_engines import NodeEngines, Replicas
 from skep.controller.operations.nodes import Nodes
 from skep.controller.operations.volumes import Volumes
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.records import RecordRepository
 from skep.controller.repository.revisions import attribution, complete_generations, shown_spec
-from skep.controller.repository.specs import EventLog, RecordRepository, SpecCatalog
+from skep.controller.repository.specs import SpecCatalog
 from skep.controller.stacks.image_checks import ImageChecks
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects

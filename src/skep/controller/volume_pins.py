@@ -8,7 +8,8 @@ from dataclasses import dataclass, field, replace
 
 from skep.controller.clusters import service_pages
 from skep.controller.clusters.registry import ClusterRegistry
-from skep.controller.repository.specs import EventLog, SpecCatalog
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.model.engine import Node, Volume
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, SkepError, UnavailableError

@@ -13,7 +13,7 @@ from skep.api.listeners.server import shown_address
 from skep.api.revocations import Revocations
 from skep.controller.leadership.election import POLL_S, Election
 from skep.controller.leadership.term import Term, TermStore
-from skep.controller.repository.specs import RESTORED_PATH
+from skep.controller.repository.records import RESTORED_PATH
 from skep.model.errors import RefusedError, SkepError, UnavailableError
 from skep.model.leadership import Candidate, Host, LeaderView
 from skep.ports import SharedStore, Store

@@ -158,7 +158,7 @@ class ReplicatedStore(Generic[P]):
         await self._submit(lambda draft: draft.replace_lease(seen, lease), is_urgent=True)
 
     async def acquire(self, holder: str) -> int:
-        """Start a term without waiting for the lease. Servers are elected instead (`controller/leadership/election.py`)."""
+        """Start a term without waiting for the lease. Servers are elected instead (`leadership/election.py`)."""
         return await self._submit(lambda d: d.replace_lease(d.lease, Lease(d.lease.term + 1, Candidate(holder))))
 
     async def get(self, key: str) -> Versioned | None:

@@ -6,11 +6,13 @@ from dataclasses import replace
 from random import Random
 
 from skep.controller.admission.preview import EffectPredictor, Preview
-from skep.controller.clusters.registry import Topology
+from skep.controller.clusters.topology import Topology
 from skep.controller.loop.backend import Resolved
 from skep.controller.loop.reconciler import Actions, Reconciler
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.records import RecordRepository
 from skep.controller.repository.revisions import is_automatic
-from skep.controller.repository.specs import Author, EventLog, RecordRepository, SpecCatalog, next_document
+from skep.controller.repository.specs import Author, SpecCatalog, next_document
 from skep.model.spec import FileRef, Key, WorkloadSpec
 from skep.model.state import Record, Revision
 from skep.model.views import PlanView

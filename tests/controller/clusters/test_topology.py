@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.controller.clusters.registry import Topology
+from skep.controller.clusters.topology import Topology
 from skep.model.spec import Key
 from skep.model.state import Role
 from tests.controller.desk import Desk

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from skep.controller.repository.specs import EventLog
+from skep.controller.repository.events import EventLog
 from skep.model.errors import UnavailableError
 from skep.store.memory import MemoryStore
 from tests.controller.values import WEB

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from skep.controller.repository.specs import RecordRepository
+from skep.controller.repository.records import RecordRepository
 from skep.model.errors import BugError, ConflictError, RefusedError, StaleTermError, UnavailableError
 from skep.model.state import Phase, Record
 from skep.planner.restarts import RESTART_CAP_S

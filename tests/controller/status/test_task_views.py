@@ -9,8 +9,9 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.status.replica_views import Now, with_tasks
 from skep.controller.workloads.ownership import Owner
-from skep.controller.workloads.swarm.backend import ServiceActuator, Workload
+from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.controller.workloads.swarm.status import STOPPED
+from skep.controller.workloads.swarm.workload import Workload
 from skep.model.engine import Task
 from skep.model.spec import HealthCheck, Restart, WorkloadSpec
 from skep.model.views import MemberView

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.clusters.registry import Topology
-from skep.controller.loop.backend import Resolved
-from skep.controller.workloads.backend import NowhereActuator, WorkloadBackend
+from skep.controller.clusters.topology import Topology
+from skep.controller.loop.backend import NowhereActuator, Resolved
+from skep.controller.workloads.backend import WorkloadBackend
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.containers.backend import ContainerBackend
 from skep.model.errors import NotReadyError

@@ -3,9 +3,9 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
-from skep.controller.admission.validation import ReadRecord
+from skep.controller.admission.orphans import ReadRecord
 from skep.controller.clusters import machine_identity
-from skep.controller.clusters.registry import Topology
+from skep.controller.clusters.topology import Topology
 from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.loop.reconciler import LastReconcile, Reconciler
 from skep.controller.repository.revisions import as_begun, as_settled, fields, revision_at

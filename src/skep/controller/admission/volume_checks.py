@@ -5,8 +5,9 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from skep.controller.clusters.registry import ClusterRegistry, Topology
+from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
+from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.repository.workload_index import stack_term

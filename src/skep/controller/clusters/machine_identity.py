@@ -229,3 +229,7 @@ def member(
         node=health.node,
         spec_ms=spec_ms_of(description.tags),
     )
+
+
+SWARM_TAG = "swarm-id"
+"""Tag with the ID of the Swarm that a machine joins. The first manager has none (infrakit-compat.md 4.1)."""

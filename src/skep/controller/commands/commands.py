@@ -10,15 +10,18 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from skep.controller.admission.conflicts import ConflictCheck
 from skep.controller.admission.preview import EffectPredictor, change_of
-from skep.controller.admission.validation import ConflictCheck, SafetyCheck, Validator
+from skep.controller.admission.safety import SafetyCheck
+from skep.controller.admission.validation import Validator
 from skep.controller.admission.volume_checks import DataRequest, VolumeChecks, with_notes
 from skep.controller.aside import aside
-from skep.controller.clusters.registry import Place, Topology
+from skep.controller.clusters.topology import Place, Topology
 from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.groups.hosts.checks import HostChecks
+from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution, begin, changes, fields, revision_to, sized_like
-from skep.controller.repository.specs import Author, EventLog, OtherGenerationError, SpecCatalog, require_generation
+from skep.controller.repository.specs import Author, OtherGenerationError, SpecCatalog, require_generation
 from skep.controller.repository.stack_history import retried, rotated_objects
 from skep.controller.stacks.image_checks import ImageChecks
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError

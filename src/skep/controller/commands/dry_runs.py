@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from skep.controller.admission.orphans import ReadRecord
 from skep.controller.admission.preview import EffectPredictor, Preview, change_of, document_after
-from skep.controller.admission.validation import ReadRecord
 from skep.controller.admission.volume_checks import with_notes
 from skep.controller.commands.commands import Commands, is_paused_by_user, with_count
 from skep.controller.repository.revisions import as_begun, complete_generations, fields, revision_to

@@ -8,15 +8,15 @@ from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
 
-from skep.controller.admission.validation import SWARM_TAG
 from skep.controller.clusters import machine_identity
 from skep.controller.clusters.join_tokens import TokenRotation
-from skep.controller.clusters.registry import ClusterRegistry, Place, Topology, removed_first, why_astray
+from skep.controller.clusters.machine_identity import SWARM_TAG
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.topology import Place, Topology, removed_first, why_astray
 from skep.controller.groups.homes import GroupHomes
 from skep.controller.groups.machine_reach import MachineReach
-from skep.controller.loop.backend import DrainScope, Resolved
+from skep.controller.loop.backend import DrainScope, NowhereActuator, Resolved
 from skep.controller.repository.revisions import apply_pause, as_settled
-from skep.controller.workloads.backend import NowhereActuator
 from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth

@@ -9,9 +9,8 @@ from dataclasses import dataclass, replace
 from random import Random
 
 from skep.controller.clusters.registry import ClusterRegistry
-from skep.controller.loop.backend import Backend, Resolved
+from skep.controller.loop.backend import Backend, NowhereActuator, Resolved
 from skep.controller.volume_pins import Pins
-from skep.controller.workloads.backend import NowhereActuator
 from skep.model.errors import NotReadyError, RejectedError, SkepError
 from skep.model.nodes import Availability, drain_of
 from skep.model.plan import HostChange

@@ -6,7 +6,7 @@ Another server's plugin would list none of these machines. It would create them 
 from contextlib import suppress
 from dataclasses import replace
 
-from skep.controller.clusters.registry import Place, Topology
+from skep.controller.clusters.topology import Place, Topology
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.leadership import LIVES_ELSEWHERE, Home, Host

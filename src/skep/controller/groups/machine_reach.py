@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from skep.controller.clusters.machine_identity import REQUEST_TAG
-from skep.controller.clusters.registry import Place
+from skep.controller.clusters.topology import Place
 from skep.controller.groups import machine_login
 from skep.model.errors import NotFoundError, RejectedError, SkepError, UnavailableError
 from skep.model.machine import ADDRESS_TAG, LOGIN_TAG, InstanceDescription, InstanceSpec

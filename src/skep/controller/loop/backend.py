@@ -4,9 +4,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from skep.model.errors import NotReadyError
 from skep.model.spec import Key
-from skep.model.state import Desired, Record
-from skep.ports import Actuator
+from skep.model.state import Desired, Entry, Member, Observed, Record
+from skep.ports import Actuator, Advance
 from skep.store.documents import SpecDocument
 
 
@@ -58,3 +59,34 @@ class Backend(Protocol):
 
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
         """Drop the state kept for an object whose deletion is complete. Idempotent."""
+
+
+class NowhereActuator:
+    """Implements ports.Actuator without a usable cluster: returns a fixed observation and rejects all actions."""
+
+    def __init__(self, left: Observed) -> None:
+        self._left = left
+
+    async def observe(self, desired: Desired) -> Observed:
+        return self._left
+
+    async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
+        raise self._nothing()
+
+    async def start(self, desired: Desired, member: Member) -> None:
+        raise self._nothing()
+
+    async def stop(self, desired: Desired, member: Member) -> None:
+        raise self._nothing()
+
+    async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        raise self._nothing()
+
+    async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
+        raise self._nothing()
+
+    async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        raise self._nothing()
+
+    def _nothing(self) -> NotReadyError:
+        return NotReadyError("the workload's cluster is unavailable")

@@ -22,9 +22,11 @@ from weakref import WeakValueDictionary
 from skep.controller.loop import rounds
 from skep.controller.loop.backend import Backend, DrainScope, Resolved
 from skep.controller.repository import ledger as ledgers
+from skep.controller.repository.events import EventLog
 from skep.controller.repository.image_digests import has_tag_moved
 from skep.controller.repository.ledger import Observation, Outcome
 from skep.controller.repository.outside_texts import hidden_in, observe
+from skep.controller.repository.records import RecordRepository, at_rest
 from skep.controller.repository.revisions import (
     as_settled,
     begin,
@@ -33,7 +35,7 @@ from skep.controller.repository.revisions import (
     with_complete,
     with_failed,
 )
-from skep.controller.repository.specs import Author, EventLog, RecordRepository, SpecCatalog, at_rest, next_document
+from skep.controller.repository.specs import Author, SpecCatalog, next_document
 from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError, UnavailableError
 from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key, Kind, WorkloadSpec

@@ -16,7 +16,6 @@ from skep.controller.loop import rounds
 from skep.controller.loop.reconciler import ReconcileResult
 from skep.controller.loop.turnstile import Turnstile
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.status.views import ViewCache
 from skep.model.errors import BugError, SkepError, StaleTermError
 from skep.model.spec import Key, Kind
 from skep.ports import Clock
@@ -37,6 +36,14 @@ RESYNC_JITTER = 0.1
 
 RETRIES_PER_S, RETRY_BURST = 10.0, 100
 """Retry limit shared by all keys of a kind, so that an outage causes no retry storm (W3)."""
+
+
+class CachedViews(Protocol):
+    """Learns of each reconcile: whether the key's status has changed, was only confirmed, or is gone."""
+
+    def changed(self, key: Key) -> None: ...
+    def looked(self, key: Key, now_s: float) -> None: ...
+    def gone(self, key: Key) -> None: ...
 
 
 class RetryLimiter:
@@ -90,7 +97,7 @@ class WorkerPool:
         clock: Clock,
         rng: random.Random,
         resync_s: float,
-        view_cache: ViewCache,
+        view_cache: CachedViews,
         cluster_of: Callable[[Key], str] = lambda key: "",
     ) -> None:
         """`cluster_of` returns the cluster that holds a key's members."""

@@ -15,8 +15,8 @@ from random import Random
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.reconciler import Drains
+from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
-from skep.controller.repository.specs import EventLog
 from skep.controller.volume_pins import Pins
 from skep.model.engine import Node
 from skep.model.errors import RefusedError, SkepError, StaleTermError

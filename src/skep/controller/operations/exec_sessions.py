@@ -6,7 +6,7 @@ The events never contain the command, its environment or an engine's message abo
 import random
 
 from skep.controller.operations.node_engines import NodeEngines, NoNodeEndpointError, Replica, Replicas
-from skep.controller.repository.specs import EventLog
+from skep.controller.repository.events import EventLog
 from skep.controller.status.replica_views import lasting
 from skep.model.errors import DisconnectedError, InvalidError, RefusedError, SkepError, UnavailableError
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget

@@ -16,7 +16,7 @@ from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.replica_views import names_of
 from skep.controller.workloads.containers.actuator import ContainerActuator
-from skep.controller.workloads.swarm.backend import ServiceActuator
+from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.controller.workloads.swarm.status import error_of
 from skep.model.engine import LIVE, Node, Task
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError

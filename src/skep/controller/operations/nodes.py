@@ -4,8 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.controller.clusters.registry import NO_SWARM, ClusterRegistry, unplaced
+from skep.controller.clusters.registry import NO_SWARM, ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
+from skep.controller.clusters.topology import unplaced
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.workloads.swarm.group_readiness import KeyState
 from skep.model.engine import Node

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.operations.nodes import LIST_S, Nodes
-from skep.controller.repository.specs import EventLog
+from skep.controller.repository.events import EventLog
 from skep.controller.volume_pins import LOOK_S, TRIES, Pins
 from skep.model.engine import Container, Node, Service
 from skep.model.errors import (

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
-from skep.controller.admission.validation import is_port_taken, published_ports, publishing_workloads
+from skep.controller.admission.conflicts import is_port_taken, published_ports, publishing_workloads
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.survey import Survey
 from skep.controller.workloads.backend import CONTAINERS

@@ -3,18 +3,20 @@
 from collections.abc import Sequence
 from contextlib import suppress
 
-from skep.controller.clusters.registry import ClusterRegistry, Topology, unplaced
+from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
+from skep.controller.clusters.topology import Topology, unplaced
 from skep.controller.loop.reconciler import backup_hold
 from skep.controller.loop.rounds import Round
-from skep.controller.repository.specs import RecordRepository, SpecCatalog
+from skep.controller.repository.records import RecordRepository
+from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import current_deploy, stack_of
 from skep.controller.stacks.changed_volumes import ChangedVolumes, earlier_settings
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import Ensured, StackObjects, contents_of, take_inventory
 from skep.controller.stacks.resync import ClusterListing
 from skep.controller.workloads.backend import CONTAINERS
-from skep.controller.workloads.swarm.backend import until_stopped
+from skep.controller.workloads.swarm.actuator import until_stopped
 from skep.controller.workloads.swarm.stack_removals import UNDECIDED, declared_names, surviving
 from skep.model.engine import Service
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, UnavailableError

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from skep.controller.admission.validation import ReadRecord
+from skep.controller.admission.orphans import ReadRecord
 from skep.controller.loop.reconciler import Reconciler
 from skep.controller.stacks.image_checks import resolve_fault
 from skep.controller.stacks.survey import Survey

@@ -10,7 +10,8 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from weakref import WeakValueDictionary
 
-from skep.controller.repository.specs import EventLog, SpecCatalog
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.specs import SpecCatalog
 from skep.controller.stacks.changed_volumes import ChangedVolumes, changed_volumes
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.model.errors import (

@@ -6,7 +6,7 @@ from dataclasses import replace
 from skep.controller.repository.stack_history import DEPLOYED_OUTSIDE, current_deploy, stack_of, successful, summary
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.survey import Survey
-from skep.controller.workloads.swarm.backend import without_drains
+from skep.controller.workloads.swarm.actuator import without_drains
 from skep.model.engine import PinnedImage, Service
 from skep.model.json import JsonObject, object_at
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackData, StackService

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, islice
 
+from skep.controller.admission.orphans import ReadRecord
 from skep.controller.admission.preview import EffectPredictor, of_found
-from skep.controller.admission.validation import ReadRecord
 from skep.controller.loop.reconciler import Reconciler
 from skep.controller.repository.revisions import fields, is_secret
 from skep.controller.repository.specs import SpecCatalog, next_document

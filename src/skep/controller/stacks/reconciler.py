@@ -16,8 +16,10 @@ from skep.controller.admission.preview import change_of
 from skep.controller.aside import aside
 from skep.controller.loop import rounds
 from skep.controller.loop.reconciler import AUTHOR, ReconcileResult, backup_hold
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.records import RecordRepository
 from skep.controller.repository.revisions import attribution, is_automatic, paused_by
-from skep.controller.repository.specs import Author, EventLog, RecordRepository, SpecCatalog
+from skep.controller.repository.specs import Author, SpecCatalog
 from skep.controller.repository.stack_history import adopts, current_deploy, differs, stack_of, successful
 from skep.controller.repository.stack_workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.stacks.cluster import StackClusters

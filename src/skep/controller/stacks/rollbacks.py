@@ -11,7 +11,7 @@ from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import is_kept
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
-from skep.controller.workloads.swarm.backend import without_drains
+from skep.controller.workloads.swarm.actuator import without_drains
 from skep.model.engine import PinnedImage
 from skep.model.json import object_at
 from skep.model.spec import StackSpec, WorkloadSpec

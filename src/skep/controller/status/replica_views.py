@@ -8,8 +8,9 @@ from urllib.parse import urlsplit
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.containers.inventory import Found
-from skep.controller.workloads.swarm.backend import ServiceActuator, Workload
+from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.controller.workloads.swarm.status import ENDED, FAILED, STOPPED, error_of, has_restart_limit
+from skep.controller.workloads.swarm.workload import Workload
 from skep.model.engine import EXITED_STATES, LIVE, ClusterKind, ClusterSnapshot, Node, Task
 from skep.model.errors import SkepError
 from skep.model.images import unaliased

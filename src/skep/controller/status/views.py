@@ -8,7 +8,7 @@ from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.revisions import paused_by
 from skep.controller.status.replica_views import Now, outlook_of, with_containers, with_next, with_tasks
 from skep.controller.workloads.containers.actuator import ContainerActuator
-from skep.controller.workloads.swarm.backend import ServiceActuator
+from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineState
 from skep.model.errors import SkepError
 from skep.model.plan import ActionKind

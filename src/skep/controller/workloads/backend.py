@@ -3,19 +3,18 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from skep.controller.clusters.registry import Topology
 from skep.controller.clusters.static import StaticClusters
-from skep.controller.loop.backend import Resolved
+from skep.controller.clusters.topology import Topology
+from skep.controller.loop.backend import NowhereActuator, Resolved
 from skep.controller.repository.image_digests import pin_restored
 from skep.controller.workloads.containers.backend import ContainerBackend
-from skep.controller.workloads.swarm.backend import ServiceBackend, is_reached
+from skep.controller.workloads.swarm.actuator import is_reached
+from skep.controller.workloads.swarm.backend import ServiceBackend
 from skep.model.engine import ClusterKind, ClusterSnapshot
-from skep.model.errors import NotReadyError
 from skep.model.spec import WorkloadSpec
-from skep.model.state import EVERYTHING, Desired, Entry, Life, Member, Observed, Record
+from skep.model.state import EVERYTHING, Desired, Life, Observed, Record
 from skep.planner.explain.conditions import is_deletion_done
 from skep.planner.render.docker_limits import endpoint_refusal
-from skep.ports import Advance
 from skep.store.documents import SpecDocument, spec_of
 
 CONTAINERS = frozenset({ClusterKind.ENGINE, ClusterKind.CLASSIC})
@@ -205,34 +204,3 @@ def _nowhere(
         hold=refusal,
     )
     return Resolved(desired, record, NowhereActuator(left), cluster, refusal=refusal)
-
-
-class NowhereActuator:
-    """Implements ports.Actuator without a usable cluster: returns a fixed observation and rejects all actions."""
-
-    def __init__(self, left: Observed) -> None:
-        self._left = left
-
-    async def observe(self, desired: Desired) -> Observed:
-        return self._left
-
-    async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
-        raise self._nothing()
-
-    async def start(self, desired: Desired, member: Member) -> None:
-        raise self._nothing()
-
-    async def stop(self, desired: Desired, member: Member) -> None:
-        raise self._nothing()
-
-    async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
-        raise self._nothing()
-
-    async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
-        raise self._nothing()
-
-    async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
-        raise self._nothing()
-
-    def _nothing(self) -> NotReadyError:
-        return NotReadyError("the workload's cluster is unavailable")

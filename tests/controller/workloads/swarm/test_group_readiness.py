@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.controller.clusters.registry import Place, Topology
+from skep.controller.clusters.topology import Place, Topology
 from skep.controller.workloads.swarm.group_readiness import STANDSTILL_S, GroupReadiness, KeyState, is_newer
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import Key, WorkloadSpec

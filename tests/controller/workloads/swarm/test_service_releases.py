@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from skep.controller.workloads.swarm.backend import until_stopped
+from skep.controller.workloads.swarm.actuator import until_stopped
 from skep.controller.workloads.swarm.status import EXITED, EXITED_UNHEALTHY, counted, needs_nodes
 from skep.model.engine import Node, Service, Task
 from skep.model.plan import NoteKind

@@ -10,7 +10,8 @@ import pytest
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.workloads.ownership import Owner
-from skep.controller.workloads.swarm.backend import SLOT, ServiceActuator, Timers, Workload
+from skep.controller.workloads.swarm.actuator import ServiceActuator, Timers
+from skep.controller.workloads.swarm.workload import SLOT, Workload
 from skep.model.engine import Node, Service, Task
 from skep.model.json import Json, JsonObject
 from skep.model.spec import Key, Kind, Restart, WorkloadSpec

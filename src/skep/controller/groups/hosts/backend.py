@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
-from skep.controller.clusters.registry import Place, Topology, removed_first, why_astray
+from skep.controller.clusters.topology import Place, Topology, removed_first, why_astray
 from skep.controller.groups.hosts.actuator import HostActuator
 from skep.controller.groups.hosts.group import HostGroup, HostParts, listed_by
 from skep.controller.loop.backend import Backend, DrainScope, Resolved

@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from skep.controller.clusters.registry import unplaced
+from skep.controller.clusters.topology import unplaced
 from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.groups.hosts.group import LIST_S, HostGroup
 from skep.model.engine import Node

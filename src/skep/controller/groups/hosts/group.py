@@ -7,7 +7,7 @@ from random import Random
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.groups.hosts.logins import HostLogins
 from skep.controller.groups.hosts.roster import Roster
-from skep.controller.repository.specs import EventLog
+from skep.controller.repository.events import EventLog
 from skep.model.engine import Node
 from skep.model.errors import NotReadyError, UnavailableError
 from skep.model.hosts import HostRecord, HostSpec

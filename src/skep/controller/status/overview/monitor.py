@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from typing import TypeVar
 
 from skep.controller.loop.reconciler import LastReconcile
-from skep.controller.repository.specs import EventLog
+from skep.controller.repository.events import EventLog
 from skep.controller.status.overview.feed import Feed
 from skep.controller.status.overview.nodes import cluster_nodes, cluster_summary, group_nodes
 from skep.controller.status.overview.objects import ObjectSummary, summarise, tasks_of

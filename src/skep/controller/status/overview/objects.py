@@ -4,12 +4,12 @@ import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
+from skep.controller.loop.backend import NowhereActuator
 from skep.controller.loop.reconciler import LastReconcile, failure_response
 from skep.controller.status.overview.releases import is_scaling, restored_by_rollback, undoable_release
 from skep.controller.status.overview.replicas import UP, ObjectState, ReplicaFacts, step_of, unplaced, wall_time_s
 from skep.controller.status.replica_views import Now, outlook_of
-from skep.controller.workloads.backend import NowhereActuator
-from skep.controller.workloads.swarm.backend import ServiceActuator
+from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.model.engine import Task
 from skep.model.images import same_image
 from skep.model.overview import (

@@ -8,7 +8,7 @@ from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.status.overview.readers import node_id
 from skep.controller.status.replica_views import RESTART_DELAY_S, Now, outlook_of, tasks_by_replica
 from skep.controller.workloads.containers.actuator import ContainerActuator
-from skep.controller.workloads.swarm.backend import ServiceActuator
+from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.controller.workloads.swarm.group_readiness import is_newer
 from skep.controller.workloads.swarm.status import ENDED, error_of
 from skep.model.engine import EXITED_STATES, LIVE, Task

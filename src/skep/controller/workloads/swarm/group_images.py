@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 
 from skep.controller.clusters.machine_identity import GROUP_TAG
-from skep.controller.clusters.registry import Topology
+from skep.controller.clusters.topology import Topology
 from skep.controller.repository.image_digests import settled_image
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import SkepError

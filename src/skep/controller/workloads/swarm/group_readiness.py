@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from skep.controller.clusters.registry import Topology
+from skep.controller.clusters.topology import Topology
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.image_digests import has_tag_moved
 from skep.controller.repository.revisions import revision_at, sized_like

@@ -9,7 +9,8 @@ from dataclasses import replace
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.repository.stack_history import stack_of
-from skep.controller.workloads.swarm.backend import Timers, Workload, service_named
+from skep.controller.workloads.swarm.actuator import Timers, service_named
+from skep.controller.workloads.swarm.workload import Workload
 from skep.model.engine import Service
 from skep.model.errors import NotFoundError, NotReadyError, UnavailableError
 from skep.model.stack import NAMESPACE_LABEL

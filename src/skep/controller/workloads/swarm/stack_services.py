@@ -26,21 +26,12 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.workloads.swarm import status as service_status
 from skep.controller.workloads.swarm import undo as service_undo
-from skep.controller.workloads.swarm.backend import (
-    SLOT,
-    MarkOfLogin,
-    Prepared,
-    ServiceActuator,
-    Timers,
-    Workload,
-    drained_nodes,
-    look_up_names,
-    released_fields,
-    service_named,
-)
+from skep.controller.workloads.swarm.actuator import ServiceActuator, Timers, drained_nodes, service_named
+from skep.controller.workloads.swarm.backend import MarkOfLogin, Prepared, look_up_names, released_fields
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.stack_removals import UNDECIDED, StackRemovals
 from skep.controller.workloads.swarm.status import TaskCounts
+from skep.controller.workloads.swarm.workload import SLOT, Workload
 from skep.model.engine import PinnedImage, Service
 from skep.model.errors import NotReadyError
 from skep.model.images import is_of_tag, same_image

@@ -1,0 +1,702 @@
+"""Observes, creates, updates and removes the service of one workload."""
+
+import contextlib
+import random
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Any, TypeVar
+
+from skep.controller.clusters import service_pages
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.loop import rounds
+from skep.controller.workloads.ownership import taken_over
+from skep.controller.workloads.swarm import canary as service_canary
+from skep.controller.workloads.swarm import completions as service_completions
+from skep.controller.workloads.swarm import status as service_status
+from skep.controller.workloads.swarm import undo as service_undo
+from skep.controller.workloads.swarm.status import TaskCounts, kind_of
+from skep.controller.workloads.swarm.undo import SERVED_LABEL
+from skep.controller.workloads.swarm.workload import SLOT, Workload, with_platforms
+from skep.model.engine import Service, Task
+from skep.model.errors import (
+    BugError,
+    ConflictError,
+    NotFoundError,
+    NotReadyError,
+    RecreateRequiredError,
+    RejectedError,
+    SkepError,
+    UnavailableError,
+)
+from skep.model.images import ALIAS_PREFIX, is_id
+from skep.model.json import JsonObject, object_at, value_at
+from skep.model.plan import NoteKind, Reason
+from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, nodes_left, returned
+from skep.model.service_update import LOGIN_LABEL, Login, replaces_tasks, wants_renewal
+from skep.model.spec import Key
+from skep.model.spec_time import spec_ms_of
+from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Member, Observed, Phase
+from skep.model.volumes import is_single, local_volumes, pins_of, volumes_on, with_pins
+from skep.planner.explain.messages import LOST_BUILD
+from skep.planner.render import left_fields, service_spec, stack_service
+from skep.planner.render.service_spec import (
+    DOUBLED,
+    FAILED,
+    FINGERPRINT_LABEL,
+    FORMAT,
+    INTERRUPTED,
+    MOVED,
+    RENEWED,
+    STALE_CANARY,
+    UID_LABEL,
+)
+from skep.planner.volumes.pins import ServicePins
+from skep.ports import Actuator, Advance, Clock, Engine
+from skep.service_updates import send_update
+
+DOUBLED_S = 10.0
+"""How long a replica may have two tasks before skep intervenes. A start-first update has two briefly."""
+
+
+class Timers:
+    """Measures how long a state of a service has lasted. Kept in memory: a restart of skep restarts the timers."""
+
+    def __init__(self) -> None:
+        self._since: dict[Key, dict[str, tuple[object, float]]] = {}
+
+    def elapsed_s(self, key: Key, timer: str, state: object, now_s: float) -> float:
+        """Seconds since `state` last changed. A false `state` resets the timer."""
+        timers = self._since.setdefault(key, {})
+        if not state or timer not in timers or timers[timer][0] != state:
+            timers[timer] = state, now_s
+        return now_s - timers[timer][1]
+
+    def forget(self, key: Key) -> None:
+        self._since.pop(key, None)
+
+
+T = TypeVar("T")
+
+
+class LastResults:
+    """Keeps each workload's last result of a pure computation. Rendering and comparing are most of a resync's work."""
+
+    def __init__(self) -> None:
+        self._known: dict[Key, dict[str, tuple[object, Any]]] = {}
+
+    def of(self, key: Key, name: str, inputs: object, compute: Callable[[], T]) -> T:
+        """Call `compute`, unless its `inputs` are the same as last time."""
+        known = self._known.setdefault(key, {})
+        if name not in known or known[name][0] != inputs:
+            known[name] = inputs, compute()
+        result: T = known[name][1]
+        return result
+
+    def forget(self, key: Key) -> None:
+        self._known.pop(key, None)
+
+
+TRIES = 10
+"""Attempts at an update that fails with a version conflict (N26)."""
+
+
+STOPPING_POLL_S = 0.5
+"""Poll interval while containers stop."""
+
+
+class ServiceActuator:
+    """Implements ports.Actuator for one workload. `tasks` and `template` are as last observed, for status views."""
+
+    def __init__(
+        self,
+        workload: Workload,
+        clusters: ClusterRegistry,
+        clock: Clock,
+        rng: random.Random,
+        timers: Timers | None = None,
+        keep_log: service_canary.KeepLog | None = None,
+        results: LastResults | None = None,
+    ) -> None:
+        """`timers` and `results` are shared between reconciles."""
+        self._timers, self._results = timers or Timers(), results or LastResults()
+        self._keep_log = keep_log
+        self.workload = self._workload = workload
+        self._clusters = clusters
+        self._clock, self._rng = clock, rng
+        self._canary: Service | None = None
+        self._expects_canary = self._is_leaving = False
+        self._observed: Service | None = None
+        self.tasks: tuple[Task, ...] = ()
+        self.template = ""
+        self.pins = ServicePins()
+
+    async def observe(self, desired: Desired) -> Observed:
+        observed, workload = await self._observe_on_any_manager(desired), self._workload
+        if workload.engine and observed.complete and not (desired.removed or observed.deployed_elsewhere):
+            observed = self._with_outside_changes(observed, desired) if observed.members else self._vanished(desired)
+        return replace(observed, members=tuple([await self._with_advice(member) for member in observed.members]))
+
+    def _vanished(self, desired: Desired) -> Observed:
+        """The observation without a service. The fingerprint is empty while a secret, config or network is missing."""
+        workload = self._workload
+        if not workload.completed_of or desired.fingerprint not in ("", workload.completed_of):
+            return Observed()
+        member = Member(workload.spec.name, SLOT, workload.completed_of, source=workload.cluster)
+        return service_completions.removed(member, workload.spec.count or 1)
+
+    def _with_outside_changes(self, observed: Observed, desired: Desired) -> Observed:
+        """Withhold the repairs that would run a completed service again, and report what other tools keep changing."""
+        workload, found, [member] = self._workload, self._observed, observed.members
+        spec, fingerprint = workload.spec, desired.fingerprint
+        if found is None or member.foreign or not fingerprint or member.fingerprint != fingerprint:
+            return observed
+        if "replicas" in workload.left(found, fingerprint):
+            observed = replace(observed, drifted=left_fields.stopped_notice(spec, found.spec))
+        elif workload.completed_of == fingerprint or (0 < member.wanted <= member.completed and not member.running):
+            repairs = workload.is_asked_anew
+            observed = service_completions.unrepaired(member, found, self.tasks, spec.count, repairs=repairs)
+        if observed.drifted or workload.returning_drift is None:
+            return observed
+        now_s, has_drift = self._clock.monotonic_s(), bool(member.drift)
+        notice = workload.returning_drift.notice(spec, desired.generation, now_s, has_drift=has_drift)
+        return replace(observed, drifted=notice)
+
+    async def _with_advice(self, member: Member) -> Member:
+        workload = self._workload
+        if member.trouble is not NoteKind.IMAGE_PULL_FAILED or workload.group_images is None:
+            return member
+        images, cluster, image = workload.group_images, workload.cluster, workload.spec.image
+        advice = [await images.pull_advice(cluster, image)]
+        references = {service_spec.image_of(spec) for spec in workload.rendered.values()}
+        if any(map(is_id, references)) and not (is_id(image) or workload.spec.stack or any(advice)):
+            advice.append(f"{LOST_BUILD}: if the tag {image} has moved, `skep apply --resolve` releases its new build")
+        if any(reference.startswith(ALIAS_PREFIX) for reference in references):
+            with contextlib.suppress(SkepError):
+                if workload.engine and not await images.reaches_all(cluster, image, workload.engine):
+                    how = "deploy the stack again" if workload.spec.stack else "apply with --resolve"
+                    advice.append(f"some nodes get no copy from this host: to use a registry, {how}")
+        return replace(member, detail="; ".join(filter(None, [member.detail, *advice])))
+
+    async def _observe_on_any_manager(self, desired: Desired) -> Observed:
+        workload = self._workload
+        if workload.gone or (workload.engine is None and not workload.formed):
+            return Observed()
+        if workload.engine is None:
+            return Observed(silent=frozenset({EVERYTHING}), why=await self._clusters.why_apart(workload.cluster))
+        try:
+            return await self._observe_confirmed(workload.engine, desired)
+        except (UnavailableError, NotFoundError, NotReadyError):
+            self._clusters.doubt(workload.cluster)
+        rounds.leave()
+        try:
+            # This manager may be cut off from the leader, so try another one.
+            engine = await self._clusters.manager(workload.cluster)
+            self.workload = self._workload = replace(workload, engine=engine)
+            return await self._observe_confirmed(engine, desired)
+        except (UnavailableError, NotFoundError, NotReadyError) as error:
+            self._clusters.doubt(workload.cluster)
+            return Observed(silent=frozenset({EVERYTHING}), why=str(error))
+
+    async def _observe_confirmed(self, engine: Engine, desired: Desired) -> Observed:
+        observed = await self._observe(engine, desired)
+        if self._workload.has_run and not observed.members:
+            await self._clusters.confirm(self._workload.cluster, engine)
+        return observed
+
+    async def _observe(self, engine: Engine, desired: Desired) -> Observed:
+        workload = self._workload
+        found = await self._find(engine, workload)
+        found, tasks = await self._with_tasks(engine, found) if found else (None, ())
+        needs_nodes = found is not None and service_status.needs_nodes(workload.spec, found, tasks)
+        nodes = await service_pages.nodes_of(engine, found) if found and needs_nodes else ()
+        interrupted = found is not None and service_status.is_interrupted(found, tasks, nodes)
+        needs_undo = found is not None and not interrupted and await self._needs_undo(engine, found, tasks)
+        self.tasks, self.template = tuple(tasks), found.template if found else ""
+        if found is None:
+            return Observed()
+        last = workload.last_complete
+        in_old_mode = last is not None and service_spec.modes_differ(found.spec, workload.rendered[FORMAT])
+        spec = last.spec if last and in_old_mode else workload.spec
+        if "replicas" in workload.left(found, desired.fingerprint):
+            spec = replace(spec, count=stack_service.replicas_of(found.spec))
+        counted = service_status.counted(spec, found, tasks, nodes, self._clock.wall_s())
+        renewed = self._wants_renewal(found, tasks, counted)
+        member = self._member(workload, desired, found, counted, interrupted=interrupted, renewed=renewed)
+        if new := self._unmonitored(found, tasks):
+            running_s = self._elapsed_s("monitor", {t.id for t in new if t.runs})
+            if member.running and running_s < service_spec.monitor_s(workload.spec):
+                member = replace(member, health=Health.UNHEALTHY)
+        if UNDONE_LABEL in found.labels:
+            member = _as_undone(member, found.labels[UNDONE_LABEL], desired.fingerprint)
+        # Hide the errors of an earlier release, unless Swarm has just rolled back to it.
+        is_earlier = desired.fingerprint not in ("", member.fingerprint)
+        if is_earlier and (workload.is_asked_anew or not found.update_state.startswith("rollback")):
+            member = replace(member, detail="", trouble=None)
+        self._expects_canary = (is_earlier or member.rolled_back) and self._needs_canary(desired, found, tasks)
+        if self._expects_canary:
+            member = replace(member, canary="started" if self._has_canary(desired) else "needed")
+        # A failed release is reported after it has been undone.
+        return Observed((replace(member, drift=(FAILED,), rolled_back=False) if needs_undo else member,))
+
+    async def _with_tasks(self, engine: Engine, found: Service) -> tuple[Service, Sequence[Task]]:
+        """The service without its pins and the effects of drains in progress, and its tasks."""
+        spec = self.pins.hidden(returned(found.spec, await drained_nodes(engine, found)))
+        self._is_leaving = bool(nodes_left(found.spec))
+        tasks = await self._explained(
+            engine, service_status.current_run(found, await service_pages.tasks_of(engine, found))
+        )
+        state = service_status.update_state(self._workload.spec, found, tasks)
+        self._observed = replace(found, spec=spec, update_state=state)
+        return self._observed, tasks
+
+    def _login(self, found: Service | None) -> Login:
+        """The login to send with an update, or to create the service with."""
+        return Login(None, {LOGIN_LABEL: self._workload.login} if self._workload.login else {})
+
+    def _wants_renewal(self, found: Service, tasks: Sequence[Task], counts: TaskCounts) -> bool:
+        """`found` is as observed: without the constraints of a drain."""
+        login = replace(self._login(found), is_urgent=counts.trouble.kind is NoteKind.IMAGE_PULL_FAILED)
+        return wants_renewal(found, tasks, login) and (login.is_urgent or not self._is_leaving)
+
+    def _own(self, found: Service) -> Service:
+        """The service without the constraints of pins and drains."""
+        return replace(found, spec=self.pins.hidden(without_drains(found).spec))
+
+    async def _explained(self, engine: Engine, tasks: Sequence[Task]) -> Sequence[Task]:
+        workload = self._workload
+        kills, limited = workload.memory_kills, bool(workload.spec.resources.limit_memory_bytes)
+        return await kills.explained(workload.cluster, engine, tasks, limited=limited) if kills else tasks
+
+    async def _needs_undo(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> bool:
+        """Whether the release failed and can be undone. A paused rollback stays: neither version is known to work."""
+        spec = self._workload.spec
+        if spec.restart.once or UNDONE_LABEL in found.labels or left_fields.is_scheduled(found.spec):
+            return False
+        is_stopped = found.update_state == "paused" or service_undo.crashes_late(found, tasks, spec.updating)
+        has_failed = (is_stopped and service_undo.is_failing(found, tasks)) or self._fails_to_start(found, tasks)
+        return has_failed and await self._undo_target(engine, found, tasks) is not None
+
+    def _elapsed_s(self, timer: str, state: object) -> float:
+        return self._timers.elapsed_s(self._workload.spec.key, timer, state, self._clock.monotonic_s())
+
+    def _is_incomplete(self, found: Service) -> bool:
+        """Whether the service has another template or Mode than the last fully rolled-out revision."""
+        last = self._workload.last_complete
+        return last is not None and (
+            service_spec.modes_differ(found.spec, last.rendered[FORMAT])
+            or any(path.startswith("TaskTemplate") for path in last.changed(self._own(found), ""))
+        )
+
+    def _unmonitored(self, found: Service, tasks: Sequence[Task]) -> Sequence[Task]:
+        """The new tasks that skep monitors because Swarm does not: after a change of Mode, or from 0 replicas."""
+        if service_spec.tolerates_failures(self._workload.spec.updating) or not self._is_incomplete(found):
+            return ()
+        new = service_undo.unmonitored(found, tasks, self._workload.accepted_s)
+        return [t for t in new if t.state != "complete" or not self._workload.spec.restart.may_complete]
+
+    def _fails_to_start(self, found: Service, tasks: Sequence[Task]) -> bool:
+        return service_undo.fails_to_start(found, tasks, self._unmonitored(found, tasks))
+
+    async def _undo_target(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> JsonObject | None:
+        """The spec to restore. Swarm's own copy comes first: it matches the old replicas exactly, so none restarts."""
+        known, last = await engine.earlier_specs(found.id), self._workload.last_complete
+        if last is not None and self._is_incomplete(found):
+            own = self._own(found)
+            spec = _merged_with_live(own.spec, last.spec_for(own, ""), is_forced=False)
+            if service_spec.modes_differ(found.spec, spec) or found.labels.get(SERVED_LABEL) not in known:
+                return spec
+        return known.get(service_undo.template_before(found, tasks, known))
+
+    async def _find(self, engine: Engine, workload: Workload) -> Service | None:
+        """The service that the workload owns, inherits or may adopt. The same request refreshes `_canary`."""
+        names = [workload.spec.name, service_spec.canary_name(workload.spec.name)]
+        named, canary = map((await service_pages.services_of(engine, workload.spec.name, canary=True)).get, names)
+        self._canary = canary if canary and workload.owner.is_of_this_name(canary) else None
+        if named is None or workload.adopt or workload.owner.owns(named):
+            return named
+        return named if await workload.owner.inherits(named, engine) else None
+
+    def _changed(self, found: Service, fingerprint: str) -> tuple[str, ...]:
+        workload = self._workload
+        wanted = (fingerprint, workload.spec, workload.rendered, workload.drops_grace, workload.released)
+        inputs = (found.spec, found.labels, *wanted)
+        return self._results.of(workload.spec.key, "changed", inputs, lambda: workload.changed(found, fingerprint))
+
+    def _member(
+        self,
+        workload: Workload,
+        desired: Desired,
+        found: Service,
+        counted: TaskCounts,
+        *,
+        interrupted: bool,
+        renewed: bool,
+    ) -> Member:
+        # A service with an earlier uid counts as outdated, so that it gets the current uid.
+        is_of_now = found.labels.get(UID_LABEL, workload.owner.uid) == workload.owner.uid
+        applied = found.labels.get(FINGERPRINT_LABEL, "") if is_of_now else ""
+        undone = found.update_state in service_status.UNDONE and not interrupted
+        busy = found.update_state in ("updating", "rollback_started")
+        healthy = counted.is_through and not undone and not busy
+        doubled_s = self._elapsed_s("doubled", counted.doubled and not busy and (found.version,))
+        changed = self._changed(found, desired.fingerprint) if workload.rendered else ()
+        if workload.rendered and service_spec.modes_differ(found.spec, workload.rendered[FORMAT]):
+            changed = ("Mode", *changed)
+        return Member(
+            id=found.id,
+            slot=SLOT,
+            fingerprint=applied,
+            life=Life.RUNNING,
+            health=Health.HEALTHY if healthy else Health.UNHEALTHY,
+            source=workload.cluster,
+            created_s=found.created_s,
+            spec_ms=spec_ms_of(found.labels),
+            drift=(
+                *changed,
+                *[INTERRUPTED] * interrupted,
+                *[MOVED] * counted.stranded,
+                *[DOUBLED] * (doubled_s >= DOUBLED_S),
+                *[STALE_CANARY] * (self._canary is not None and applied == desired.fingerprint),
+                *[RENEWED] * renewed,
+            ),
+            rolled_back=undone,
+            running=counted.running,
+            wanted=counted.wanted,
+            updated=counted.updated,
+            foreign=not workload.owner.owns(found),
+            completed=counted.completed,
+            failed=counted.failed,
+            detail=counted.trouble.text or (found.update_message if undone else ""),
+            trouble=counted.trouble.kind,
+            crash=counted.crash,
+            recovered=counted.trouble.is_over,
+        )
+
+    async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
+        workload, _ = self._ready()
+        spec = service_spec.labelled(workload.rendered[FORMAT], workload.owner.uid, entry.fingerprint, workload.spec_ms)
+        await self._create(with_platforms({}, spec, workload.platforms), advance)
+
+    async def _create(self, spec: JsonObject, advance: Advance) -> None:
+        (workload, engine), login = self._ready(), self._login(None)
+        await advance(Phase.PROVISION)
+        if service_spec.writes_to_data(workload.spec):
+            await until_stopped(engine, workload.spec.name, self._clock)
+        try:
+            labelled = {**spec, "Labels": {**object_at(spec, "Labels"), **login.marks}}
+            await engine.create_service(self.pins.on_new(labelled), login.value)
+        except ConflictError as error:
+            if await self._find(engine, workload) is None:
+                named = await service_named(engine, workload.spec.name)
+                raise RejectedError(self._conflict(named) if named else str(error)) from None
+
+    def _conflict(self, service: Service) -> str:
+        """The error for a service name that is already taken (W25)."""
+        whose = "that skep did not create"
+        owner = self._workload.owner
+        if owner.is_of_this_name(service):
+            whose = f"that is managed by another running skep with the controller name {owner.controller}"
+        return (
+            f"NameConflict: cluster {self._workload.cluster} has a service {service.name} {whose}; "
+            "remove it, choose another name, or take it over with --adopt"
+        )
+
+    async def start(self, desired: Desired, member: Member) -> None:
+        raise BugError("services are never stopped")
+
+    async def stop(self, desired: Desired, member: Member) -> None:
+        raise BugError("services are never stopped")
+
+    async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        if FAILED in member.drift and entry.reason is Reason.DRIFTED:
+            await self._undo(advance)
+            return
+        if entry.reason is Reason.OUTDATED and not self._workload.spec.restart.once:
+            await self._undo(advance)
+        is_failed = bool(member.failed) and member.fingerprint == desired.fingerprint
+        # Repairing drift does not run a failed job again (W54).
+        is_retry = MOVED in member.drift or (is_failed and entry.reason is Reason.OUTDATED)
+        if entry.reason is Reason.OUTDATED and not await self._passes_canary(desired):
+            return
+        await self._apply(desired.fingerprint, advance, is_retry, entry.reason)
+
+    def _needs_canary(self, desired: Desired, found: Service, tasks: Sequence[Task]) -> bool:
+        workload = self._workload
+        if not workload.rendered or not any(t.runs for t in tasks):
+            return False
+        changed = workload.changed(self._own(found), desired.fingerprint)
+        recreates = service_spec.modes_differ(found.spec, workload.rendered[FORMAT])
+        return service_spec.needs_canary(workload.spec, changed, recreates=recreates)
+
+    def _has_canary(self, desired: Desired) -> bool:
+        return self._canary is not None and self._canary.labels.get(FINGERPRINT_LABEL) == desired.fingerprint
+
+    async def _passes_canary(self, desired: Desired) -> bool:
+        """Test the release on a canary if it needs one, and mark a failure on the service.
+
+        Raises NotReadyError until the result is known. The update is then retried, so a newer spec never has to wait.
+        """
+        workload, engine = self._ready()
+        found = await self._find(engine, workload)
+        if found is None:
+            return True
+        tasks = await engine.tasks({"service": [found.id]})
+        if not self._needs_canary(desired, found, tasks):
+            return True
+        spec = workload.spec_for(self._own(found), desired.fingerprint)
+        recreates = service_spec.modes_differ(found.spec, spec)
+        if not (error := await self._canary_error(desired, spec, recreates)):
+            return True
+        before = await self._undo_target(engine, found, tasks) if found.update_state == "updating" else None
+        failed = _merged_with_live(found.spec, spec, is_forced=False, served=self._served(found, tasks))
+        await self._remove_canary(engine)
+        undone = service_undo.undo_spec(failed, before or found.spec, error, stops_first=False)
+        pinned_again = await self._pinned_again(found, undone)
+        await send_update(engine, found, pinned_again, self._login(found), may_rerun=True, tasks=tasks)
+        return False
+
+    async def _canary_error(self, desired: Desired, spec: JsonObject, recreates: bool) -> str:
+        workload, engine = self._ready()
+        if not self._has_canary(desired):
+            await self._remove_canary(engine)
+            await engine.create_service(self.pins.on_new(service_canary.spec_of(spec)))
+        tasks = await engine.tasks({"service": [self._canary.id]}) if self._canary else ()
+        for task in await self._explained(engine, tasks):
+            if (error := service_canary.verdict(workload.spec, task, recreates=recreates)) is not None:
+                await self._read_canary_log([task] if error else [])
+                return error
+        starting_s = self._elapsed_s(
+            "canary start", self._canary and not any(t.runs for t in tasks) and self._canary.id
+        )
+        if 0 < desired.limits.progress_s <= starting_s:
+            state = tasks[-1].state if tasks else "missing"
+            await self._read_canary_log(tasks[-1:])
+            return f"the canary did not start within {desired.limits.progress_s:g} s: its task is {state}"
+        monitor_s = service_spec.monitor_s(workload.spec)
+        if self._elapsed_s("canary", {t.id for t in tasks if t.runs}) < monitor_s:
+            name = service_spec.canary_name(workload.spec.name)
+            raise NotReadyError(f"testing the release: service {name} must run for {monitor_s:g} s")
+        return ""
+
+    async def _read_canary_log(self, failed: Sequence[Task]) -> None:
+        if self._keep_log and failed:
+            workload, engine = self._ready()
+            node = next((node for node in await engine.nodes() if node.id == failed[0].node_id), None)
+            await self._keep_log(workload.spec.name, workload.cluster, failed[0], node)
+
+    async def discard_canary(self) -> None:
+        """Remove the canary of a workload that is held, deleted or freed. It may be newer than the last observation."""
+        workload = self._workload
+        if workload.engine is not None and (self._canary or self._expects_canary):
+            canary = await service_named(workload.engine, service_spec.canary_name(workload.spec.name))
+            if canary is not None and workload.owner.owns(canary):
+                await workload.engine.remove_service(canary.id)
+
+    async def _remove_canary(self, engine: Engine) -> None:
+        if self._canary is not None:
+            await engine.remove_service(self._canary.id)
+            self._canary = None
+
+    def _served(self, found: Service, tasks: Sequence[Task]) -> str:
+        """The value for SERVED_LABEL. Empty for a template that neither Swarm nor skep has finished monitoring."""
+        is_unproven = not found.update_state and self._is_incomplete(found)
+        return "" if is_unproven else service_undo.template_serving(found, tasks)
+
+    async def _undo(self, advance: Advance) -> None:
+        """Undo a failed or stalled release. Waits for the old replicas, because the next release may fail too."""
+        _, engine = self._ready()
+        found = await self._find(engine, self._workload)
+        tasks = await engine.tasks({"service": [found.id]}) if found else ()
+        if found is None or left_fields.is_scheduled(found.spec):
+            return
+        await advance(Phase.BEGUN)
+        is_stalled = service_undo.is_stalled(found, tasks)
+        is_unfit = is_stalled or service_undo.is_failing(found, tasks) or self._fails_to_start(found, tasks)
+        if UNDONE_LABEL not in found.labels and is_unfit and (before := await self._undo_target(engine, found, tasks)):
+            explained = await self._explained(engine, tasks)
+            counted = service_status.counted(self._workload.spec, found, explained, (), self._clock.wall_s())
+            why, stops_first = (
+                counted.trouble.text or found.update_message,
+                not service_undo.serves_in_part(found, tasks),
+            )
+            spec = service_undo.undo_spec(found.spec, before, why, stops_first=stops_first, one_by_one=is_stalled)
+            with contextlib.suppress(ConflictError):
+                await self._send(found, tasks, await self._pinned_again(found, spec), advance)
+        await service_undo.until_restored(engine, found, self._clock)
+
+    async def _apply(
+        self, fingerprint: str, advance: Advance, is_retry: bool = False, reason: Reason = Reason.OUTDATED
+    ) -> None:
+        """Send the complete spec, and retry on version conflicts."""
+        workload, engine = self._ready()
+        for _ in range(TRIES):
+            found = await self._find(engine, workload)
+            if found is None:
+                return
+            try:
+                await self._apply_to(found, fingerprint, advance, is_retry, reason)
+            except ConflictError:
+                await self._clock.sleep(0.05 + 0.1 * self._rng.random())
+                continue
+            return
+        raise UnavailableError(f"service {workload.spec.name} changed {TRIES} times while it was being updated")
+
+    async def _apply_to(
+        self, found: Service, fingerprint: str, advance: Advance, is_retry: bool, reason: Reason
+    ) -> None:
+        workload, engine = self._ready()
+        await self._remove_canary(engine)
+        drained, own = await drained_nodes(engine, found), self._own(found)
+        spec, changed = workload.spec_for(own, fingerprint), workload.changed(own, fingerprint)
+        is_same = not any(path.startswith("TaskTemplate") for path in changed)
+        tasks = await engine.tasks({"service": [found.id]})
+        is_forced = is_retry or (is_same and service_undo.is_mixed(found, tasks))
+        merged = _merged_with_live(own.spec, spec, is_forced, self._served(found, tasks))
+        await advance(Phase.BEGUN)
+        merged = await self._pinned(found, merged, replaces=replaces_tasks(found.spec, merged))
+        await self._send(found, tasks, leaving(merged, drained, halt=halts_on_failure(found.spec)), advance, reason)
+
+    async def _pinned(self, found: Service, spec: JsonObject, *, replaces: bool) -> JsonObject:
+        """The spec of an update with its pins. `replaces`: the update creates new tasks anyway.
+
+        Swarm's rollback restores the previous spec, so a new pin must be in that one too. It is sent ahead, and
+        ConflictError makes the caller read the service again.
+        """
+        workload, engine = self._ready()
+        spec = self.pins.on_update(spec, found.spec, replaces=replaces)
+        ahead = with_pins(found.spec, pins_of(spec))
+        if (
+            ahead != found.spec
+            and replaces
+            and not workload.spec.restart.once
+            and await send_update(engine, found, ahead)
+        ):
+            raise ConflictError(f"service {found.name} has been pinned")
+        return spec
+
+    async def _pinned_again(self, found: Service, earlier: JsonObject) -> JsonObject:
+        """An earlier spec with today's pins, and those of the volumes that the failed release has dropped."""
+        _, engine = self._ready()
+        dropped = set(local_volumes(earlier)).difference(local_volumes(found.spec)) if is_single(earlier) else set()
+        labelled = [volume for node in (await engine.nodes() if dropped else ()) for volume in volumes_on(node)]
+        return with_pins(earlier, [*pins_of(found.spec), *dropped.intersection(labelled)])
+
+    async def _send(
+        self,
+        found: Service,
+        tasks: Sequence[Task],
+        spec: JsonObject,
+        advance: Advance,
+        reason: Reason = Reason.OUTDATED,
+    ) -> None:
+        """Update the service, or recreate it if its Mode changes. Only the user's request may run a job again."""
+        workload, engine = self._ready()
+        is_repair = reason is Reason.DRIFTED and not workload.is_asked_anew
+        trouble = service_status.counted(workload.spec, found, tasks, (), self._clock.wall_s()).trouble
+        login = replace(self._login(found), is_urgent=trouble.kind is NoteKind.IMAGE_PULL_FAILED)
+        spec = left_fields.unscheduled(spec, found.spec, workload.rendered[FORMAT])
+        try:
+            is_sent = await send_update(engine, found, spec, login, may_rerun=not is_repair, tasks=tasks)
+        except RecreateRequiredError:
+            if not self._may_remove(found):
+                raise
+            await engine.remove_service(found.id)
+            await self._create(returned(spec, nodes_left(spec)), advance)
+            return
+        if is_sent and is_repair and workload.returning_drift:
+            undone = stack_service.field_views(stack_service.differences(found.spec, spec, {}))
+            generation, now_s = workload.owner.generation, self._clock.monotonic_s()
+            workload.returning_drift.repaired(workload.spec.key, generation, undone, now_s)
+
+    def _may_remove(self, found: Service) -> bool:
+        """Adoption never removes a service."""
+        return self._workload.owner.owns(found)
+
+    async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
+        """Take over a service. An inherited service only gets new labels; any other gets the spec."""
+        workload, engine = self._ready()
+        found = await self._find(engine, workload)
+        if found is None or not await workload.owner.inherits(found, engine):
+            await self._apply(desired.fingerprint, advance)
+            return
+        await advance(Phase.BEGUN)
+        spec = taken_over(found, workload.rendered, workload.owner.uid, desired.fingerprint)
+        await send_update(engine, found, spec, self._login(found), may_rerun=True)
+
+    async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        workload = self._workload
+        if workload.engine is None:
+            raise NotReadyError(f"cluster {workload.cluster} is unreachable")
+        await advance(Phase.DESTROYED)
+        await self._remove_canary(workload.engine)
+        await workload.engine.remove_service(member.id)
+        await until_stopped(workload.engine, workload.spec.name, self._clock)
+
+    def _ready(self) -> tuple[Workload, Engine]:
+        workload = self._workload
+        if workload.engine is None or not workload.rendered:
+            raise NotReadyError(f"cluster {workload.cluster} is unreachable")
+        return workload, workload.engine
+
+
+def is_reached(actuator: Actuator) -> bool:
+    """Whether the actuator belongs to a reachable Swarm."""
+    return isinstance(actuator, ServiceActuator) and actuator.workload.engine is not None
+
+
+async def service_named(engine: Engine, name: str) -> Service | None:
+    """The service with this name, regardless of its owner."""
+    return (await service_pages.services_of(engine, name)).get(name)
+
+
+async def until_stopped(engine: Engine, name: str, clock: Clock) -> None:
+    """Wait until the containers of a removed service have stopped, which can take up to StopGrace.
+
+    Tasks of a new service with the same name are ignored.
+    """
+    while True:
+        named = await service_named(engine, name)
+        tasks = await engine.tasks({"name": [f"{name}."]})
+        left = [t for t in tasks if named is None or t.service_id != named.id]
+        if not left or not service_status.running_on(left, await engine.nodes()):
+            return
+        await clock.sleep(STOPPING_POLL_S)
+
+
+async def drained_nodes(engine: Engine, service: Service) -> frozenset[str]:
+    """The nodes that the service avoids for a drain in progress. Constraints left by other drains are drift."""
+    nodes = nodes_left(service.spec)
+    listed = await service_pages.nodes_of(engine, service) if nodes else ()
+    return frozenset(n.id for n in listed if n.id in nodes and n.availability != "active")
+
+
+def without_drains(service: Service) -> Service:
+    """The service without the temporary constraints that move its replicas off a node."""
+    return replace(service, spec=returned(service.spec, nodes_left(service.spec)))
+
+
+def _as_undone(member: Member, why: str, fingerprint: str) -> Member:
+    """Mark the member of an undone release as failed. Its differences count only against a newer spec."""
+    restarting = tuple(path for path in member.drift if path == "Mode" or path.startswith("TaskTemplate"))
+    return replace(
+        member,
+        health=Health.UNHEALTHY,
+        rolled_back=True,
+        drift=() if member.fingerprint == fingerprint else restarting,
+        updated=0,
+        detail=why,
+        trouble=kind_of(why),
+    )
+
+
+def _merged_with_live(live: JsonObject, ours: JsonObject, is_forced: bool, served: str = "") -> JsonObject:
+    """Merge our spec with the live service's other labels and its ForceUpdate counter.
+
+    `is_forced` raises the counter, which replaces all tasks. `served` is the template that all replicas run.
+    """
+    template, force = object_at(ours, "TaskTemplate"), value_at(live, "TaskTemplate", "ForceUpdate") or 0
+    force = force + is_forced if isinstance(force, int) else force
+    labels = service_spec.merged_labels(live.get("Labels"), ours["Labels"])
+    labels.pop(UNDONE_LABEL, None)
+    labels |= {SERVED_LABEL: served} if served else {}
+    return {**ours, "Labels": labels, "TaskTemplate": {**template, "ForceUpdate": force}}

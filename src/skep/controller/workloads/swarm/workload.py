@@ -1,0 +1,116 @@
+"""A workload as its Swarm service should be: the rendered request, and the comparison with the live service."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+
+from skep.controller.workloads.ownership import Owner
+from skep.controller.workloads.swarm.group_images import GroupImages
+from skep.controller.workloads.swarm.memory_kills import MemoryKills
+from skep.controller.workloads.swarm.returning_drift import ReturningDrift
+from skep.model.engine import Service, hosts_for
+from skep.model.json import Json, JsonObject, object_at
+from skep.model.service_drain import UNDONE_LABEL
+from skep.model.spec import WorkloadSpec
+from skep.model.stack import LeftField
+from skep.planner.render import left_fields, service_adoption, service_spec
+from skep.planner.render.service_spec import FINGERPRINT_LABEL, FORMAT
+from skep.ports import Engine
+
+SLOT = "service"
+"""A workload's only slot on Swarm mode. Swarm manages the replicas itself."""
+
+
+@dataclass(frozen=True, slots=True)
+class Workload:
+    """The inputs of one reconcile.
+
+    engine: a manager, or None while the cluster is unreachable.
+    rendered: the service spec in each format. Empty while a secret, config or network is missing.
+    gone: the cluster is deleted.
+    login: a hash of this host's login for the image's registry, or empty.
+    is_asked_anew: the newest generation has not been reconciled yet.
+    drops_grace: this revision changes StopGrace to 0, which FIRST_FORMAT cannot express.
+    platforms: the image's platforms, if known.
+    accepted_s: the wall time at which the revision was stored.
+    has_run: its service has existed.
+    last_complete: the revision to restore if this release fails.
+    awaits_image: groups are still copying the image to their machines, so the tag is not pinned yet.
+    completed_of: the fingerprint with which all replicas have completed, or empty.
+    released: the fields that this release sets even if they are left to another tool.
+    """
+
+    spec: WorkloadSpec
+    cluster: str
+    owner: Owner
+    engine: Engine | None
+    rendered: Mapping[int, JsonObject]
+    adopt: bool
+    gone: bool
+    formed: bool
+    login: str = ""
+    is_asked_anew: bool = False
+    drops_grace: bool = False
+    platforms: tuple[str, ...] = ()
+    accepted_s: float = 0.0
+    spec_ms: int = 0
+    has_run: bool = False
+    last_complete: "Workload | None" = None
+    awaits_image: bool = False
+    group_images: GroupImages | None = None
+    memory_kills: MemoryKills | None = None
+    completed_of: str = ""
+    released: frozenset[LeftField] = frozenset()
+    returning_drift: ReturningDrift | None = None
+
+    async def image_alias(self) -> str:
+        """Implements image_digests.FindAlias."""
+        images, manager = self.group_images, self.engine
+        return await images.alias_on(self.cluster, self.spec, manager) if images and manager else ""
+
+    def left(self, found: Service, fingerprint: str) -> frozenset[LeftField]:
+        """The fields in which the service keeps its live values."""
+        fields = left_fields.left_fields(self.spec, found.spec)
+        return fields if found.labels.get(FINGERPRINT_LABEL) == fingerprint else fields - self.released
+
+    def _rendered_for(self, found: Service, fingerprint: str) -> JsonObject:
+        """The desired spec, in the format that the service uses."""
+        left = self.left(found, fingerprint)
+        rendered = {format: left_fields.with_left(one, found.spec, left) for format, one in self.rendered.items()}
+        format = service_spec.format_of_service(found.labels, found.spec.get("TaskTemplate"), rendered, fingerprint)
+        if self.drops_grace and found.labels.get(FINGERPRINT_LABEL) != fingerprint:
+            format = FORMAT
+        return rendered[format]
+
+    def changed(self, found: Service, fingerprint: str) -> tuple[str, ...]:
+        """The paths at which the service differs. Before an adoption, also names the fields that are kept."""
+        wanted = self._rendered_for(found, fingerprint)
+        if not service_adoption.is_adopted(found.labels):
+            is_outdated = found.labels.get(FINGERPRINT_LABEL) != fingerprint or UNDONE_LABEL in found.labels
+            return (service_spec.changes if is_outdated else service_spec.drift)(wanted, found.spec)
+        said = service_adoption.said(wanted, self.spec)
+        merged = service_adoption.over_adopted(found.spec, said, wanted)
+        changed = service_spec.drift(service_spec.with_removals(merged, found.spec), found.spec)
+        if service_adoption.KEPT_LABEL in found.labels:
+            return changed
+        kept = ", ".join(service_spec.spec_fields(service_adoption.staying(found.spec, said)))
+        others = [path for path in changed if not path.startswith("Labels.")]
+        return (*others, *([f"keeps {kept}"] if kept else []))
+
+    def spec_for(self, found: Service, fingerprint: str) -> JsonObject:
+        """The spec that updates the service to this revision."""
+        wanted = self._rendered_for(found, fingerprint)
+        spec = service_spec.labelled(wanted, self.owner.uid, fingerprint, self.spec_ms)
+        if service_adoption.is_adopted(found.labels):
+            spec = service_adoption.over_adopted(found.spec, service_adoption.said(wanted, self.spec), spec)
+        return with_platforms(found.spec, spec, self.platforms)
+
+
+def with_platforms(live: JsonObject, ours: JsonObject, platforms: Collection[str]) -> JsonObject:
+    """Add the image's platforms to the placement. They change only with the image, so they never move a task."""
+    template = object_at(ours, "TaskTemplate")
+    placement, known = object_at(template, "Placement"), object_at(live, "TaskTemplate", "Placement")
+    told: Json = [{"Architecture": architecture, "OS": os_type} for os_type, architecture in hosts_for(platforms)]
+    told = known.get("Platforms") if service_spec.image_of(live) == service_spec.image_of(ours) else told
+    rest = {name: part for name, part in placement.items() if name != "Platforms"}
+    placed = {**rest, "Platforms": told} if told else rest
+    return {**ours, "TaskTemplate": {**template, "Placement": placed}} if placed != placement else ours
