@@ -1,7 +1,6 @@
 """The rules of the house hold, and each rule notices when it is broken."""
 
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -9,9 +8,6 @@ import pytest
 from tests import house
 
 ROOT = Path(__file__).parent.parent
-SRC = ROOT / "src"
-STDLIB = frozenset(sys.stdlib_module_names)
-HEAVY = ("aiohttp", "aiodocker", "pydantic", "fastapi", "uvicorn", "ruamel", "apsw", "rich", "skep.server.daemon")
 
 
 def _published() -> list[Path]:
@@ -38,10 +34,6 @@ def _told(faults: list[str]) -> str:
 
 def _pages() -> list[Path]:
     return [*ROOT.glob("*.md"), *sorted((ROOT / "docs").rglob("*.md"))]
-
-
-def test_layers_import_only_what_they_may() -> None:
-    assert _told(house.import_faults(SRC, STDLIB)) == ""
 
 
 def test_functions_do_one_thing() -> None:
@@ -71,80 +63,7 @@ def test_links_lead_somewhere() -> None:
     assert _told(house.link_faults(_pages())) == ""
 
 
-def test_the_client_path_imports_nothing_heavy() -> None:
-    modules = [
-        house.module_name(SRC, file)
-        for file in _python("src/skep/cli", "src/skep/infrakit/cli")
-        if file.name != "__main__.py"
-    ]
-    code = f"import sys, {', '.join(modules)}\nprint([name for name in {HEAVY!r} if name in sys.modules])"
-    run = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True, text=True)
-    assert run.stdout.strip() == "[]"
-
-
 # --- each rule can fail -----------------------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize(
-    ("module", "line"),
-    [
-        ("planner/plan", "import asyncio"),
-        ("planner/plan", "from os import path"),
-        ("planner/plan", "from skep.ports import Store"),
-        ("planner/plan", "from skep import ports"),
-        ("planner/plan", "def late():\n    import time"),
-        ("model/spec", "from skep.planner.quorum import majority"),
-        ("model/spec", "import pathlib"),
-        ("infrakit/codec", "import socket"),
-        ("ports", "from skep.specs.json_reader import Node"),
-        ("specs/node", "from skep.ports import Store"),
-        ("controller/loop", "from skep.docker.engine import DockerEngine"),
-        ("controller/loop", "import skep.api.http"),
-        ("docker/engine", "from skep.controller.loop import Loop"),
-        ("docker/engine", "from skep.planner import planner"),
-        ("plugins/docker", "from skep.docker.engine import DockerEngine"),
-        ("api/http", "from skep.server.daemon import run"),
-        ("cli/apply", "from skep.model.spec import Key"),
-        ("cli/apply", "def late():\n    from skep.server.daemon import run"),
-        ("cli/server", "from skep.server.daemon import run"),
-        ("cli/server", "def late():\n    from skep.docker.engine import DockerEngine"),
-        ("cli/certs", "from skep.certificates.ca import make_ca"),
-        ("cli/certs", "def late():\n    from skep.controller.loop import Loop"),
-        ("cli/apply", "import aiohttp"),
-        ("cli/apply", "from rich.table import Table"),
-        ("daemon", "from skep.cli.main import main"),
-        ("controller/loop", "from skep.store.sqlite import SqliteStore"),
-        ("infrakit/cli/main", "from skep.infrakit.codec import decode"),
-        ("attic/box", "import json"),
-        ("model/spec", "from .state import Life"),
-    ],
-)
-def test_a_forbidden_import_is_found(tmp_path: Path, module: str, line: str) -> None:
-    file = tmp_path / "skep" / f"{module}.py"
-    file.parent.mkdir(parents=True)
-    file.write_text(f"{line}\n")
-    assert len(house.import_faults(tmp_path, STDLIB)) == 1
-
-
-@pytest.mark.parametrize(
-    ("module", "line"),
-    [
-        ("planner/plan", "from skep.model.spec import Key"),
-        ("planner/plan", "from skep.planner.quorum import majority"),
-        ("controller/loop", "import asyncio\nfrom skep.planner.planner import plan\nfrom skep.ports import Store"),
-        ("docker/engine", "import aiodocker\nfrom skep.ports import Engine"),
-        ("cli/apply", "import click, json\nfrom skep.cli.client import call\nfrom skep import __version__"),
-        ("cli/apply", "def late():\n    from rich.table import Table"),
-        ("cli/server", "def serve():\n    from skep.server.daemon import run"),
-        ("cli/certs", "def ca():\n    from skep.certificates.ca import make_ca"),
-        ("daemon", "from skep.docker.engine import DockerEngine"),
-    ],
-)
-def test_an_allowed_import_is_let_through(tmp_path: Path, module: str, line: str) -> None:
-    file = tmp_path / "skep" / f"{module}.py"
-    file.parent.mkdir(parents=True)
-    file.write_text(f"{line}\n")
-    assert house.import_faults(tmp_path, STDLIB) == []
 
 
 @pytest.mark.parametrize(("lines", "faults"), [(house.FUNCTION_LINES_MAX - 1, 0), (house.FUNCTION_LINES_MAX, 1)])

@@ -181,7 +181,7 @@ UNCOUNTED: tuple[str, ...] = (
     "the replica count is unknown",
     "cannot be counted",
 )
-"""Mark a condition of an object whose members were not listed, as in control_plane.py and planner/explain/messages.py."""
+"""Mark a condition of an object whose members were not listed, as in control_plane.py and explain/messages.py."""
 
 LIVES_ELSEWHERE = "lives on server"
 """Marks a service whose Swarm only another server reaches, as in model/leadership.py."""
