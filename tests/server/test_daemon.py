@@ -10,7 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
@@ -37,11 +37,11 @@ def environment(state: Path) -> dict[str, str]:
 class Served:
     """A server on a state directory of its own, and the command line for it."""
 
-    def __init__(self, state: Path, *flags: str, program: Sequence[str | Path] = (SKEP,)) -> None:
+    def __init__(self, state: Path, *flags: str) -> None:
         self.environ = environment(state)
         self._socket = state / "skep.sock"
         self.process = subprocess.Popen(
-            [*program, "serve", *flags], env=self.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+            [SKEP, "serve", *flags], env=self.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
         )
 
     def wait(self) -> None:
@@ -66,8 +66,8 @@ class Served:
 
 
 @contextmanager
-def served(state: Path, *flags: str, program: Sequence[str | Path] = (SKEP,)) -> Iterator[Served]:
-    server = Served(state, *flags, program=program)
+def served(state: Path, *flags: str) -> Iterator[Served]:
+    server = Served(state, *flags)
     try:
         server.wait()
         yield server
@@ -125,42 +125,6 @@ def test_without_the_engine_that_runs_its_machines_it_says_so_and_ends(tmp_path:
     said, _ = server.process.communicate(timeout=WITHIN_S)
     assert server.process.returncode == 1
     assert "docker context 'nowhere'" in said
-
-
-HEAVY = (
-    *(
-        "aiodocker",
-        "cryptography",
-        "jinja2",
-        "libcloud",
-        "prometheus_client",
-        "pydantic.v1",
-        "pygments",
-        "rich",
-        "ruamel",
-    ),
-    *("websockets", "skep.api.bodies", "skep.controller.stacks.reconciler", "skep.specs.compose"),
-)
-"""Modules that `skep serve` imports only when a request or a setting needs them."""
-
-LIST_MODULES = """
-import sys
-from skep.cli.main import main
-try:
-    main()
-finally:
-    print(*(name for name, module in sys.modules.items() if module))
-"""
-
-
-def test_the_first_status_needs_no_heavy_modules(tmp_path: Path, dead_port: int) -> None:
-    program = (sys.executable, "-c", LIST_MODULES)
-    with served(tmp_path, "--cluster", f"lab=tcp://127.0.0.1:{dead_port}", program=program) as server:
-        assert "No groups" in server.run("status")[1]
-    assert server.process.stdout
-    modules = server.process.stdout.read().splitlines()[-1].split()
-    assert "skep.server.daemon" in modules
-    assert [name for name in HEAVY if name in modules] == []
 
 
 LIBRARIES_SPEAK = """

@@ -1,7 +1,5 @@
 """Settings: who wins, what is refused and how it is said, and the page that documents them."""
 
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -104,9 +102,3 @@ def test_every_field_has_its_row_and_every_row_its_field(tmp_path: Path) -> None
 
 def test_the_page_is_the_table() -> None:
     assert (ROOT_DIR / "docs" / "settings.md").read_text() == documentation()
-
-
-def test_importing_settings_costs_a_client_nothing() -> None:
-    code = "import sys, skep.settings; print(*{'aiohttp', 'pydantic', 'asyncio', 'fastapi'} & set(sys.modules))"
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout.strip() == ""

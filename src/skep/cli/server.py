@@ -15,7 +15,6 @@ from skep.cli.apply import post_files, read_specs
 from skep.cli.client import Client, socket_path
 from skep.cli.output import Failure, NoServer, Refusal, ServerErrors, Table, emit, say, show, texts_of
 from skep.model.user_text import decode
-from skep.quick_imports import quick_imports
 from skep.system.discovery import SYSTEM_STATE_DIR
 
 # --- serve
@@ -58,8 +57,7 @@ def serve(**flags: Flag) -> None:
       skep serve --state-dir /srv/skep
     """
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the server handles it
-    with quick_imports():
-        from skep.server.daemon import serve as run  # noqa: PLC0415 - slow to import
+    from skep.server.daemon import serve as run  # noqa: PLC0415 - the whole server
 
     with ServerErrors():
         run(settings_of(flags))

@@ -16,7 +16,7 @@ from skep import __version__
 from skep.model.engine import TlsFiles
 from skep.model.errors import Fault, InvalidError, SkepError
 from skep.model.spec import Kind
-from skep.quick_imports import quick_imports
+from skep.server.daemon import serve
 from skep.settings import ClusterTls, Settings, load
 from skep.settings.load import address_fault
 from skep.specs.endpoints import endpoint_fault, listen_address, without_password
@@ -156,9 +156,6 @@ def main(addr: str, swarm_manager: str, tlscacert: str, tlscert: str, tlskey: st
         signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the server handles it
         configure(settings.log_level, settings.log_format, reference_words)
         log.info(STARTING, version=__version__)
-        with quick_imports():
-            from skep.server.daemon import serve  # noqa: PLC0415 - slow to import
-
         serve(settings, reference_words, "SKEP_STATE_DIR")
     except* SkepError as group:
         for text in _texts(group):

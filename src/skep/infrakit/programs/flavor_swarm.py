@@ -8,13 +8,12 @@ from pathlib import Path
 import click
 
 from skep.infrakit.plugin_server import Application
-from skep.infrakit.programs.engines import ProgramEngines
+from skep.infrakit.programs.engines import open_engines
 from skep.infrakit.programs.program import DEFAULT_HOST, default_folder, plugin_command, run, tls_files, tls_options
 from skep.infrakit.programs.state_folder import state_folder
 from skep.infrakit.rpc_server import flavor_methods, rpc_app
 from skep.plugins.flavors.swarm import SwarmFlavor
 from skep.plugins.flavors.swarm_host import HostCluster, SwarmIdFile
-from skep.specs.endpoints import endpoint_fault
 from skep.system.clock import SystemClock
 from skep.system.folders import plugins_folder
 from skep.system.http_client import UrlFetch
@@ -59,9 +58,8 @@ def main(
 
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         clock = SystemClock()
-        engines = ProgramEngines(default_tls=files)  # for every endpoint: managers are discovered at run time
-        stack.push_async_callback(engines.close)
-        for host in filter(endpoint_fault, hosts):
+        engines = open_engines(stack, {}, default_tls=files)  # for every endpoint: managers are discovered at run time
+        for host in hosts:
             engines.engine(host)  # reject an invalid endpoint at startup
         seen = SwarmIdFile((state_dir or state_folder(usual, plugins_folder(os.environ))) / "swarm")
         cluster = HostCluster(engines, hosts, clock, bootstrap, seen)

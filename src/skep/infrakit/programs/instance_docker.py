@@ -8,12 +8,12 @@ from pathlib import Path
 import click
 
 from skep.docker.node_image import NodeImages
+from skep.docker.routes import check_for_machines, find_engine, host_tls
 from skep.infrakit.plugin_server import Application
-from skep.infrakit.programs.engines import ProgramEngines
+from skep.infrakit.programs.engines import open_engines
 from skep.infrakit.programs.program import default_folder, plugin_command, run
 from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.plugins.docker.instances import DockerInstances
-from skep.quick_imports import import_aiohttp
 from skep.store.state_dir import StateLock, check_alone
 from skep.system.clock import SystemClock
 from skep.system.folders import home_or_root
@@ -45,14 +45,10 @@ def main(name: str, log: int, host: str, controller: str, state_dir: Path | None
 
 
 async def _instances(stack: AsyncExitStack, folder: Path, host: str, controller: str, image: str) -> DockerInstances:
-    import_aiohttp()
-    from skep.docker.routes import check_for_machines, find_engine, host_tls  # noqa: PLC0415 - imports aiohttp
-
     home, clock = home_or_root(), SystemClock()
     endpoint = find_engine(host, os.environ, home, folder)
     tls = host_tls(os.environ, home) if endpoint.startswith("tcp://") else None
-    engines = ProgramEngines({endpoint: tls} if tls else {})
-    stack.push_async_callback(engines.close)
+    engines = open_engines(stack, {endpoint: tls} if tls else {})
     engine = engines.engine(endpoint)
     cgroups = (await check_for_machines(engine)).cgroup_version
     images = NodeImages(engine, PULL_TIMEOUT_S)

@@ -13,7 +13,7 @@ from skep.infrakit.manager import Manager
 from skep.infrakit.manager_state import FileGroupStore, FileLeadership, SwarmGroupStore, SwarmLeadership
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.ports import GroupStore, Leadership
-from skep.infrakit.programs.engines import ProgramEngines
+from skep.infrakit.programs.engines import open_engines
 from skep.infrakit.programs.program import (
     DEFAULT_HOST,
     SETTINGS,
@@ -126,8 +126,7 @@ def swarm_mode(
     files = tls_files(tlscacert, tlscert, tlskey, tlsverify)
 
     def backing(stack: AsyncExitStack) -> tuple[Leadership, GroupStore]:
-        engines = ProgramEngines({host: files} if files else {})
-        stack.push_async_callback(engines.close)
+        engines = open_engines(stack, {host: files} if files else {})
         engine = engines.engine(host)
         return SwarmLeadership(engine), SwarmGroupStore(engine)
 

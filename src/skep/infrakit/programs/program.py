@@ -124,8 +124,7 @@ def run(name: str, level: int, serve: Serve) -> None:
     The socket is claimed first, so that a second program with the same name changes nothing.
     """
     configure(LEVELS[level])
-    gc.freeze()  # imported objects live as long as the process
-    gc.enable()
+    gc.freeze()  # imported objects live as long as the process, so collections may skip them
     try:
         asyncio.run(_run(name, serve))
     except Exception as error:  # the traceback is shown only with --log 5
@@ -133,8 +132,6 @@ def run(name: str, level: int, serve: Serve) -> None:
         for text in _texts(error):
             click.echo(f"{Path(sys.argv[0]).name}: {text}", err=True)
         raise SystemExit(1) from None
-    # Everything is closed. Skip the garbage collection at exit.
-    gc.freeze()
 
 
 def _texts(error: BaseException) -> list[str]:
