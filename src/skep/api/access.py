@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from skep.api.errors import Problem, problem_response
 from skep.api.listeners.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on
+from skep.api.problem import Problem, problem_response
 from skep.specs.endpoints import loopback_address
 from skep.system.logs import log
 

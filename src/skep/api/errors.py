@@ -1,8 +1,6 @@
 """Converts errors to HTTP responses with a status, a reason and a message, and lists them for OpenAPI."""
 
 import secrets
-from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, cast
 
 from fastapi import FastAPI, Request
@@ -14,6 +12,7 @@ from starlette.requests import ClientDisconnect
 from starlette.routing import compile_path
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from skep.api.problem import Problem, problem_response
 from skep.api.schemas import answer
 from skep.model.errors import (
     ConflictError,
@@ -55,17 +54,6 @@ HTTP_PROBLEMS = {
     ),
     503: ("Unavailable", "too many large requests at once (16 MiB for each client): try again in a moment"),
 }
-
-
-@dataclass(frozen=True, slots=True)
-class Problem:
-    """The body of every error response. `reason` is a fixed identifier. `incident` is the log ID of an internal
-    error."""
-
-    error: str
-    reason: str
-    faults: tuple[Fault, ...] = ()
-    incident: str = ""
 
 
 def install(app: FastAPI) -> None:
@@ -164,19 +152,9 @@ def _methods(request: Request) -> str:
     return ", ".join(sorted(methods | {"HEAD"} if "GET" in methods else methods))
 
 
-def problem_response(status: int, problem: Problem, headers: Mapping[str, str] | None = None) -> Response:
-    """The HTTP response for a problem."""
-    return Response(problem_json(problem), status, headers, "application/json")
-
-
 def unauthorized(message: str) -> Response:
     """The response for a missing or unusable key of the web page."""
     return problem_response(401, Problem(message, "Unauthorized"), {"www-authenticate": "Bearer"})
-
-
-def problem_json(problem: Problem) -> bytes:
-    """The response body for a problem."""
-    return answer(Problem).model_validate(problem).model_dump_json(by_alias=True).encode() + b"\n"
 
 
 # --- Responses in the OpenAPI document

@@ -10,7 +10,8 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.access import Credential
-from skep.api.errors import Problem, problem_response, unauthorized
+from skep.api.errors import unauthorized
+from skep.api.problem import Problem, problem_response
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.ports import Store
 

@@ -17,7 +17,7 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from skep.api.app import create_api
 from skep.api.control_plane_api import ControlPlaneApi
-from skep.api.errors import Incidents, Problem, on_http_error, problem_response
+from skep.api.errors import Incidents, on_http_error
 from skep.api.leadership import Leadership
 from skep.api.limits import BodyLimit
 from skep.api.listeners.server import ServerTimeouts
@@ -25,6 +25,7 @@ from skep.api.listeners.web_server import WebServer
 from skep.api.peers.forwarding import MISDIRECTED, NOT_LEADING, STARTING, Attempt, Call, probe
 from skep.api.peers.keys import PeerKeys
 from skep.api.peers.leader_watch import LeaderWatch
+from skep.api.problem import Problem, problem_response
 from skep.api.revocations import Revocations
 from skep.model.errors import SkepError
 from skep.model.leadership import LeaderView

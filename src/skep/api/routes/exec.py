@@ -11,7 +11,8 @@ from fastapi import APIRouter, Response
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from skep.api.control_plane_api import ControlPlaneApi
-from skep.api.errors import COMMON_ERRORS, Problem, problem_of, problem_response, problems
+from skep.api.errors import COMMON_ERRORS, problem_of, problems
+from skep.api.problem import Problem, problem_response
 from skep.model.errors import DisconnectedError, Fault, InvalidError
 from skep.model.exec import ExecRequest, ExecTarget
 from skep.ports import Process
