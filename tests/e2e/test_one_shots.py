@@ -2,19 +2,25 @@
 
 import json
 from base64 import b64encode
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
 
+from skep.docker.node_image import build_example_image
 from skep.model.images import ALIAS_PREFIX
+from tests.e2e.failover_servers import Server, etcd_route, leader_of, others, running_servers
+from tests.e2e.lasting_faults import made_machines
 from tests.e2e.machine import ask, docker
+from tests.e2e.proxied import workload
 from tests.e2e.skep import Skep
 from tests.e2e.specs import changed, document, quickstart
 from tests.e2e.test_stacks import HOST_NETWORK, IMAGE, WAIT, Stack, service
 from tests.e2e.waiting import eventually, phase
 from tests.e2e.world import World
+from tests.engines.etcd import etcd_cluster
 from tests.engines.host import HostEngine
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
@@ -137,3 +143,79 @@ def test_a_completed_migration_runs_once(site: Site) -> None:
         site.stack.services["migrate"]["environment"] = {"VERSION": "2"}
         skep.run("stack", "deploy", "-c", site.stack.file(), "shop", *WAIT)
         assert site.counts() == [1, 2, 1]
+
+
+@pytest.fixture
+def failover(host_engine: HostEngine, node_image: str) -> Iterator[tuple[list[Server], Path]]:
+    """Two servers on etcd, and the socket of their Swarm's only node."""
+    with ExitStack() as stack:
+        runner, machines = stack.enter_context(made_machines(host_engine, node_image))
+        runner.run(build_example_image(machines.engines.engine(host_engine.endpoint)))
+        [manager] = runner.run(machines.alone(1, IMAGE))
+        docker(manager, "swarm", "init")
+        etcd = stack.enter_context(etcd_cluster(1))
+        routes = [stack.enter_context(etcd_route(etcd)) for _ in range(2)]
+        clusters = {"main": [f"unix://{manager}"]}
+        yield stack.enter_context(running_servers(host_engine, routes, clusters)), manager
+
+
+def test_a_migration_runs_once_through_changes_of_leader(failover: tuple[list[Server], Path], tmp_path: Path) -> None:
+    """Each run notes its start in a host path, and then waits for the file of its version."""
+    (servers, manager), file = failover, tmp_path / "specs.yml"
+
+    def on_node(script: str) -> str:
+        return docker(manager, "run", "--rm", "--net=host", "-v/tmp:/out", "--entrypoint=sh", IMAGE, "-c", script)
+
+    def starts() -> list[str]:
+        return sorted(on_node("touch /out/starts; cat /out/starts").split())
+
+    def runs(*versions: int) -> list[str]:
+        return sorted(f"{name}-{version}" for name in ONE_SHOTS for version in versions)
+
+    def deploy(server: Server, version: int, *options: str) -> None:
+        once, migrate, seed = (
+            f"echo {name}-{version} >>/out/starts; until [ -e /out/{version} ]; do sleep 1; done" for name in ONE_SHOTS
+        )
+        mount = {"volumes": ["/tmp:/out"]}
+        services = {
+            "migrate": service(migrate, restart_policy={"condition": "none"}) | mount,
+            "seed": service(seed, mode="replicated-job") | mount,
+        }
+        file.write_text(json.dumps({"services": services, **HOST_NETWORK}))
+        spec = workload("once", "main", 1, Command=["sh", "-c", once], Restart="never", Mounts=["/tmp:/out"])
+        server.run("apply", "-f", str(file), "-f", "-", "--stack", "shop", *options, text=spec)
+
+    def hand_over(end: Callable[[Server], object]) -> Server:
+        old = leader_of(servers)
+        end(old)
+        new = leader_of(others(servers, old))
+        old.start()
+        return new
+
+    def kill_and_remove_services(leader: Server) -> None:
+        leader.kill()
+        docker(manager, "service", "rm", "once", "shop_seed")
+
+    def await_completed(server: Server) -> None:
+        eventually(lambda: [server.workload(name)["completed"] for name in ONE_SHOTS], [1, 1, 1])
+        server.run("wait", "stack/shop", "once", "--timeout", "180s")
+
+    with phase("the leader crashes while they run"):
+        deploy(leader_of(servers), 1)
+        eventually(starts, runs(1))
+        leader = hand_over(Server.kill)
+        on_node("touch /out/1 /out/2")
+        await_completed(leader)
+    with phase("the leader stops after they have completed"):
+        leader = hand_over(Server.stop)
+        deploy(leader, 1, *WAIT)
+        assert starts() == runs(1)
+    with phase("the leader crashes as soon as it has accepted a release"):
+        deploy(leader, 2)
+        leader = hand_over(Server.kill)
+        eventually(starts, runs(1, 2))
+        await_completed(leader)
+    with phase("services are removed while nobody leads"):
+        await_completed(hand_over(kill_and_remove_services))
+        assert [one["Spec"]["Name"] for one in ask(manager, "/services")] == ["shop_migrate"]
+        assert starts() == runs(1, 2)
