@@ -1,5 +1,6 @@
 """The rules of the house hold, and each rule notices when it is broken."""
 
+import re
 import subprocess
 from pathlib import Path
 
@@ -51,6 +52,12 @@ def test_what_is_public_says_what_it_gives() -> None:
 
 def test_nothing_unfinished_and_no_machine_is_published() -> None:
     assert _told(house.text_faults(_published())) == ""
+
+
+def test_groups_with_a_possessive_quantifier_are_atomic() -> None:
+    """Before 3.11.5, as in Debian 12, `(?:…)*+` keeps the text of a failed repetition. `(?>…)*+` does not."""
+    lines = [line for file in _python("src") for line in file.read_text().splitlines()]
+    assert [line for line in lines if len(re.findall(r"[^(]\)[*+?]\+", line)) > line.count("(?>")] == []
 
 
 def test_locks_name_no_hosts() -> None:

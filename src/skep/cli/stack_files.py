@@ -31,7 +31,7 @@ _OVERRIDDEN_NAMES = ("compose.yml", "compose.yaml", "docker-compose.yml", "docke
 
 _FIRST_CONTENT = re.compile(r"^(?!---|%)( *)([^\s#])", re.MULTILINE)
 _STACK_KEY = r"""(?P<quote>["']?)(?:services|include)(?P=quote)[ \t]*:"""
-_FLOW_TOKEN = re.compile(rf"""(?P<key>{_STACK_KEY})|"(?:[^"\\]|\\.)*+"?|'[^']*'|#.*|[\w.-]+|[{{}}]""")
+_FLOW_TOKEN = re.compile(rf"""(?P<key>{_STACK_KEY})|"(?>[^"\\]|\\.)*+"?|'[^']*'|#.*|[\w.-]+|[{{}}]""")
 
 
 def render(

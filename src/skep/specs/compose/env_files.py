@@ -13,8 +13,8 @@ Entry = tuple[str, str | None, Place]
 _DOTENV_ENTRY = re.compile(
     r"""
     [ \t\xa0]*+ (?:export[ \t\xa0]++)? (?P<name>[\w.\-\[\]]++) [ \t\xa0]*+
-    (?: [=:] (?: [ \t\xa0]*+ ' (?P<single>(?:\\[\s\S]|[^'\\])*+) '
-               | [ \t\xa0]*+ " (?P<double>(?:\\[\s\S]|[^"\\])*+) "
+    (?: [=:] (?: [ \t\xa0]*+ ' (?P<single>(?>\\[\s\S]|[^'\\])*+) '
+               | [ \t\xa0]*+ " (?P<double>(?>\\[\s\S]|[^"\\])*+) "
                | (?![ \t\xa0]*+["']) (?P<unquoted>.*+) ) )?
     [ \t\xa0]*+ (?:\#.*)? (?:\n|\Z)
     | (?P<other>.*) \n*

@@ -8,12 +8,12 @@ from skep.specs.compose.report import VALUES, Place, Report
 from skep.specs.compose.shapes import Context, Section, list_of, pairs, scalar, shorthand, text
 from skep.specs.compose.yaml_tree import Node
 
-_QUOTED = r"""'([^']*+)'|"((?:[^"\\]++|\\.)*+)"|\\(.)"""
+_QUOTED = r"""'([^']*+)'|"((?>[^"\\]++|\\.)*+)"|\\(.)"""
 _WORD = re.compile(rf"""#[^\n]*|(?P<word>(?:[^ \t\r\n'"\\]+|{_QUOTED})+)|(?P<unclosed>['"\\])""", re.DOTALL)
 _QUOTED_PART = re.compile(_QUOTED, re.DOTALL)
-_SUBSTITUTION = r"\$\((?:[^()\\]++|\\.)*+\)"
+_SUBSTITUTION = r"\$\((?>[^()\\]++|\\.)*+\)"
 _COMPOSE_WORD = re.compile(
-    rf"""(?P<word>(?:{_SUBSTITUTION}|`[^`]*+`|[^ \t\r\n'"\\`();&|<>$]++|\$|{_QUOTED})++)"""
+    rf"""(?P<word>(?>{_SUBSTITUTION}|`[^`]*+`|[^ \t\r\n'"\\`();&|<>$]++|\$|{_QUOTED})++)"""
     r"""|(?P<operator>[;&|<>])|(?P<unclosed>['"\\`()])""",
     re.DOTALL,
 )

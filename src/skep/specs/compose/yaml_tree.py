@@ -26,12 +26,12 @@ _STANDARD_TAG = "tag:yaml.org,2002:"
 _NULL = frozenset({"", "~", "null", "Null", "NULL"})
 _INDENT_OR_TAB = re.compile(r"^([ \t]++)(?![#\n\0])|\t", re.MULTILINE)
 _BREAKS = "\r\n\x85\u2028\u2029"
-_WORDS = (rf"(?:[^\0 \t{_BREAKS}:{ends}]++|:(?![\0 \t{_BREAKS}]))++" for ends in ("", r",\[\]{}"))
-_BLOCK_PLAIN, _FLOW_PLAIN = (re.compile(rf"{word}(?:[ \t]++(?!#){word})*+") for word in _WORDS)
+_WORDS = (rf"(?>[^\0 \t{_BREAKS}:{ends}]++|:(?![\0 \t{_BREAKS}]))++" for ends in ("", r",\[\]{}"))
+_BLOCK_PLAIN, _FLOW_PLAIN = (re.compile(rf"{word}(?>[ \t]++(?!#){word})*+") for word in _WORDS)
 """One line of an unquoted scalar, without its comment and trailing spaces."""
 _QUOTED_RUNS = {
-    False: re.compile(rf"(?:[ \t]*+[^\0 \t{_BREAKS}']++)*+"),
-    True: re.compile(rf'(?:[ \t]*+[^\0 \t{_BREAKS}"\\]++)*+'),
+    False: re.compile(rf"(?>[ \t]*+[^\0 \t{_BREAKS}']++)*+"),
+    True: re.compile(rf'(?>[ \t]*+[^\0 \t{_BREAKS}"\\]++)*+'),
 }
 """Literal text on one line, in single quotes (False) and in double quotes (True)."""
 _INVALID_ESCAPE = re.compile("[\0\ud800-\udfff]")
