@@ -1,6 +1,6 @@
 """A follower's control plane answers from the store, and claims nothing about members."""
 
-from skep.controller.control_plane import UNOBSERVED
+from skep.model.phrases import UNOBSERVED
 from skep.model.spec import Key, Kind
 from tests.sim.controller import managers, simulation, workload
 from tests.sim.faults import Gate

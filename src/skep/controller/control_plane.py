@@ -82,6 +82,7 @@ from skep.model.exec import ExecRequest, ExecResult
 from skep.model.leadership import Host
 from skep.model.logs import LogOptions
 from skep.model.overview import Overview, ProblemView
+from skep.model.phrases import UNOBSERVED
 from skep.model.plan import NoteKind
 from skep.model.spec import GroupSpec, Key, Kind, StackSpec
 from skep.model.state import ClusterState, Event, Limits, Record, Role
@@ -117,7 +118,6 @@ if TYPE_CHECKING:
 FRESH_S = 1.0
 """A request for fresh status triggers a reconcile if the last observation is older than this."""
 
-UNOBSERVED = "no leader responds, so the number of running members is unknown"
 
 TOGETHER_MIN = 20
 """A request for the fresh status of this many objects lists whole engines, instead of each object."""

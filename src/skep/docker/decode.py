@@ -38,6 +38,7 @@ from skep.model.errors import (
     shortened,
 )
 from skep.model.json import JsonObject
+from skep.model.phrases import failed_on
 from skep.model.text_cache import recent
 from skep.specs.hidden_values import HiddenValues, values_of_service
 
@@ -997,7 +998,5 @@ def engine_error(status: int, message: str, what: str, endpoint: str, meaning: C
 
     Status 0 stands for an error inside a stream whose HTTP status was 200.
     """
-    text = redact(
-        f"could not {what} on {endpoint}: the engine answered {status or 'in its stream'}: {shortened(message.strip())}"
-    )
-    return meaning(status, message)(text)
+    answer = f"the engine answered {status or 'in its stream'}: {shortened(message.strip())}"
+    return meaning(status, message)(redact(failed_on(endpoint, what, answer)))

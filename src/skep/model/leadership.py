@@ -3,9 +3,6 @@
 from dataclasses import dataclass
 from typing import Literal
 
-LIVES_ELSEWHERE = "lives on server"
-"""Part of every hold that is due to a group on another server's host."""
-
 ON_ONE_HOST = frozenset({"instance-docker", "instance-file", "instance-terraform", "instance-vagrant"})
 """Plugins whose machines live on one host. InfraKit's own programs, and those of earlier releases, do not say so."""
 

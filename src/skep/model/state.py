@@ -146,6 +146,7 @@ class Observed:
     lost: sources unreachable for so long that their members count as absent. They are not in `silent` (W35).
     partitioned: so many sources are unreachable that a network partition is assumed. None is declared lost (W36).
     why: the errors of the unreachable sources, if known.
+    elsewhere: EVERYTHING is silent because only another server reaches the members. `why` names that server.
     beside: a message about unmanaged containers that have the object's name, if any.
     heard_s: how long skep has been observing the object, ignoring short outages.
     deployed_elsewhere: a message if another tool has taken over a stack's service.
@@ -172,6 +173,7 @@ class Observed:
     logins_failed: str = ""
     promoted_by_hand: str = ""
     drifted: tuple[str, str] | None = None
+    elsewhere: bool = False
 
     @property
     def complete(self) -> bool:

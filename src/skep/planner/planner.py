@@ -8,7 +8,6 @@ own removals, and planning again while it runs adds nothing. For managers, `quor
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
-from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.plan import REMOVALS, Action, ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import Kind
 from skep.model.state import EVERYTHING, Desired, Ledger, Life, Member, Observed, Phase
@@ -33,7 +32,7 @@ _LASTING = frozenset(
 
 def plan(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> Plan:
     """The next actions for an object, given its members and the actions in flight. `now_s` is the ledger's clock."""
-    if EVERYTHING in observed.silent and LIVES_ELSEWHERE in observed.why:
+    if observed.elsewhere:
         return Plan(desired.key, desired.generation, (), (Note(NoteKind.HELD, detail=observed.why),), None)
     if EVERYTHING in observed.silent:
         note = Note(NoteKind.SOURCE_SILENT, detail=observed.why or "the members could not be listed")

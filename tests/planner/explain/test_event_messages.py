@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from skep.model.phrases import UNREADABLE
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import Key, Kind
 from skep.model.state import Condition, ConditionType, Failure, Ledger, Record
-from skep.planner.explain.messages import UNREADABLE, UNSEEN, EventText, events_between
+from skep.planner.explain.messages import UNSEEN, EventText, events_between
 
 WEB = Key(Kind.WORKLOAD, "web")
 WORKERS = Key(Kind.GROUP, "workers")

@@ -208,17 +208,19 @@ class ClusterRegistry:
             raise NotReadyError(why)
         return names[0]
 
-    async def why_apart(self, name: str) -> str:
-        """Say that the cluster's managers live on another server, or that only another Swarm responds, or return ""."""
-        if not self._static.has(name):
-            return await self.elsewhere(name)
-        other = self._static.other_swarm(name)
+    async def on_other_server(self, name: str) -> str:
+        """Say that the cluster's managers live on another server, or return ""."""
+        return "" if self._static.has(name) else await self.elsewhere(name)
+
+    def in_other_swarm(self, name: str) -> str:
+        """Say that only another Swarm responds for a cluster of the settings, or return ""."""
+        other = self._static.other_swarm(name) if self._static.has(name) else ""
         return _is_another_swarm(self._static.known(name), other) if other else ""
 
     async def manager(self, name: str) -> Engine:
         """Ask all known managers at once and take the first that has a quorum; the last good one is asked first."""
         state = await self.state(name)
-        if why := await self.why_apart(state.name):
+        if why := await self.on_other_server(state.name) or self.in_other_swarm(state.name):
             raise NotReadyError(why)
         if not state.id and not self._static.has(state.name):
             raise NotReadyError(_why_unknown(state))

@@ -25,6 +25,7 @@ from skep.controller.repository.specs import Author, OtherGenerationError, SpecC
 from skep.controller.repository.stack_history import retried, rotated_objects
 from skep.controller.stacks.image_checks import ImageChecks
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
+from skep.model.phrases import SPEC_ACCEPTED
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Deploy, Record, Revision, Role
 from skep.model.views import PLAIN, ApplyOptions, ChangeView, FieldView, StackPlanView
@@ -535,7 +536,7 @@ class Commands:
         by = author or document.history[0]
         self._event_log.say(key, change.capitalize(), f"generation {document.generation} {attribution(by.who, by.why)}")
         told = {name: text for name, text in (("why", by.why), ("changed", "; ".join(changed))) if text}
-        log.info("spec accepted", key=str(key), change=change, generation=document.generation, who=by.who, **told)
+        log.info(SPEC_ACCEPTED, key=str(key), change=change, generation=document.generation, who=by.who, **told)
         self._wake(key)
 
 

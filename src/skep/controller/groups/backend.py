@@ -13,7 +13,7 @@ from skep.controller.clusters.join_tokens import TokenRotation
 from skep.controller.clusters.machine_identity import SWARM_TAG
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.topology import Place, Topology, removed_first, why_astray
-from skep.controller.groups.homes import GroupHomes
+from skep.controller.groups.homes import GroupHomes, Hold
 from skep.controller.groups.machine_reach import MachineReach
 from skep.controller.loop.backend import DrainScope, NowhereActuator, Resolved
 from skep.controller.repository.revisions import apply_pause, as_settled
@@ -287,8 +287,8 @@ class GroupBackend:
         spec, place = spec_of(document.spec), next(p for p in places if p.key == document.key)
         if not isinstance(spec, GroupSpec):
             raise BugError(f"{document.key} holds no group")
-        if why := await self._homes.hold(spec):
-            return _held(_desired(document, spec, place), record, place, why)
+        if hold := await self._homes.hold(spec):
+            return _held(_desired(document, spec, place), record, place, hold)
         group = self._group(document, spec, place, places)
         record = await self._joined(group.place, record)
         astray = why_astray(group.place, record, self._topology.names(world))
@@ -437,10 +437,10 @@ def _desired(document: SpecDocument, spec: GroupSpec, place: Place) -> Desired:
     )
 
 
-def _held(desired: Desired, record: Record, place: Place, why: str) -> Resolved:
+def _held(desired: Desired, record: Record, place: Place, hold: Hold) -> Resolved:
     """Resolve a group whose machines this server cannot see. Its actions in flight wait for a server that can."""
-    unseen = NowhereActuator(Observed(silent=frozenset({EVERYTHING}), why=why))
-    return Resolved(replace(desired, hold=why), record, unseen, place.cluster, refusal=why)
+    unseen = NowhereActuator(Observed(silent=frozenset({EVERYTHING}), why=hold.why, elsewhere=hold.elsewhere))
+    return Resolved(replace(desired, hold=hold.why), record, unseen, place.cluster, refusal=hold.why)
 
 
 async def _managers(group: Group, listed: Sequence[InstanceDescription]) -> tuple[ClusterManager, ...]:

@@ -4,17 +4,26 @@ Another server's plugin would list none of these machines. It would create them 
 """
 
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from skep.controller.clusters.topology import Place, Topology
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import NotFoundError, UnavailableError
-from skep.model.leadership import LIVES_ELSEWHERE, Home, Host
+from skep.model.leadership import Home, Host
+from skep.model.phrases import LIVES_ELSEWHERE
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Role
 from skep.model.views import ChangeView, PlanView
 from skep.ports import Plugins, StaysOnHost, Store, can
 from skep.store.documents import HOMES_PATH, decode, encode, home_path, spec_of
+
+
+@dataclass(frozen=True, slots=True)
+class Hold:
+    """`elsewhere`: the group, or the other role of its Swarm, lives on another server."""
+
+    why: str
+    elsewhere: bool = False
 
 
 class GroupHomes:
@@ -42,8 +51,8 @@ class GroupHomes:
         name, is_namesake = home.host.name, home.host.name == self._host.name
         where = f"{name}, in another state directory than the leader's" if is_namesake else name
         return (
-            f"group {spec.id} {LIVES_ELSEWHERE} {where}. Run `skep leader take` on that server. It may have a new "
-            f"name: its file host-id begins with {home.host.id[:8]}. A copy in SQLite must be served with its "
+            f"{LIVES_ELSEWHERE(group=spec.id, where=where)}. Run `skep leader take` on that server. It may have a "
+            f"new name: its file host-id begins with {home.host.id[:8]}. A copy in SQLite must be served with its "
             f"--state-dir. If it is gone for good, run `skep group free {spec.id}` and apply the group again"
         )
 
@@ -58,17 +67,18 @@ class GroupHomes:
         cluster = next((place.cluster for place in await self._manager_groups() if place.key == key), "")
         return cluster if cluster and await self.of_cluster(cluster) else ""
 
-    async def hold(self, spec: GroupSpec) -> str:
-        """Say why this server must leave the group's machines alone, or return ""."""
+    async def hold(self, spec: GroupSpec) -> Hold | None:
+        """The reason why this server must leave the group's machines alone, if any."""
         if self._host is None:
-            return ""
+            return None
         if why := await self.elsewhere(spec):
-            return why
+            return Hold(why, elsewhere=True)
         try:
             is_new = await self._stays(spec) and await self._home(spec) is None
         except (NotFoundError, UnavailableError) as error:
-            return f"the leader, server {self._host.name}, cannot use plugin {spec.instance.plugin}: {error}"
-        return await self._partners_elsewhere(spec) if is_new else ""
+            return Hold(f"the leader, server {self._host.name}, cannot use plugin {spec.instance.plugin}: {error}")
+        why = await self._partners_elsewhere(spec) if is_new else ""
+        return Hold(why, elsewhere=True) if why else None
 
     async def _partners_elsewhere(self, spec: GroupSpec) -> str:
         """Workers and their managers share a home. Otherwise no server could let the workers join."""
@@ -98,8 +108,8 @@ class GroupHomes:
         spec = await self._stored(Key.parse(change.key)) if self._host else None
         if spec is None:
             return change
-        if why := await self.hold(spec):
-            return replace(change, notes=(*change.notes, why))
+        if hold := await self.hold(spec):
+            return replace(change, notes=(*change.notes, hold.why))
         await self.settle(spec)
         notes = () if change.change == "removed" else await self._notes(spec)
         return replace(change, notes=(*change.notes, *notes))

@@ -37,6 +37,7 @@ from skep.controller.repository.revisions import (
 )
 from skep.controller.repository.specs import Author, SpecCatalog, next_document
 from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError, UnavailableError
+from skep.model.phrases import CREATING_MEMBERS, REMOVING_MEMBERS, UNDONE
 from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, Observed, Phase, Record
@@ -162,7 +163,7 @@ class FailedRollouts:
         response = failure_response(document, record, desired)
         if not response:
             return False
-        spec, failed = settled_spec(document, record), f"generation {document.generation} failed: {why}"
+        spec, failed = settled_spec(document, record), UNDONE(generation=document.generation, why=why)
         try:
             if response == "rollback" and spec is not None:
                 await self._roll_back(document, spec, failed)
@@ -619,8 +620,8 @@ def _log_hold(before: LastReconcile | None, desired: Desired, refusal: str) -> N
 
 def _log_counts(desired: Desired, observed: Observed, ledger: Ledger, plan: Plan) -> None:
     for event, count in (
-        ("creating members", creation_count(desired, observed, ledger, plan)),
-        ("removing members", removal_count(desired, plan)),
+        (CREATING_MEMBERS, creation_count(desired, observed, ledger, plan)),
+        (REMOVING_MEMBERS, removal_count(desired, plan)),
     ):
         if count:
             log.info(event, key=str(desired.key), count=count)

@@ -10,6 +10,7 @@ from skep.controller.repository.events import EventLog
 from skep.controller.status.replica_views import lasting
 from skep.model.errors import DisconnectedError, InvalidError, RefusedError, SkepError, UnavailableError
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
+from skep.model.phrases import EXEC_TITLE, exec_session, exec_started, title_of_started
 from skep.model.spec import Key
 from skep.ports import Attach, Clock, Process, RunsCommands, can
 
@@ -33,10 +34,10 @@ class ExecSessions:
     def end_interrupted(self) -> None:
         """Record the end of the sessions that were open when the previous server was killed."""
         events = self._events.since(0)
-        ended = {event.message.partition(" in ")[0] for event in events if event.reason == ENDED}
+        ended = {exec_session(event.message) for event in events if event.reason == ENDED}
         for event in events:
-            if event.reason == STARTED and event.message.partition(" in ")[0] not in ended:
-                title = event.message.rpartition(" started")[0]
+            if event.reason == STARTED and exec_session(event.message) not in ended:
+                title = title_of_started(event.message)
                 self._events.report(event.key, ENDED, f"{title} ended: the server stopped unexpectedly{LEFT_RUNNING}")
 
     async def run(self, name: str, request: ExecRequest, who: str, attach: Attach) -> ExecResult:
@@ -45,12 +46,13 @@ class ExecSessions:
         replica, engine = await self._choose(name)
         if self._open >= SESSIONS_MAX:
             raise UnavailableError(f"{SESSIONS_MAX} exec sessions are open, which is the limit: close one first")
-        title = f"exec {self._rng.getrandbits(32):08x} in {replica.name} on {replica.node_name} by {who}"
+        session = f"{self._rng.getrandbits(32):08x}"
+        title = EXEC_TITLE(session=session, replica=replica.name, node=replica.node_name, who=who)
         started_s, outcome = self._clock.monotonic_s(), "the session was interrupted"
         unfinished: Process | None = None
         self._open += 1
         try:
-            self._events.report(key, STARTED, f"{title} started{' with a terminal' if request.tty else ''}")
+            self._events.report(key, STARTED, exec_started(title, tty=request.tty))
             await self._events.flush()
             async with engine.exec(replica.container, request) as process:
                 unfinished = process

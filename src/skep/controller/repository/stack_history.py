@@ -6,6 +6,7 @@ from itertools import takewhile
 
 from skep.controller.repository.revisions import image_change, revision_to
 from skep.model.errors import NotFoundError, RefusedError
+from skep.model.phrases import DEPLOYED_OUTSIDE
 from skep.model.spec import StackSpec
 from skep.model.stack import StackContents
 from skep.model.state import Deploy, Revision, ServiceImage
@@ -16,9 +17,6 @@ from skep.store.documents import SpecDocument, readable, spec_of
 
 NAMES_MAX = 3
 """A summary counts the created or adopted services if there are more than this."""
-
-DEPLOYED_OUTSIDE = "deployed outside skep"
-"""The reason of a revision that records another tool's deploy."""
 
 
 def stack_of(text: bytes) -> StackSpec:

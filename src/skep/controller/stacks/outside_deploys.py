@@ -3,12 +3,13 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from skep.controller.repository.stack_history import DEPLOYED_OUTSIDE, current_deploy, stack_of, successful, summary
+from skep.controller.repository.stack_history import current_deploy, stack_of, successful, summary
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.survey import Survey
 from skep.controller.workloads.swarm.actuator import without_drains
 from skep.model.engine import PinnedImage, Service
 from skep.model.json import JsonObject, object_at
+from skep.model.phrases import DEPLOYED_OUTSIDE
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackData, StackService
 from skep.model.stack_objects import ClusterObject
 from skep.model.state import Deploy, Revision, ServiceImage

@@ -28,6 +28,7 @@ from skep.controller.stacks.views import with_services
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import key_view
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
+from skep.model.phrases import UNDONE
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Deploy, Record, ServiceImage
 from skep.model.views import KeyView
@@ -360,7 +361,7 @@ class StackReconciler:
         earlier, deploy = restored(document, target, await self.owned.of(spec.name))
         added = {one.name for one in spec.contents.services} - {one.name for one in earlier.contents.services}
         await asyncio.gather(*(self._workloads.keep_last_failure(f"{spec.name}_{name}") for name in sorted(added)))
-        author = Author(AUTHOR, self._clock.wall_s(), f"generation {document.generation} failed: {failure}")
+        author = Author(AUTHOR, self._clock.wall_s(), UNDONE(generation=document.generation, why=failure))
         after = await self._catalog.undo(document, to_json(earlier), author, self._records.term, deploy)
         self._event_log.report(
             after.key, "RolledBack", f"generation {after.generation} {attribution(AUTHOR, author.why)}"

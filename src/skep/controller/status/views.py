@@ -11,6 +11,7 @@ from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineState
 from skep.model.errors import SkepError
+from skep.model.phrases import LEADER
 from skep.model.plan import ActionKind
 from skep.model.spec import Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import ClusterManager, ClusterState, Condition, ConditionType, Entry, Life, Member, Record
@@ -146,7 +147,7 @@ def _member_view(kind: Kind, seen: LastReconcile, member: Member, entry: Entry |
         wanted=member.wanted,
         age_s=max(0.0, now.wall_s - member.created_s) if member.created_s else 0.0,
         doing=explain_entry(kind, entry) if entry else "",
-        detail="leader" if member.leader else member.detail,
+        detail=LEADER if member.leader else member.detail,
         node=node.hostname if node else "",
         address=node.address if node else "",
         node_id=node.id if node else "",

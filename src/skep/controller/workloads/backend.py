@@ -69,7 +69,8 @@ class WorkloadBackend:
             return None
         if _can_be_removed(seen) or (record.ledger.entries and EVERYTHING not in seen.silent):
             return resolved
-        unknown = Observed(silent=frozenset({EVERYTHING}), why=_waiting_for_predecessor(document, record, seen))
+        why = _waiting_for_predecessor(document, record, seen)
+        unknown = Observed(silent=frozenset({EVERYTHING}), why=why, elsewhere=seen.elsewhere)
         return replace(resolved, actuator=NowhereActuator(unknown))
 
     async def _in_place(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:

@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
-from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.lookups import LookupFailure
+from skep.model.phrases import NAME_CONFLICT, UNCOUNTED, UNREADABLE
 from skep.model.plan import REMOVALS, ActionKind, NoteKind, Plan
 from skep.model.state import (
     EVERYTHING,
@@ -22,8 +22,6 @@ from skep.planner import members
 from skep.planner.explain.messages import (
     DEPLOYED_ELSEWHERE,
     REMOVING,
-    UNCOUNTED,
-    UNREADABLE,
     UNSEEN,
     explain_note,
     explain_retry,
@@ -204,7 +202,7 @@ def _available(census: Census, observed: Observed, plan: Plan) -> Condition:
         return Condition(ConditionType.COMPLETE, not left, reason, f"{done} of {done + left} have completed")
     if census.desired.in_place and census.desired.size and not census.staying:
         return Condition(ConditionType.AVAILABLE, False, "MinimumReplicasUnavailable", no_count)
-    if census.desired.size and LIVES_ELSEWHERE in observed.why:
+    if census.desired.size and observed.elsewhere:
         return Condition(ConditionType.AVAILABLE, False, "MinimumReplicasUnavailable", UNCOUNTED)
     ready = sum(m.running + m.completed for m in census.staying) if census.desired.in_place else census.available
     wanted = sum(m.wanted for m in census.staying) if census.desired.in_place else census.desired.size
@@ -259,7 +257,7 @@ def _is_reported_elsewhere(desired: Desired, ledger: Ledger, failure: Failure) -
 
 
 def _type(message: str, kind: ActionKind) -> ConditionType:
-    conflict = kind not in REMOVALS and message.startswith("NameConflict")
+    conflict = kind not in REMOVALS and NAME_CONFLICT.read(message)
     return ConditionType.NAME_CONFLICT if conflict else ConditionType.REPLICA_FAILURE
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice
 
+from skep.model.phrases import WAITS
 from skep.model.plan import ActionKind, NoteKind, Plan
 from skep.model.state import EVERYTHING, Desired, Entry, Failure, Health, Ledger, Life, Member, Observed
 from skep.planner import members
@@ -80,7 +81,7 @@ class Forecast:
             return Next("retried", failed.retry_s, failed.message)
         held = self._held(member)
         if held:
-            return Next(f"waits: {held}")
+            return Next(WAITS(why=held))
         if member.life is Life.UNKNOWN:
             return self._unheard(member)
         if member.life is Life.STOPPED:
@@ -153,7 +154,7 @@ class Forecast:
 
     def _opened(self, slot: str) -> Next:
         if self.desired.hold:
-            return Next(f"waits: {self.desired.hold}")
+            return Next(WAITS(why=self.desired.hold))
         if slot in self._settled_numbers:
             coming = self._of_number(slot)
             return replace(coming, text=f"{coming.text} ({FROM_PREVIOUS})")

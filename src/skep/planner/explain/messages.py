@@ -6,6 +6,19 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
 from skep.model.nodes import is_node_label
+from skep.model.phrases import (
+    CHANGE_OR_RETRY,
+    FAILED_CALL,
+    FIX_DEPLOY,
+    FIX_RELEASE,
+    HELD,
+    NEXT_TRY,
+    NOT_STARTED,
+    UNCOUNTED,
+    UNREADABLE,
+    with_advice,
+    without_engine,
+)
 from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan, Reason
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.state import ConditionType, Entry, Failure, Phase, Record
@@ -53,11 +66,6 @@ FROM_PREVIOUS = "from the previous template: no new replica is available yet"
 UNSEEN = "no service found"
 """Shown in place of the replica counts, which only the service provides."""
 
-UNREADABLE = "the replica count is unknown"
-"""Shown in place of UNSEEN if the services could not be listed."""
-
-UNCOUNTED = "the machines on another server cannot be counted"
-
 REMOVING = "Removing"
 """The reason of the Progressing condition during a deletion."""
 
@@ -68,9 +76,6 @@ UNLISTED_IMAGE = "this host has the image"
 UNBUILT_IMAGE = "Images lists the image, but this host lacks it"
 LOST_BUILD = "the service is pinned to a build that the node lacks"
 """Causes of a failed pull that no registry mends."""
-
-NOT_STARTED = "container cannot be started"
-"""Begins the error of a crash loop in which no program ran, so that there is no output to read."""
 
 _TOO_FEW = "the group is below its desired size"
 """Reason.MISSING for a machine without a logical ID."""
@@ -110,26 +115,26 @@ _HOST_CHANGES = {
 """The action, and its reason."""
 
 _NOTES = {
-    NoteKind.HELD: "waiting",
+    NoteKind.HELD: HELD,
     NoteKind.HOLDS_DATA: "skep does not remove a machine with pinned data",
     NoteKind.HOST_DOWN: "skep does not replace hosts",
     NoteKind.WAITING_FOR_QUORUM: "waiting for the managers' quorum",
     NoteKind.PAUSED: "the rollout is paused",
     NoteKind.ROLL_REFUSED: "the latest spec cannot be rolled out",
-    NoteKind.REVISION_FAILED: "this release failed (fix the spec, or use skep workload rollback or retry)",
+    NoteKind.REVISION_FAILED: with_advice("this release failed", FIX_RELEASE),
     NoteKind.REMEDIATION_RESTRICTED: "replacement is suspended because too many machines are unhealthy",
     NoteKind.SOURCE_SILENT: "waiting for a response",
     NoteKind.BACKING_OFF: "will be retried",
     NoteKind.CRASH_LOOPING: "container keeps exiting",
-    NoteKind.RETRIES_EXHAUSTED: "no restart attempts left (change the spec, or use skep workload retry)",
+    NoteKind.RETRIES_EXHAUSTED: with_advice("no restart attempts left", CHANGE_OR_RETRY),
     NoteKind.UNPLACEABLE: "cannot place a replica",
     NoteKind.PROGRESS_DEADLINE_EXCEEDED: "the rollout has stalled",
-    NoteKind.JOB_FAILED: "the job failed (change the spec, or use skep workload retry)",
+    NoteKind.JOB_FAILED: with_advice("the job failed", CHANGE_OR_RETRY),
     NoteKind.IMAGE_PULL_FAILED: "could not pull the image",
     NoteKind.PARTITION_SUSPECTED: "most engines became unreachable at once; assuming a network partition",
 }
 
-_STACK_RELEASE_FAILED = "this release failed (fix the stack file, or use skep stack rollback or retry)"
+_STACK_RELEASE_FAILED = with_advice("this release failed", FIX_DEPLOY)
 
 _OF_NUMBERS = frozenset({NoteKind.CRASH_LOOPING, NoteKind.RETRIES_EXHAUSTED, NoteKind.JOB_FAILED})
 """Notes whose subject is a replica number."""
@@ -201,9 +206,9 @@ def _why_member(kind: Kind, action: Action) -> str:
 
 def explain_note(note: Note, name: str = "", stack: str = "") -> str:
     """Describe a note. `name` is the workload's name, which prefixes replica numbers: `web.2`."""
-    if note.kind is NoteKind.IMAGE_PULL_FAILED and note.detail.startswith("could not"):
+    if note.kind is NoteKind.IMAGE_PULL_FAILED and note.subject and FAILED_CALL.read(note.detail):
         return of_source(note.subject, note.detail)
-    if note.kind is NoteKind.CRASH_LOOPING and note.detail.startswith(NOT_STARTED):
+    if note.kind is NoteKind.CRASH_LOOPING and NOT_STARTED.read(note.detail):
         return note.detail
     subject = f"{name}.{note.subject}" if name and note.subject and note.kind in _OF_NUMBERS else note.subject
     text = _STACK_RELEASE_FAILED if stack and note.kind is NoteKind.REVISION_FAILED else _NOTES[note.kind]
@@ -212,19 +217,14 @@ def explain_note(note: Note, name: str = "", stack: str = "") -> str:
 
 def of_source(source: str, message: str) -> str:
     """Prefix an error with its engine, naming the engine only once: `edge-1: could not pull image web:9: …`."""
-    return f"{source}: {without_source(source, message)}"
-
-
-def without_source(source: str, message: str) -> str:
-    """Remove the engine's name from an error."""
-    return message.replace(f" on {source}:", ":", 1)
+    return f"{source}: {without_engine(source, message)}"
 
 
 def explain_retry(note: Note, ahead_s: float, name: str = "") -> str:
     """Describe a note and its retry time. `ahead_s` is wall time minus planner time."""
     told = explain_note(note, name)
     at = _EPOCH + timedelta(seconds=int(note.retry_s + ahead_s))
-    return f"{told}; next try at {at:%Y-%m-%dT%H:%M:%SZ}" if note.retry_s else told
+    return f"{told}; {NEXT_TRY(time=at.strftime('%Y-%m-%dT%H:%M:%SZ'))}" if note.retry_s else told
 
 
 def explain_field(field: FieldView) -> str:
@@ -317,7 +317,7 @@ def _failures(before: Record, after: Record, numbered: bool, now_s: float) -> It
 
 def _failure_event(kind: Kind, failure: Failure, numbered: bool, now_s: float) -> EventText:
     if failure.pull:
-        told = without_source(failure.subject, failure.message)
+        told = without_engine(failure.subject, failure.message)
         return EventText("Failed", f"pull on {failure.subject}: {told}; {_next(failure, now_s)}")
     return _ended(failure, now_s) if numbered and failure.counted else _failed(kind, failure, now_s)
 

@@ -9,15 +9,14 @@ import math
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.overview import Attention, ProblemView
+from skep.model.phrases import LIVES_ELSEWHERE, NOT_STARTED, OUT_OF_MEMORY
 from skep.model.plan import Note
 from skep.model.spec import Kind
 from skep.model.state import Condition, ConditionType, VolumeTrouble
 from skep.model.views import KeyView
-from skep.planner.explain.messages import LOST_BUILD, NOT_STARTED, UNBUILT_IMAGE, UNLISTED_IMAGE
+from skep.planner.explain.messages import LOST_BUILD, UNBUILT_IMAGE, UNLISTED_IMAGE
 from skep.planner.members import LASTING_MAX_S
-from skep.planner.render.container_spec import OUT_OF_MEMORY
 
 AT_ONCE, NEVER = 0.0, math.inf
 ELECTION_S = 20.0
@@ -205,7 +204,7 @@ _CRASHING_RELEASE = Rule(
 """Replaces the rule for CrashLooping if the newest release is the likely cause."""
 
 _CRASH_CAUSES = {
-    NOT_STARTED: Rule(AT_ONCE, "containers cannot be started", "Fix the error in the spec or on the nodes."),
+    NOT_STARTED(why=""): Rule(AT_ONCE, "containers cannot be started", "Fix the error in the spec or on the nodes."),
     OUT_OF_MEMORY: Rule(
         AT_ONCE, "containers run out of memory", "Raise Resources.Limits.Memory, or free memory on the nodes."
     ),
@@ -332,7 +331,7 @@ def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
 
 
 def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule:
-    if reason == "Held" and LIVES_ELSEWHERE in stated[reason].message:
+    if reason == "Held" and LIVES_ELSEWHERE.find(stated[reason].message):
         return ELSEWHERE
     if reason == "ImagePullFailed":
         advice = (advice for text, advice in _PULL_ADVICE.items() if text in stated[reason].message)

@@ -7,9 +7,9 @@ replicas there, and its group's repair.
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.nodes import Drain
 from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, ProblemView
+from skep.model.phrases import LIVES_ELSEWHERE
 from skep.model.state import Life, Role
 from skep.planner.explain.object_problems import (
     ELSEWHERE,
@@ -207,7 +207,7 @@ def cluster_problem(cluster: ClusterSummary, other_swarm: str = "") -> ProblemVi
             advice="Bring back the Swarm's managers. If they are gone for good, accept the new Swarm.",
             command=f"skep cluster accept {cluster.id} {other_swarm}",
         )
-    if LIVES_ELSEWHERE not in cluster.error:
+    if not LIVES_ELSEWHERE.find(cluster.error):
         return outage
     told = replace(outage, cause=ELSEWHERE.cause, advice=ELSEWHERE.advice, command=ELSEWHERE.command)
     return replace(told, attention=Attention.NEEDS_YOU, next=ELSEWHERE.next or "")

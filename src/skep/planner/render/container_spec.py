@@ -7,6 +7,7 @@ from dataclasses import replace
 from skep.model.addresses import normal_address
 from skep.model.engine import ClusterKind, Container, EngineState, runs_on
 from skep.model.json import Json, JsonObject, list_at, map_strings, object_at, value_at
+from skep.model.phrases import OUT_OF_MEMORY
 from skep.model.placeholders import OF_NODES, filled, go_template_fields
 from skep.model.spec import Device, Gpus, Logging, Mount, Pairs, Port, Resources, Rolling, WorkloadSpec
 from skep.model.spec_time import SPEC_TIME_LABEL, time_label
@@ -454,9 +455,6 @@ def health_of(container: Container) -> Health:
 
 
 _HEALTHS = {"": Health.HEALTHY, "healthy": Health.HEALTHY, "unhealthy": Health.UNHEALTHY}
-
-
-OUT_OF_MEMORY = "killed because it ran out of memory"
 
 
 def detail_of(container: Container) -> str:

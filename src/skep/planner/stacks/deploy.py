@@ -4,11 +4,11 @@ A *deploy* is one generation of a stack. It writes the workload of each service 
 workloads then roll out and heal by themselves.
 """
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from skep.model.phrases import SERVICE_FAILED, without_advice
 from skep.model.stack import Dependency
 from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView, ObjectPlanView
@@ -30,9 +30,6 @@ TOLERATED_S = {
 
 OBJECT_ERROR_S = 30.0
 """A deploy fails if a network, config or secret cannot be created for this long."""
-
-_WORKLOAD_ADVICE = re.compile(r" \([^()]*skep (workload|stack) [^()]*\)")
-"""The commands that a workload's message suggests. A stack has its own."""
 
 _MONITORING = "checking that it stays up"
 _AWAITED = {"started": "to start", "healthy": "to be healthy", "completed": "to complete"}
@@ -241,7 +238,7 @@ def _errors(view: KeyView, written_s: float, wall_s: float) -> Iterator[str]:
         lasted_s = wall_s - max(one.since_s, written_s)
         is_overdue = one.type in TOLERATED_S and not view.converged and lasted_s >= TOLERATED_S[one.type]
         if has_stopped or is_overdue or one.type is ConditionType.ROLLED_BACK:
-            yield _WORKLOAD_ADVICE.sub("", one.message) or one.reason
+            yield without_advice(one.message) or one.reason
 
 
 def trouble(view: KeyView) -> str:
@@ -326,7 +323,7 @@ def _named(states: Mapping[str, ServiceStatus], *wanted: ServiceState) -> list[s
 def _explained(states: Mapping[str, ServiceStatus], names: Sequence[str]) -> str:
     """The first service's reason, and the names of the others."""
     others = f" (also failed: {', '.join(names[1:])})" if len(names) > 1 else ""
-    return f"service {names[0]}: {states[names[0]].detail}{others}" if names else ""
+    return SERVICE_FAILED(service=names[0], why=states[names[0]].detail + others) if names else ""
 
 
 # --- Conditions

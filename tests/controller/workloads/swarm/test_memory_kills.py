@@ -9,7 +9,7 @@ import pytest
 from skep.controller.workloads.swarm.memory_kills import UNCONFIRMED, MemoryKills
 from skep.model.engine import Container, Node, Task
 from skep.model.errors import UnavailableError
-from skep.planner.render.container_spec import OUT_OF_MEMORY
+from skep.model.phrases import OUT_OF_MEMORY
 from skep.ports import Engine
 from tests.controller.lab import Lab, on
 

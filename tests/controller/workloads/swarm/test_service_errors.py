@@ -7,9 +7,9 @@ import pytest
 
 from skep.controller.workloads.swarm.status import Trouble, counted, trouble_of
 from skep.model.engine import Service, Task
+from skep.model.phrases import NOT_STARTED
 from skep.model.plan import NoteKind as N
 from skep.model.spec import WorkloadSpec
-from skep.planner.explain.messages import NOT_STARTED
 
 NOW_S, WINDOW_S = 10_000.0, 600.0
 NO_IMAGE = "No such image: skep/web:9"
@@ -42,8 +42,8 @@ PENDING, COMING, RUNS = task("pending", NOWHERE), task("ready"), task("running")
         ("four drains", [[*[task("rejected", MOVED)] * 4, COMING]], None, MOVED),
         ("four restarts of its machine", [[*[task("failed", GONE)] * 4, COMING]], None, GONE),
         ("a drain hides no crashes", [[ENDED, ENDED, task("rejected", MOVED)]], N.CRASH_LOOPING, EXIT),
-        ("it is rejected", [[task("rejected", NO_PATH)] * 2], N.CRASH_LOOPING, f"{NOT_STARTED}: {NO_PATH}"),
-        ("it does not start", [[task("failed", NO_LOG)] * 2], N.CRASH_LOOPING, f"{NOT_STARTED}: {NO_LOG}"),
+        ("it is rejected", [[task("rejected", NO_PATH)] * 2], N.CRASH_LOOPING, NOT_STARTED(why=NO_PATH)),
+        ("it does not start", [[task("failed", NO_LOG)] * 2], N.CRASH_LOOPING, NOT_STARTED(why=NO_LOG)),
         ("our clock was set back", [[*[task("failed", EXIT, -300.0)] * 2, RUNS]], N.CRASH_LOOPING, EXIT),
         ("it was set back far", [[*[task("failed", EXIT, -7000.0)] * 2, RUNS]], None, EXIT),
         ("that was long ago", [[*[task("failed", EXIT, 700.0)] * 3, RUNS]], None, EXIT),

@@ -21,7 +21,6 @@ from skep.controller.status.overview.replicas import DOWN, ObjectState, replicas
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import Changes
 from skep.model.errors import SkepError
-from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.overview import Attention, ClusterSummary, NodeSummary, Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import Role
@@ -228,7 +227,7 @@ class Monitor:
     async def _record_events(self, store: Store) -> None:
         groups = {incident.node.id: incident.node.group for incident in self._incidents}
         self._events.end_holds(
-            key.name for key, one in self._groups.items() if one.seen and LIVES_ELSEWHERE not in one.seen.observed.why
+            key.name for key, one in self._groups.items() if one.seen and not one.seen.observed.elsewhere
         )
         if events := self._events.due(self._problems, groups, self._clock.monotonic_s()):
             for event in events:

@@ -4,8 +4,8 @@ import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.overview import Attention, ProblemView
+from skep.model.phrases import LIVES_ELSEWHERE
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.problems import is_same_cause
 from skep.store.documents import ReportedProblems
@@ -80,9 +80,10 @@ class ProblemEvents:
 
     def end_holds(self, groups: Iterable[str]) -> None:
         """Stop looking for the reported holds of `groups`. This server manages them, so it cannot find those again."""
-        for group in groups if self._restored else ():
-            hold = f"group {group} {LIVES_ELSEWHERE}"
-            self._restored = {id: before for id, before in self._restored.items() if hold not in before.error}
+        here = set(groups) if self._restored else ()
+        self._restored = {
+            id: one for id, one in self._restored.items() if LIVES_ELSEWHERE.find(one.error).get("group") not in here
+        }
 
     @property
     def pending(self) -> bool:

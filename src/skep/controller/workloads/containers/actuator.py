@@ -21,6 +21,7 @@ from skep.model.errors import (
 )
 from skep.model.images import is_of_tag
 from skep.model.json import Json, JsonObject, object_at
+from skep.model.phrases import CONTAINER_CREATED, CONTAINER_REMOVED, NAME_CONFLICT
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import WorkloadSpec
 from skep.model.spec_time import spec_ms_of
@@ -312,7 +313,7 @@ class ContainerActuator:
             raise _not_shown(self._name(entry), entry.source)
         container = container or await self._created(engine, desired, entry)
         self._listings.made(entry.source, container)
-        log.info("created a container", key=str(desired.key), container=container.id, engine=entry.source)
+        log.info(CONTAINER_CREATED, key=str(desired.key), container=container.id, engine=entry.source)
         await advance(Phase.CREATED)
         # Never start a container twice, even if it has exited (W27).
         if container.state == "created":
@@ -325,17 +326,18 @@ class ContainerActuator:
         if self.foreign and not self.found:
             places = ", ".join(sorted({f.source for f in self.foreign}))
             name = self._workload.spec.name
-            raise RejectedError(
-                f"NameConflict: containers of another workload {name} with the same controller name exist on {places}. "
+            why = (
+                f"containers of another workload {name} with the same controller name exist on {places}. "
                 "Remove them, choose another name, or replace them with --adopt"
             )
+            raise RejectedError(NAME_CONFLICT(why=why))
 
     async def _found(self, engine: Engine, entry: Entry) -> Container | None:
         """Return the container of an earlier attempt. Raises RejectedError if a foreign one has the name (W25)."""
         name = self._name(entry)
         found = await engine.container(name)
         if found is not None and found.labels.get(container_spec.REQUEST_LABEL) != entry.request:
-            raise RejectedError(f"NameConflict: container {name} on {entry.source} was not created by skep")
+            raise RejectedError(NAME_CONFLICT(why=f"container {name} on {entry.source} was not created by skep"))
         return found
 
     async def _created(self, engine: Engine, desired: Desired, entry: Entry) -> Container:
@@ -474,7 +476,7 @@ class ContainerActuator:
         await engine.remove_container(member.id, keep_volumes=keeps_volumes)
         self._listings.removed(source, member.id)
         await self._adoptions.release(desired.key, {member.id})
-        log.info("removed a container", key=str(desired.key), container=member.id, engine=source)
+        log.info(CONTAINER_REMOVED, key=str(desired.key), container=member.id, engine=source)
 
     def _engine(self, source: str) -> Engine:
         """Return the engine to act on. Listings decide its reachability, since actions fail for many reasons."""

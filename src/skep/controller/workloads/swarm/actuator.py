@@ -30,6 +30,7 @@ from skep.model.errors import (
 )
 from skep.model.images import ALIAS_PREFIX, is_id
 from skep.model.json import JsonObject, object_at, value_at
+from skep.model.phrases import NAME_CONFLICT
 from skep.model.plan import NoteKind, Reason
 from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, nodes_left, returned
 from skep.model.service_update import LOGIN_LABEL, Login, replaces_tasks, wants_renewal
@@ -182,7 +183,9 @@ class ServiceActuator:
         if workload.gone or (workload.engine is None and not workload.formed):
             return Observed()
         if workload.engine is None:
-            return Observed(silent=frozenset({EVERYTHING}), why=await self._clusters.why_apart(workload.cluster))
+            elsewhere = await self._clusters.on_other_server(workload.cluster)
+            why = elsewhere or self._clusters.in_other_swarm(workload.cluster)
+            return Observed(silent=frozenset({EVERYTHING}), why=why, elsewhere=bool(elsewhere))
         try:
             return await self._observe_confirmed(workload.engine, desired)
         except (UnavailableError, NotFoundError, NotReadyError):
@@ -396,8 +399,8 @@ class ServiceActuator:
         owner = self._workload.owner
         if owner.is_of_this_name(service):
             whose = f"that is managed by another running skep with the controller name {owner.controller}"
-        return (
-            f"NameConflict: cluster {self._workload.cluster} has a service {service.name} {whose}; "
+        return NAME_CONFLICT(
+            why=f"cluster {self._workload.cluster} has a service {service.name} {whose}; "
             "remove it, choose another name, or take it over with --adopt"
         )
 

@@ -13,7 +13,6 @@ from skep.controller.repository.image_digests import has_tag_moved
 from skep.controller.repository.revisions import revision_at, sized_like
 from skep.controller.workloads.swarm.group_images import GroupImages, lists
 from skep.model.images import same_image
-from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import GroupSpec, Key, Kind
 from skep.model.state import Record
@@ -107,7 +106,7 @@ class GroupReadiness:
     async def _is_moving(self, document: SpecDocument) -> bool:
         """Whether the group is changing machines. Uses spec and ledger, since its reconcile may be running now."""
         standing = await self._standing(document.key)
-        if standing.seen is not None and LIVES_ELSEWHERE in standing.seen.observed.why:
+        if standing.seen is not None and standing.seen.observed.elsewhere:
             return False
         under_way = {e.kind for e in standing.record.ledger.entries}
         if standing.record.settled == document.generation:

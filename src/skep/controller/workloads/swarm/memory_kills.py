@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from skep.model.engine import KILLED_CODE, Node, Task
 from skep.model.errors import SkepError
-from skep.planner.render.container_spec import OUT_OF_MEMORY
+from skep.model.phrases import OUT_OF_MEMORY
 from skep.ports import Engine
 
 PATIENCE_S = 2.0

@@ -8,11 +8,11 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 
 from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
+from skep.model.phrases import NOT_STARTED
 from skep.model.plan import NoteKind
 from skep.model.service_drain import is_halted
 from skep.model.spec import Restart, WorkloadSpec
 from skep.model.state import Crash
-from skep.planner.explain.messages import NOT_STARTED
 from skep.planner.members import LASTING_MAX_S
 from skep.planner.render.constraints import is_open, may_run
 from skep.planner.render.service_spec import has_health_check
@@ -102,7 +102,7 @@ def _replica_trouble(tasks: Sequence[Task], wall_s: float, window_s: float) -> T
         return Trouble(None, failed[-1].error)
     crash = (crashes or failed)[-1]
     has_run = crash.state != "rejected" and not crash.error.startswith(_START_FAILED)
-    return Trouble(NoteKind.CRASH_LOOPING, crash.error if has_run else f"{NOT_STARTED}: {crash.error}")
+    return Trouble(NoteKind.CRASH_LOOPING, crash.error if has_run else NOT_STARTED(why=crash.error))
 
 
 def _has_outlived(task: Task, failed: Task, wall_s: float) -> bool:
