@@ -176,6 +176,8 @@ async def test_a_new_reader_that_could_never_run_beside_the_data_is_refused(shop
         ({"volumes": ["/data"]}, "shop_db loses /data with each new container"),
         ({"volumes": ["/srv/db:/data", "/var/run/docker.sock:/s"]}, "skep cannot pin /srv/db: if Swarm moves shop_db"),
         ({"volumes": ["slots:/data"]}, "skep cannot pin volume data-{{.Task.Slot}}"),
+        ({"volumes": ["bound:/data"]}, "skep cannot pin volume shop_bound: if Swarm moves shop_db"),
+        ({"volumes": ["disk:/data"]}, "skep cannot pin volume shop_disk: if Swarm moves shop_db"),
         ({"deploy": {"update_config": {"order": "start-first"}}}, f"both write to volume {VOLUME} for a while"),
     ],
 )
@@ -183,6 +185,8 @@ def test_the_plan_warns_once(service, expected):
     async def test(shop):
         shop.db |= service
         shop.file["volumes"]["slots"] = {"name": "data-{{.Task.Slot}}"}
+        shop.file["volumes"]["bound"] = {"driver_opts": {"type": "none", "o": "bind", "device": "/srv/db"}}
+        shop.file["volumes"]["disk"] = {"driver_opts": {"type": "ext4", "device": "/dev/sdb1"}}
         assert expected in "\n".join((await shop.deploy()).notes)
         shop.db["environment"] = {"A": "1"}
         assert (await shop.deploy()).notes == ()

@@ -234,6 +234,7 @@ async def test_unrelated_volumes_are_spread(shop):
         ({}, {"x-skep": {"disposable": True}}),
         ({}, {"driver": "rexray"}),
         ({}, {"driver_opts": {"type": "nfs", "o": "addr=nas", "device": ":/data"}}),
+        ({}, {"driver_opts": {"type": "none", "o": "bind", "device": "/srv/db"}}),
         ({}, {"name": "data-{{.Task.Slot}}"}),
     ],
 )
@@ -256,6 +257,15 @@ async def test_an_external_volume_that_the_nodes_mount_from_elsewhere_is_not_pin
     shop.file["volumes"]["data"] = {"external": True}
     await shop.deploy()
     assert (len(shop.runs_on()), shop.pins(), await shop.problems()) == (1, (), {})
+
+
+@with_database
+async def test_an_external_volume_that_binds_a_host_path_is_pinned_to_its_node(shop):
+    host = shop.workers[-1].host
+    host.volumes["data"] = Volume("data", {}, 0.0, options={"type": "none", "o": "bind", "device": "/srv/db"})
+    shop.file["volumes"]["data"] = {"external": True}
+    await shop.deploy()
+    assert (shop.runs_on(), shop.pins()) == ([host.name], ("data",))
 
 
 @with_database

@@ -25,6 +25,7 @@ from skep.model.volumes import (
     VolumeState,
     is_closed,
     is_local,
+    is_on_disk,
     kept_volumes,
     local_volumes,
     pins_of,
@@ -333,7 +334,7 @@ def _turns(data: SwarmData, volumes: Collection[str]) -> list[tuple[str, Node]]:
 
 def _is_remote(volume: Volume) -> bool:
     """A stack file does not say this of an external volume."""
-    return volume.driver != "local" or bool(volume.options)
+    return not is_on_disk(volume.driver, volume.options.items())
 
 
 def _is_stopped(user: VolumeUser) -> bool:

@@ -91,14 +91,16 @@ class VolumeSite:
 
 
 def is_local(mount: Mount) -> bool:
-    """Whether it is a named volume on the disk of the task's node."""
+    """Whether it is a named volume that skep can pin. With options, it depends on a path or device of the node."""
     is_named = mount.type == "volume" and bool(_NAME.fullmatch(mount.source))
-    return is_named and is_on_disk(mount)
+    return is_named and is_on_disk(mount.driver, mount.options) and not mount.options
 
 
-def is_on_disk(mount: Mount) -> bool:
-    """Whether a volume's driver keeps it on the node's own disk."""
-    return mount.driver in ("", "local") and not mount.options
+def is_on_disk(driver: str, options: Iterable[tuple[str, str]]) -> bool:
+    """Whether a volume with these settings lies on its node: in Docker's folder, at a host path, or on a device."""
+    given = dict(options)
+    is_bound = given.get("type", "") in ("", "none") or bool({"bind", "rbind"} & {*given.get("o", "").split(",")})
+    return driver in ("", "local") and (is_bound or given.get("device", "").startswith("/dev/"))
 
 
 def kept_volumes(spec: WorkloadSpec, *, written: bool = False) -> tuple[str, ...]:
@@ -109,15 +111,16 @@ def kept_volumes(spec: WorkloadSpec, *, written: bool = False) -> tuple[str, ...
 
 def local_volumes(service: JsonObject, *, written: bool = False) -> tuple[str, ...]:
     """Like `kept_volumes`, for a service's spec. That does not say which ones are disposable."""
-    mounts = map(_mount, map(object_at, list_at(service, "TaskTemplate", "ContainerSpec", "Mounts")))
+    mounts = map(mount_of, map(object_at, list_at(service, "TaskTemplate", "ContainerSpec", "Mounts")))
     return tuple(dict.fromkeys(one.source for one in mounts if is_local(one) and not (written and one.read_only)))
 
 
-def _mount(sent: JsonObject) -> Mount:
+def mount_of(sent: JsonObject) -> Mount:
+    """A mount of a service's spec. Every type but a volume counts as a bind mount."""
     driver = object_at(sent, "VolumeOptions", "DriverConfig")
     return Mount(
         type="volume" if str(sent.get("Type")).lower() == "volume" else "bind",
-        target="",
+        target=str(sent.get("Target")),
         source=str(sent.get("Source") or ""),
         read_only=bool(sent.get("ReadOnly")),
         driver=str(driver.get("Name") or ""),

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from skep.model.engine import LIVE, Node, Service, Task
-from skep.model.json import JsonObject, number_at, object_at, value_at
+from skep.model.json import number_at, object_at, value_at
 from skep.model.service_drain import (
     is_moved,
     is_settled,
@@ -16,7 +16,7 @@ from skep.model.service_drain import (
 )
 from skep.model.service_update import disturbs_others
 from skep.model.views import DrainEffectView
-from skep.model.volumes import pins_of, volumes_on
+from skep.model.volumes import is_on_disk, mount_of, pins_of, volumes_on
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.render.constraints import is_open
 
@@ -64,8 +64,9 @@ def _with_data(
     if pinned:
         detail = f"it would stop, and wait for volume {', '.join(pinned)} until the node is active again"
         return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned)
-    own = (mount for mount in written_mounts(service) if _is_on_the_node(mount, is_shared))
-    volumes = tuple(str(mount.get("Source") or f"the anonymous volume at {mount.get('Target')}") for mount in own)
+    on_disk = (one for one in map(mount_of, written_mounts(service)) if is_on_disk(one.driver, one.options))
+    own = (one for one in on_disk if one.type == "bind" or not (one.source and is_shared(one.source)))
+    volumes = tuple(one.source or f"the anonymous volume at {one.target}" for one in own)
     if not volumes:
         return effect
     if effect.effect == "stop":
@@ -74,13 +75,6 @@ def _with_data(
         )
     empty = f"it would start empty elsewhere, and its data stays on the node ({', '.join(volumes)})"
     return replace(effect, detail=f"{empty}; {effect.detail}", volumes=volumes)
-
-
-def _is_on_the_node(mount: JsonObject, is_shared: Callable[[str], bool]) -> bool:
-    driver, source = object_at(mount, "VolumeOptions", "DriverConfig"), str(mount.get("Source") or "")
-    options = object_at(driver, "Options")
-    is_remote = driver.get("Name") not in (None, "", "local") or options.get("type") not in (None, "none")
-    return mount.get("Type") == "bind" or not (is_remote or (source and is_shared(source)))
 
 
 def harm(effects: Sequence[DrainEffectView]) -> str:

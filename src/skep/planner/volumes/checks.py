@@ -152,9 +152,8 @@ def unpinned_data(spec: WorkloadSpec, pinned: Collection[str]) -> Iterator[str]:
         yield f"{name} starts each release before it stops the old one, so both write to {_named(local)} for a while"
     if anonymous := [one.target for one in mounts if not one.source]:
         yield f"{name} loses {listing(anonymous)} with each new container. To keep the data, name the volume"
-    templated = [one.source for one in mounts if one.type == "volume" and "{{" in one.source and is_on_disk(one)]
-    paths = [one.source for one in mounts if one.type == "bind"]
-    if (loose := [*templated, *paths]) and not (spec.mode == "global" or pinned or _has_one_node(spec)):
+    loose = [one.source for one in mounts if one.source and not is_local(one) and is_on_disk(one.driver, one.options)]
+    if loose and not (spec.mode == "global" or pinned or _has_one_node(spec)):
         yield f"skep cannot pin {_named(loose)}: if Swarm moves {name} to another node, that data stays behind"
 
 
