@@ -213,7 +213,7 @@ async def test_leaving_data_behind_needs_force_and_moves_the_linked_volumes(shop
     await shop.deploy()
     old, new = shop.node().host.name, other(shop, shop.node())
     first = f"shop_db will run on an empty volume {VOLUME} on node {new.host.name}, without the data on {old}"
-    with pytest.raises(RefusedError, match=f"^{first}. A group that .* destroys the data.*; .*shop_logs.*--force"):
+    with pytest.raises(RefusedError, match=f"^{first}. Its group may then destroy that machine.*; .*shop_logs.*--force"):
         await shop.core.volumes.pin(ASKED, new.host.name)
     assert f"pin volume shop_logs to node {new.host.name} instead of {old}" in (await pin(shop, FORCED, new)).steps
     assert shop.runs_on() == shop.labelled() == shop.labelled("shop_logs") == [new.host.name]

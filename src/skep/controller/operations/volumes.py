@@ -138,7 +138,7 @@ class Volumes:
             raise RefusedError(f"the clusters {', '.join(clusters)} each have a volume {volume}. Add --cluster")
         if not clusters:
             advice = did_you_mean(volume, (one.name for one in found.volumes)) or ": see `skep volume ls`"
-            raise NotFoundError(f"skep keeps no volume {volume}{advice}")
+            raise NotFoundError(f"skep keeps no volume named {volume}{advice}")
         return clusters[0]
 
     # --- Pinning

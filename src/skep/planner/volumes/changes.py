@@ -144,7 +144,7 @@ def loss(survey: Survey, site: VolumeSite, node: Node, seen: Sightings) -> str:
         copy = f"volume {volume} on node {name}, which may be empty"
     stays = f", without the data on {', '.join(behind)}" if behind else ""
     if site.pin and site.pin.machine and site.pin.node_name in behind:
-        stays += ". A group that replaces or removes that machine then destroys the data, at once if it is on hold"
+        stays += ". Its group may then destroy that machine with the data, at once if it has kept the machine for it"
     return f"{', '.join(site.services) or 'its next service'} will run on {copy}{stays}"
 
 
