@@ -188,7 +188,7 @@ class FakeEngine(LocalCalls):
 
     async def tasks(self, filters: Filters) -> Sequence[Task]:
         swarm = await self._read_swarm()
-        names = {service.id: service.name for service in swarm.services.listed()}
+        names = {service.id: service.name for service in (*swarm.services.listed(), *swarm.services.stopping.values())}
         return [task for task in swarm.services.tasks() if _matches(filters, _task_facts(task, names))]
 
     async def secret_ids(self) -> Mapping[str, str]:
@@ -275,6 +275,7 @@ def _service_facts(service: Service) -> set[tuple[str, str]]:
 
 def _task_facts(task: Task, names: Mapping[str, str]) -> set[tuple[str, str]]:
     facts = {("id", task.id), ("node", task.node_id), ("desired-state", task.desired_state)}
+    facts.add(("name", f"{names.get(task.service_id)}."))
     return facts | {("service", task.service_id), ("service", names.get(task.service_id, task.service_id))}
 
 

@@ -37,6 +37,8 @@ class Orchestrator:
         self._swarm = swarm
         self._kernel = swarm.kernel
         self._services: dict[str, SimService] = {}
+        self.stopping: dict[str, SimService] = {}
+        """Removed services whose containers still run. Swarm lists their tasks until then."""
         self.bad_images: set[str] = set()
         self.host_login = ""
         """The registry login of skep's host."""
@@ -47,7 +49,8 @@ class Orchestrator:
         return [shown_service(service) for service in self._services.values()]
 
     def tasks(self) -> list[Task]:
-        return [shown_task(service, task) for service in self._services.values() for task in service.tasks]
+        services = (*self._services.values(), *self.stopping.values())
+        return [shown_task(service, task) for service in services for task in service.tasks]
 
     def earlier_specs(self, name: str) -> dict[str, JsonObject]:
         service = self.named(name)
@@ -108,7 +111,11 @@ class Orchestrator:
         service = self.named(name)
         del self._services[service.id]
         for task in service.tasks:
+            task.desired = "remove"
             self._end_container(task)
+        if stop_s := self._kernel.timings.removed_stop_s:
+            self.stopping[service.id] = service
+            self._kernel.later(stop_s, self.stopping.pop, service.id)
         self._kernel.changed(f"service {service.name} removed", by_us=True)
 
     # --- what befalls nodes -----------------------------------------------------------------------------------------
