@@ -1,19 +1,15 @@
-"""A small HTTP/1.1 client that posts to one plugin, over a unix socket or TCP (infrakit-compat.md 2.1).
-
-aiohttp does more, but its import takes longer than a plugin's whole start.
-"""
+"""Posts to one plugin over HTTP, on a unix socket or TCP (infrakit-compat.md 2.1)."""
 
 import asyncio
-import base64
 import errno
 import socket
 from dataclasses import dataclass
-from typing import cast
-from urllib.parse import unquote_to_bytes, urlsplit
 
-import httptools
+import aiohttp
+from aiohttp.client_proto import ResponseHandler
+from aiohttp.http_exceptions import LineTooLong
 
-from skep.system.http_client import KIB, shown_size, system_tls_context
+from skep.system.http_client import KIB, read_within, shown_size, system_tls_context
 
 CONNECT_S = 5.0
 """Allows for one or two lost packets. Without a timeout, InfraKit's client hung forever on a dead host."""
@@ -25,8 +21,8 @@ client loses the calls beyond it (infrakit-compat.md 2.1)."""
 IDLE_S = 4.0
 """Keep-alive time. Shorter than that of common servers (5 s), so that no call uses a closing connection."""
 
-HEAD_BYTES_MAX = 64 * KIB
-"""Headers of one response. httptools itself has no limit. Chunk sizes may add as much as the body has."""
+HEADER_BYTES_MAX = 64 * KIB
+"""One header of a response. aiohttp limits their number."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,70 +36,84 @@ class Address:
 
 
 class Connections:
-    """The connections to one address. Each carries one request at a time, and idle ones are reused."""
+    """The connections to one address."""
 
     def __init__(self, address: Address) -> None:
-        self.address, self._url = address, urlsplit(address.url)
-        login, _, host = self._url.netloc.rpartition("@")
-        self._head = b"POST / HTTP/1.1\r\nHost: %s\r\n" % host.encode()
-        self._head += b"Content-Type: application/json\r\nAccept-Encoding: identity\r\n"
-        if login:
-            pair = unquote_to_bytes(login if ":" in login else f"{login}:")
-            self._head += b"Authorization: Basic %s\r\n" % base64.b64encode(pair)
-        self._idle: dict[_Connection, asyncio.TimerHandle] = {}
+        self.address = address
+        self._session: aiohttp.ClientSession | None = None
+        self._posts = 0
         self._is_closed = False
 
-    def close(self) -> None:
-        """Closes the idle connections now, and the others after their response."""
+    async def close(self) -> None:
+        """Closes the connections now, or after the last response that is due."""
         self._is_closed = True
-        for connection in list(self._idle):
-            self._drop(connection)
+        if self._session and not self._posts:
+            session, self._session = self._session, None
+            await session.close()
 
     async def post(self, body: bytes, bytes_max: int) -> tuple[int, bytes]:
         """The response's status and body.
 
         Raises OSError without a connection, and ValueError for an incomplete, invalid or too long response.
         """
-        connection = self._reused() or await self._connected()
+        self._session = self._session or _session(self.address)
+        self._posts += 1
         try:
-            request = b"%sContent-Length: %d\r\n\r\n%s" % (self._head, len(body), body)
-            return await connection.exchange(request, bytes_max)
+            async with self._session.post(self.address.url, data=body, allow_redirects=False) as response:
+                return response.status, bytes(await read_within(response, bytes_max))
+        except aiohttp.ClientError as error:
+            raise _translated(error) from None  # aiohttp's texts quote the response, which may hold secrets
         finally:
-            if connection.is_reusable and not self._is_closed:
-                self._idle[connection] = asyncio.get_running_loop().call_later(IDLE_S, self._drop, connection)
-            else:
-                connection.transport.abort()
+            self._posts -= 1
+            if self._is_closed:
+                await self.close()
 
-    def _drop(self, connection: "_Connection") -> None:
-        self._idle.pop(connection).cancel()
-        connection.transport.abort()
 
-    def _reused(self) -> "_Connection | None":
-        while self._idle:
-            connection, timer = self._idle.popitem()
-            timer.cancel()
-            if not connection.transport.is_closing():
-                return connection
-        return None
+def _translated(error: aiohttp.ClientError) -> OSError | ValueError:
+    match error:
+        case aiohttp.ConnectionTimeoutError():
+            return OSError(errno.EHOSTDOWN, f"the connection was not accepted within {CONNECT_S:g} s")
+        case aiohttp.ClientConnectorError():
+            return error.os_error
+        case aiohttp.ClientResponseError(__cause__=Exception(__cause__=LineTooLong())):
+            return ValueError(f"its headers are longer than {shown_size(HEADER_BYTES_MAX)}")
+        case aiohttp.ClientResponseError():
+            return ValueError("not valid HTTP")
+    return ValueError("the plugin closed the connection")
 
-    async def _connected(self) -> "_Connection":
-        loop, url = asyncio.get_running_loop(), self._url
+
+def _session(address: Address) -> aiohttp.ClientSession:
+    """The pool has no limit, because RpcClient limits concurrent calls."""
+    connector: aiohttp.BaseConnector
+    if address.socket:
+        connector = _RetryingConnector(address.socket, limit=0, keepalive_timeout=IDLE_S)
+    else:
+        connector = aiohttp.TCPConnector(limit=0, keepalive_timeout=IDLE_S, ssl=system_tls_context())
+    return aiohttp.ClientSession(
+        connector=connector,
+        headers={"Content-Type": "application/json", "Accept-Encoding": "identity"},
+        skip_auto_headers=("Accept", "User-Agent"),
+        timeout=aiohttp.ClientTimeout(connect=CONNECT_S),
+        cookie_jar=aiohttp.DummyCookieJar(),
+        auto_decompress=False,
+        max_field_size=HEADER_BYTES_MAX,
+    )
+
+
+class _RetryingConnector(aiohttp.UnixConnector):
+    """Retries while the backlog is full. asyncio mistakes that case for a connection, and loses the call."""
+
+    async def _create_connection(
+        self, req: aiohttp.ClientRequest, traces: object, timeout: aiohttp.ClientTimeout
+    ) -> ResponseHandler:
         try:
-            async with asyncio.timeout(CONNECT_S):
-                if self.address.socket:
-                    _, made = await loop.create_unix_connection(_Connection, sock=await _accepted(self.address.socket))
-                else:
-                    tls = system_tls_context() if url.scheme == "https" else None
-                    _, made = await loop.create_connection(
-                        _Connection, url.hostname or "", url.port or 0, ssl=tls, happy_eyeballs_delay=0.25
-                    )
-                return made
-        except TimeoutError as error:
-            raise OSError(errno.EHOSTDOWN, f"the connection was not accepted within {CONNECT_S:g} s") from error
+            _, protocol = await self._loop.create_unix_connection(self._factory, sock=await _accepted(self.path))
+        except OSError as error:
+            raise aiohttp.ClientConnectorError(req.connection_key, error) from error
+        return protocol
 
 
 async def _accepted(path: str) -> socket.socket:
-    """Retries while the backlog is full. asyncio mistakes that case for a connection, and loses the call."""
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     try:
         while True:
@@ -115,74 +125,3 @@ async def _accepted(path: str) -> socket.socket:
     except BaseException:
         connection.close()
         raise
-
-
-class _Connection(asyncio.Protocol):
-    """Reads the response to each request. httptools calls the methods `on_…`."""
-
-    transport: asyncio.Transport
-
-    def __init__(self) -> None:
-        self._parser = httptools.HttpResponseParser(self)
-        self._response: asyncio.Future[tuple[int, bytes]] | None = None
-        self._body = bytearray()
-        self._bytes_max = self._received = 0
-        self._has_length = self._ends_at_close = self.is_reusable = False
-
-    def exchange(self, request: bytes, bytes_max: int) -> "asyncio.Future[tuple[int, bytes]]":
-        self._response = asyncio.get_running_loop().create_future()
-        self._bytes_max, self._received, self.is_reusable = bytes_max, 0, False
-        if self.transport.is_closing():
-            self._fail("the plugin closed the connection")
-        else:
-            self.transport.write(request)
-        return self._response
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast("asyncio.Transport", transport)
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        if self._ends_at_close and exc is None:
-            self.on_message_complete()
-        self._fail("the plugin closed the connection")
-
-    def data_received(self, data: bytes) -> None:
-        try:
-            self._parser.feed_data(data)
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
-            self._fail("not valid HTTP")
-        self._received += len(data)
-        if not self.is_reusable and self._received > HEAD_BYTES_MAX + 2 * len(self._body):
-            self._fail(f"its headers are longer than {shown_size(HEAD_BYTES_MAX)}")
-
-    def on_message_begin(self) -> None:
-        self._has_length = False
-        if self._response is None or self._response.done():
-            self._fail("a response without a request")
-
-    def on_header(self, name: bytes, value: bytes) -> None:
-        self._has_length |= name.lower() in (b"content-length", b"transfer-encoding")
-
-    def on_headers_complete(self) -> None:
-        self._ends_at_close = not self._has_length
-
-    def on_body(self, body: bytes) -> None:
-        self._body += body
-        if len(self._body) > self._bytes_max:
-            self._fail(f"its answer is longer than {shown_size(self._bytes_max)}")
-
-    def on_message_complete(self) -> None:
-        """Informational responses, such as 100 Continue, precede the real one."""
-        status, self._ends_at_close = self._parser.get_status_code(), False
-        if status >= 200 and self._response and not self._response.done():
-            self._response.set_result((status, bytes(self._body)))
-            self._response = None
-            self.is_reusable = self._parser.should_keep_alive() and not self.transport.get_write_buffer_size()
-        self._body.clear()
-
-    def _fail(self, words: str) -> None:
-        if self._response and not self._response.done():
-            self._response.set_exception(ValueError(words))
-        self.is_reusable = False
-        self._body.clear()
-        self.transport.abort()

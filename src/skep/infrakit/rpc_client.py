@@ -107,9 +107,9 @@ class RpcClient:
         return self._locate()
 
     async def close(self) -> None:
-        if self._connections is not None:
-            self._connections.close()
-        self._connections = None
+        connections, self._connections = self._connections, None
+        if connections is not None:
+            await connections.close()
 
     async def call(self, method: str, params: RawJson) -> RawJson:
         """Calls a method. Raises RpcError for the plugin's errors, and UnavailableError without a valid response."""
@@ -127,7 +127,8 @@ class RpcClient:
         try:
             async with asyncio.timeout(seconds):
                 bytes_max = LIST_BYTES_MAX if method in LISTS else ANSWER_BYTES_MAX
-                status, answer = await self._connections_to(address).post(body, bytes_max)
+                connections = await self._connections_to(address)
+                status, answer = await connections.post(body, bytes_max)
             _check(status, answer, LIST_COMMAS_MAX if method in LISTS else ANSWER_COMMAS_MAX)
         except TimeoutError as error:
             raise self._unavailable(method, address, f"no response within {seconds:g} s") from error
@@ -140,11 +141,10 @@ class RpcClient:
     def _unavailable(self, method: str, address: Address, reason: str) -> UnavailableError:
         return UnavailableError(f"could not call {method} of plugin {self.name} at {address.shown}: {reason}")
 
-    def _connections_to(self, address: Address) -> Connections:
-        if self._connections is None or self._connections.address != address:
-            if self._connections is not None:
-                self._connections.close()
-            self._connections = Connections(address)
+    async def _connections_to(self, address: Address) -> Connections:
+        while self._connections is not None and self._connections.address != address:
+            await self.close()
+        self._connections = self._connections or Connections(address)
         return self._connections
 
 
