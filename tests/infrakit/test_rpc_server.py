@@ -12,8 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.infrakit.plugin_server import Timeouts
-from skep.infrakit.rpc_server import instance_methods, rpc_app
+from skep.api.listeners.server import PIPELINE_MAX
+from skep.infrakit.plugin_server import Timeouts, answer_on, plugin_socket
+from skep.infrakit.rpc_server import STOPPING, instance_methods, rpc_app
 from skep.model.errors import BugError, Fault, InvalidError, RefusedError, RejectedError, UnavailableError
 from tests.infrakit.plugin_doubles import InstancesDouble
 from tests.infrakit.plugin_running import PluginServer, answer_of, plugin_running, request_of
@@ -134,11 +135,11 @@ def test_a_client_that_reads_nothing_is_disconnected(instances: InstancesDouble,
     call = request_of(b'{"jsonrpc":"2.0","method":"Instance.Provision","params":{},"id":1}')
     app = rpc_app(instance_methods(instances))
     with plugin_running(app, tmp_path, Timeouts(stuck_s=0.05)) as server, server.connect() as connection:
-        connection.sendall(call * 100)
+        connection.sendall(call * PIPELINE_MAX)
         closed = select.poll()
         closed.register(connection, select.POLLHUP)
         assert closed.poll(30_000)
-    assert len(instances.asked) < 100
+    assert len(instances.asked) < PIPELINE_MAX
 
 
 def test_abandoned_bodies_do_not_count_against_later_calls(plugin: PluginServer) -> None:
@@ -328,6 +329,27 @@ def test_what_takes_longer_than_the_grace_is_told_so(instances: InstancesDouble,
             -32000,
             "the plugin is stopping: the call may or may not have taken effect",
         )
+
+
+async def test_a_cancelled_call_cleans_up_before_serving_ends(instances: InstancesDouble, tmp_path: Path) -> None:
+    """The program closes the plugin's resources next."""
+    stop, cleaned = asyncio.Event(), asyncio.Event()
+
+    async def forever(instance: str) -> None:
+        stop.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.sleep(0.05)
+            cleaned.set()
+
+    instances.answers["destroy"] = forever
+    with plugin_socket("p", tmp_path) as listener, socket.socket(socket.AF_UNIX) as client:
+        client.connect(str(tmp_path / "p"))
+        client.sendall(request_of(CALL))
+        await answer_on(listener, rpc_app(instance_methods(instances)), stop, Timeouts(grace_s=0))
+        assert cleaned.is_set()
+        assert answer_of(client).error[1] == STOPPING
 
 
 def test_the_folder_and_the_socket_are_for_their_owner_alone(instances: InstancesDouble, tmp_path: Path) -> None:

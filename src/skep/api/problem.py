@@ -3,12 +3,10 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from fastapi.responses import Response
+import msgspec
+from starlette.responses import Response
 
-from skep.api.schemas import answer
-from skep.model.errors import (
-    Fault,
-)
+from skep.model.errors import Fault
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,4 +27,4 @@ def problem_response(status: int, problem: Problem, headers: Mapping[str, str] |
 
 def problem_json(problem: Problem) -> bytes:
     """The response body for a problem."""
-    return answer(Problem).model_validate(problem).model_dump_json(by_alias=True).encode() + b"\n"
+    return msgspec.json.encode(problem) + b"\n"

@@ -5,14 +5,16 @@ tokens (G21).
 """
 
 import asyncio
-import os
+import secrets
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
+from starlette.responses import PlainTextResponse, Response
+
 from skep.infrakit import rpc_messages
 from skep.infrakit.codec import INVALID_REQUEST, SERVER_ERROR, Refusal, Request, decode_request, error, result
-from skep.infrakit.plugin_server import Answer, Application
+from skep.infrakit.plugin_server import Application
 from skep.infrakit.ports import GroupPlugin
 from skep.infrakit.rpc_info import api_info
 from skep.infrakit.rpc_messages import Interface, hello_result, implements_result, read_nothing, types_result
@@ -95,27 +97,27 @@ class _App:
         self._services = {one.name: one.methods for one in (*services, *_handshakes(services))}
         self._interfaces = {Interface(one.name, one.hello): one.methods for one in services}
 
-    def check(self, method: str, url: bytes, content_type: bytes) -> Answer | None:
+    def check(self, method: str, path: str, content_type: str) -> Response | None:
         """A document of InfraKit master, or gorilla/rpc's response to a wrong method or content type, or None."""
-        if method == "GET" and url == b"/info/api.json":
-            return Answer(200, api_info(self._interfaces))
-        if method == "GET" and url == b"/info/functions.json":  # for Go templates
-            return Answer(200, rpc_messages.NOTHING)
+        if method == "GET" and path == "/info/api.json":
+            return _json(api_info(self._interfaces))
+        if method == "GET" and path == "/info/functions.json":  # for Go templates
+            return _json(rpc_messages.NOTHING)
         if method != "POST":
-            return _plain(405, f"rpc: POST method required, received {method}")
-        kind = content_type.split(b";", 1)[0].strip().decode("latin-1")
+            return PlainTextResponse(f"rpc: POST method required, received {method}", 405)
+        kind = content_type.partition(";")[0].strip()
         if kind.lower() not in ("", "application/json"):
-            return _plain(415, f"rpc: unrecognized Content-Type: {kind}")
+            return PlainTextResponse(f"rpc: unrecognized Content-Type: {kind}", 415)
         return None
 
-    def refusal(self, status: int, words: str) -> Answer:
-        return Answer(status, error(b"null", SERVER_ERROR, words))
+    def refusal(self, status: int, words: str) -> Response:
+        return _json(error(b"null", SERVER_ERROR, words), status)
 
-    async def answer(self, body: bytes, who: str) -> Answer:
+    async def answer(self, body: bytes, who: str) -> Response:
         if body.count(b",") > COMMAS_MAX:
             return self.refusal(413, f"the request has more than {COMMAS_MAX} values")
         request = decode_request(body)
-        return Answer(200, request.body if isinstance(request, Refusal) else await self._call(request, who))
+        return _json(request.body if isinstance(request, Refusal) else await self._call(request, who))
 
     async def _call(self, request: Request, who: str) -> bytes:
         """The body to send; empty for a call that wants no answer."""
@@ -174,8 +176,8 @@ def _read_either(method: Method[T], params: RawJson) -> T:
         raise GoTypeError(params, "", "[1]interface {}") from fault
 
 
-def _plain(status: int, text: str) -> Answer:
-    return Answer(status, text.encode(), b"text/plain; charset=utf-8")
+def _json(body: bytes, status: int = 200) -> Response:
+    return Response(body, status, {"content-type": "application/json"})
 
 
 def _words(fault: SkepError) -> str:
@@ -184,7 +186,7 @@ def _words(fault: SkepError) -> str:
 
 
 def _incident(fault: Exception, method: str) -> str:
-    incident = os.urandom(4).hex()
+    incident = secrets.token_hex(4)
     log.error("a call failed", incident=incident, method=method, exc_info=fault)
     return f"internal error (incident {incident}): a bug in skep; search the plugin's log for this ID"
 

@@ -1,4 +1,7 @@
-"""Serves an ASGI application on Unix and TCP sockets, with timeouts and size limits."""
+"""Serves an ASGI application on Unix and TCP sockets, with timeouts and size limits.
+
+Plugins use it too, so it needs no FastAPI.
+"""
 
 import asyncio
 import socket
@@ -14,6 +17,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
 from skep.api.listeners.unix_sockets import BACKLOG, enlarge_send_buffer, listen_unix, peer_of, removed_at_exit, user
+from skep.api.listeners.websocket import WebSocketProtocol
 from skep.api.problem import Problem, problem_json, problem_response
 from skep.model.errors import UnavailableError
 
@@ -152,8 +156,6 @@ class LimitedProtocol(HttpToolsProtocol):
 
     def handle_websocket_upgrade(self) -> None:
         """Hand the connection over, together with the request's state, which may contain a rejection."""
-        from skep.api.listeners.websocket import WebSocketProtocol  # noqa: PLC0415 - slow to import
-
         if self.transport.is_closing() or (self.cycle is not None and not self.cycle.response_complete):
             self.transport.close()  # an upgrade cannot be pipelined
             return
@@ -298,7 +300,7 @@ def _config(
     config = ServerConfig(
         answer,
         http=protocol,
-        ws="none",  # LimitedProtocol loads it on demand
+        ws="none",  # LimitedProtocol creates the WebSocket's protocol
         ws_max_size=MESSAGE_BYTES_MAX,
         ws_per_message_deflate=False,
         ws_ping_interval=patience.ping_s,
@@ -326,6 +328,15 @@ class _Server(uvicorn.Server):
         """Wait for `stop`. uvicorn's own loop polls ten times a second, which would dominate idle CPU use."""
         await self.on_tick(0)
         await self._stop.wait()
+        await self._stop_accepting()
+
+    async def _stop_accepting(self) -> None:
+        """asyncio takes two iterations to set up an accepted connection. A shutdown before that would leave it open."""
+        for server in self.servers:
+            for listener in server.sockets:
+                asyncio.get_running_loop().remove_reader(listener.fileno())
+        for _ in range(2):
+            await asyncio.sleep(0)
 
     @contextmanager
     def capture_signals(self) -> Iterator[None]:

@@ -1,4 +1,4 @@
-"""Serves a connection after its upgrade to a WebSocket. Imported on first use, because `websockets` loads slowly."""
+"""Serves a connection after its upgrade to a WebSocket."""
 
 import asyncio
 import socket
