@@ -12,7 +12,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from skep.api.access import LEADER_PATH, sibling_page
 from skep.api.problem import Problem, problem_response
 
-DIRECTORY = Path(__file__).parents[1] / "web"
+DIRECTORY = Path(__file__).parents[2] / "web"
 
 MEDIA_TYPES = {
     ".html": "text/html",
