@@ -24,6 +24,7 @@ from skep.docker.connection import (
     filters_query,
     json_values,
 )
+from skep.docker.data_volumes import DockerDataVolumes
 from skep.docker.decode import (
     ContainerAnswer,
     InfoAnswer,
@@ -428,8 +429,6 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
 
     @cached_property
     def data_volumes(self) -> DataVolumes:
-        from skep.docker.data_volumes import DockerDataVolumes  # noqa: PLC0415 - only stacks need it
-
         return DockerDataVolumes(self, self._http)
 
     async def close(self) -> None:

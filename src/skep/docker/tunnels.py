@@ -12,24 +12,18 @@ import shlex
 import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 import aiohttp
+from aiohttp.client_proto import ResponseHandler
+from aiohttp.client_reqrep import ClientRequest
+from aiohttp.tracing import Trace
 
 from skep.docker.decode import UnreachableError
 from skep.model.errors import Fault, InvalidError
 from skep.specs.endpoints import needs_sudo, ssh_target
 from skep.system.http_client import MIB, read_within
 from skep.system.ssh.connections import SSH_FAILED, Session, Ssh, SshError, as_root
-
-if TYPE_CHECKING:
-    from aiodocker import Docker
-    from aiodocker.stream import Stream
-    from aiohttp.client_proto import ResponseHandler
-    from aiohttp.client_reqrep import ClientRequest
-    from aiohttp.tracing import Trace
-
-    from skep.docker.routes import Route
 
 
 @contextlib.contextmanager
@@ -44,6 +38,10 @@ def _fallback_home() -> Iterator[None]:
         if lacks_home:
             del os.environ["HOME"]
 
+
+with _fallback_home():  # the import fails without a home directory
+    import aiodocker
+    from aiodocker.stream import Stream
 
 GREETING_TIMEOUT_S = 9
 """Time to start the Docker CLI and get the first response. It is shorter than the probe timeout (10
@@ -115,8 +113,8 @@ class TunnelConnector(aiohttp.BaseConnector):
         return f"{self.name} printed {printed!r} instead of an HTTP response"
 
     async def _create_connection(
-        self, req: "ClientRequest", traces: "list[Trace]", timeout: aiohttp.ClientTimeout
-    ) -> "ResponseHandler":
+        self, req: ClientRequest, traces: list[Trace], timeout: aiohttp.ClientTimeout
+    ) -> ResponseHandler:
         async with self._handshakes:
             ours, _ = await self.dial()
         _, protocol = await self._loop.create_connection(self._factory, sock=ours)
@@ -178,7 +176,7 @@ def split_exec_endpoint(endpoint: str) -> tuple[str, str]:
 class _ExecTunnel(Tunnel):
     """One exec, and the tasks that move its bytes."""
 
-    def __init__(self, stream: "Stream", theirs: socket.socket) -> None:
+    def __init__(self, stream: Stream, theirs: socket.socket) -> None:
         self._stream, self._socket = stream, theirs
         self._is_complete, self._stderr = False, b""
         self.task = asyncio.create_task(self._relay())
@@ -241,16 +239,28 @@ def _has_hung_up(connection: socket.socket) -> bool:
     return bool(poll.poll(0))
 
 
+class OuterRoute(Protocol):
+    """The base URL and connection pool of the engine that has the container."""
+
+    @property
+    def url(self) -> str: ...
+
+    @property
+    def connector(self) -> aiohttp.BaseConnector: ...
+
+    async def close(self) -> None: ...
+
+
 class ExecConnector(TunnelConnector):
     """A pool of connections to the engine in one container."""
 
     name = "the Docker CLI in the container"
 
-    def __init__(self, container: str, outer: "Callable[[], Route]") -> None:
+    def __init__(self, container: str, outer: Callable[[], OuterRoute]) -> None:
         """`outer` opens the route to the container's host engine on first use."""
         super().__init__()
         self._container, self._open = container, outer
-        self._outer: tuple[Route, Docker] | None = None
+        self._outer: tuple[OuterRoute, aiodocker.Docker] | None = None
 
     async def end_tunnels(self) -> None:
         await super().end_tunnels()
@@ -272,10 +282,8 @@ class ExecConnector(TunnelConnector):
             ours.close()
             raise
 
-    async def _start_exec(self) -> "Stream":
+    async def _start_exec(self) -> Stream:
         if self._outer is None:
-            import aiodocker  # noqa: PLC0415 - see `_translated`
-
             route = self._open()
             session = aiohttp.ClientSession(
                 connector=route.connector, connector_owner=False, response_class=BoundedResponse
@@ -287,11 +295,8 @@ class ExecConnector(TunnelConnector):
         await started._init()
         return started
 
-    async def _translated(self, starting: "Coroutine[Any, Any, Stream]") -> "Stream":
+    async def _translated(self, starting: Coroutine[Any, Any, Stream]) -> Stream:
         """Converts a failure of the outer engine to UnreachableError."""
-        with _fallback_home():  # the import fails without a home directory
-            import aiodocker  # noqa: PLC0415 - slow to import, and few servers use exec://
-
         try:
             async with asyncio.timeout(GREETING_TIMEOUT_S):
                 return await starting

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from difflib import get_close_matches
 
 TEXT_MAX = 4000
 """Longest external error text shown, in characters. Normal errors of engines, registries and plugins are shorter."""
@@ -15,8 +16,6 @@ def shortened(text: str, most: int = TEXT_MAX) -> str:
 
 def did_you_mean(name: str, known: Iterable[str]) -> str:
     """The end of an error about an unknown name: `; did you mean web?`. Empty if no known name is similar."""
-    from difflib import get_close_matches  # noqa: PLC0415 - slow to import
-
     spellings = {one.casefold(): one for one in known}
     close = get_close_matches(name.casefold(), spellings, n=1)
     return f"; did you mean {spellings[close[0]]}?" if close else ""

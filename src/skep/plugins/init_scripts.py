@@ -8,6 +8,7 @@ from skep.model.json import RawJson
 from skep.model.machine import InstanceSpec
 from skep.model.spec import Allocation
 from skep.plugins.registry import GROUP_TAG
+from skep.plugins.templates import render
 from skep.ports import Fetch
 from skep.specs.endpoints import shown_url
 
@@ -31,8 +32,6 @@ def template_values(properties: RawJson, spec: InstanceSpec, allocation: Allocat
 
 async def script_of(fetch: Fetch | None, url: str, values: Values) -> str:
     """Fetch the template at `url` and render it with `values`."""
-    from skep.plugins.templates import render  # noqa: PLC0415 - slow to import
-
     if fetch is None:
         raise RejectedError(f"cannot fetch {shown_url(url)}: this flavor is not set up to fetch templates")
     return render(await fetch.text(url), shown_url(url), values)

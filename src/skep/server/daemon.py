@@ -23,9 +23,13 @@ from skep.api.app import create_api
 from skep.api.listeners.server import ApiServer
 from skep.api.listeners.tls import Certificates, ServerFiles, TlsServer
 from skep.api.listeners.web_server import WebServer
+from skep.api.peers.gateway import Gateway
+from skep.api.peers.listener import PeerServer
 from skep.api.revocations import RevocationGuard, Revocations
+from skep.certificates.folder import check_for_clients, check_for_servers
 from skep.controller.clusters.static import StaticClusters, kind_of
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.stacks.cluster import remove_all_objects
 from skep.controller.workloads.running_owners import refuse_running_owners
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import NodeImages
@@ -46,8 +50,11 @@ from skep.server.assembly import (
     engines_of,
     file_instances,
 )
+from skep.server.shared_server import SharedServer
+from skep.server.store_commands import hold_for_teardown
 from skep.server.stores import close_local_store, lock_state_dir, open_sqlite
 from skep.settings import Settings
+from skep.store.copy import documents_of, write_all
 from skep.store.documents import HOMES_PATH, SERVERS_PATH, decode, host_path, require_open
 from skep.store.sqlite import SqliteStore
 from skep.store.state_dir import KEY_FILE, StoredSecrets, host_id
@@ -174,10 +181,6 @@ async def _serve_shared(
     settings: Settings, stack: AsyncExitStack, certificates: Certificates | None, stop: asyncio.Event
 ) -> None:
     """Serves as one of several servers. On `stop`, the lease is freed before the listeners have closed."""
-    from skep.api.peers.gateway import Gateway  # noqa: PLC0415 - a single server needs none of these
-    from skep.api.peers.listener import PeerServer  # noqa: PLC0415
-    from skep.server.shared_server import SharedServer  # noqa: PLC0415
-
     server = await SharedServer.join(settings, stack)
     web = _web_server(settings)
     gateway = Gateway(server, web, revocations=server.revocations)
@@ -209,11 +212,8 @@ async def _watch_store(store: SqliteStore, stop: asyncio.Event) -> None:
 
 def _check_client_certificates(settings: Settings) -> None:
     """Raises RefusedError if a cluster's certificate is not valid for clients."""
-    shown = [one for one in settings.cluster_tls if one.endpoints and one.files.cert]
-    if shown:
-        from skep.certificates.folder import check_for_clients  # noqa: PLC0415 - slow to import
-
-        for one in shown:
+    for one in settings.cluster_tls:
+        if one.endpoints and one.files.cert:
             check_for_clients(one.cluster, one.files.cert)
 
 
@@ -221,8 +221,6 @@ def _certificates(settings: Settings) -> Certificates | None:
     """Loads the server's TLS files. Raises RefusedError if they are unusable."""
     if not settings.tls_listen:
         return None
-    from skep.certificates.folder import check_for_servers  # noqa: PLC0415 - slow to import
-
     files = ServerFiles(settings.tls_cert, settings.tls_key, settings.tls_client_ca)
     return Certificates(files, check_use=check_for_servers)
 
@@ -266,10 +264,6 @@ def _notify_ready() -> None:
 
 
 async def _tear_down(settings: Settings) -> tuple[str, ...]:
-    from skep.controller.stacks.cluster import remove_all_objects  # noqa: PLC0415 - not needed to serve
-    from skep.server.store_commands import hold_for_teardown  # noqa: PLC0415
-    from skep.store.copy import documents_of, write_all  # noqa: PLC0415
-
     async with AsyncExitStack() as stack:
         is_shared = settings.store.kind != "sqlite"
         store, fence = (

@@ -1,24 +1,24 @@
 """Opens the store that the settings name. Each function leaves the closing to its `stack`."""
 
-# Only a server with a shared store needs its driver.
-# ruff: noqa: PLC0415
 import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from skep.docker.decode import UnreachableError
+from skep.docker.tls import RenewingContext
 from skep.model.engine import TlsFiles
 from skep.model.errors import RefusedError, UnavailableError
 from skep.ports import Engine, SharedStore
 from skep.server.assembly import engines_of
 from skep.settings import Settings
 from skep.store.documents import CLOSED_PATH, Closed, encode
+from skep.store.etcd import EtcdDriver
+from skep.store.replicated import ReplicatedStore, StoreDriver
 from skep.store.sqlite import SqliteStore
 from skep.store.state_dir import KEY_DOCUMENT, StateLock, make_private
+from skep.store.swarm import SwarmDriver
 from skep.system.files import unreadable
-
-if TYPE_CHECKING:
-    from skep.store.replicated import StoreDriver
 
 
 def open_sqlite(settings: Settings, stack: AsyncExitStack, state_dir_with: str = "--state-dir") -> SqliteStore:
@@ -64,8 +64,6 @@ async def close_local_store(settings: Settings, state_dir_with: str = "--state-d
 
 def open_shared(settings: Settings, stack: AsyncExitStack) -> SharedStore:
     """Does not connect yet. Raises RefusedError if the key or the TLS files are unusable."""
-    from skep.store.replicated import ReplicatedStore
-
     store = ReplicatedStore(_etcd(settings) if settings.store.kind == "etcd" else _swarm(settings, stack))
     stack.push_async_callback(store.close)
     return store
@@ -81,11 +79,7 @@ def check_shared(settings: Settings) -> None:
     asyncio.run(check())
 
 
-def _etcd(settings: Settings) -> "StoreDriver[Any]":
-    from skep.docker.decode import UnreachableError
-    from skep.docker.tls import RenewingContext
-    from skep.store.etcd import EtcdDriver
-
+def _etcd(settings: Settings) -> StoreDriver[Any]:
     if not settings.store_tls:
         return EtcdDriver(settings.store.endpoints, settings.store.name, None)
     paths = (Path(settings.store_tls, name) for name in ("ca.pem", "cert.pem", "key.pem"))
@@ -97,9 +91,7 @@ def _etcd(settings: Settings) -> "StoreDriver[Any]":
     return EtcdDriver(settings.store.endpoints, settings.store.name, lambda: context)
 
 
-def _swarm(settings: Settings, stack: AsyncExitStack) -> "StoreDriver[Any]":
-    from skep.store.swarm import SwarmDriver
-
+def _swarm(settings: Settings, stack: AsyncExitStack) -> StoreDriver[Any]:
     try:
         key = Path(settings.store_key).read_bytes()
     except OSError as error:

@@ -1,4 +1,4 @@
-"""The server's settings. Uses no third-party packages, because the command line imports it."""
+"""The server's settings."""
 
 from skep.settings.definitions import SETTINGS, SOCKET_PATH_MAX, ClusterTls, Setting, Settings, documentation
 from skep.settings.load import load

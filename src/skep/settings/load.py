@@ -2,6 +2,7 @@
 
 import os
 import re
+import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Generic, NamedTuple, TypeVar
@@ -476,8 +477,6 @@ def _from_file(config: Path, *, named: bool) -> tuple[dict[str, Given], list[Fau
         return {}, [Fault("there is no such file", file=str(config))] if named else []
     except (OSError, UnicodeDecodeError) as error:
         return {}, [Fault(f"can't be read: {error}", file=str(config))]
-    import tomllib  # noqa: PLC0415 - slow to import, and most servers have no file
-
     try:
         document = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:

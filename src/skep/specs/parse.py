@@ -7,8 +7,10 @@ from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.spec import Key, Kind, Spec
 from skep.specs.group import GroupDocument
 from skep.specs.json_reader import TEXT_MAX, Lines, Node, Reading, Shape, read_json
+from skep.specs.stack_schema import read_stack_document
 from skep.specs.validation import ambiguous_modes, bind
 from skep.specs.workload import WorkloadDocument
+from skep.specs.yaml_reader import read_yaml
 
 DOCUMENTS_MAX = 1_000
 """Documents per apply. Each one costs a write and a reconcile."""
@@ -151,13 +153,7 @@ def _read(file: SourceFile) -> Reading:
         reading = read_json(text)
         if named or not reading.faults:
             return reading
-        return _likelier(reading, _read_yaml(text))
-    return _read_yaml(text)
-
-
-def _read_yaml(text: str) -> Reading:
-    from skep.specs.yaml_reader import read_yaml  # noqa: PLC0415 - slow to import, and stored specs are JSON
-
+        return _likelier(reading, read_yaml(text))
     return read_yaml(text)
 
 
@@ -186,8 +182,6 @@ def _spec(node: Node) -> tuple[Spec | None, list[Fault]]:
     if fault:
         return None, [fault]
     if kind == "stack":
-        from skep.specs.stack_schema import read_stack_document  # noqa: PLC0415 - building a schema slows start-up
-
         return read_stack_document(node)
     if kind == "group":
         group, faults = bind(node, GroupDocument)

@@ -1,7 +1,7 @@
 """Declares schemas, and checks values against their annotations.
 
-msgspec stops at the first error, and pydantic's import would double a plugin's start-up time. Findings have the form of
-pydantic's errors, so that specs and the API's requests share their messages.
+It reports all errors, whereas msgspec stops at the first. Findings have the form of pydantic's errors, so that specs
+and the API's requests share their messages.
 """
 
 import math

@@ -1,6 +1,6 @@
 """Writes a stack as JSON. A request carries the content of its configs and secrets; the stored text does not.
 
-The command line imports this module. The schema that reads the text is slow to import, and is in `stack_schema.py`.
+`stack_schema.py` reads the text.
 """
 
 import base64

@@ -12,6 +12,7 @@ import re
 import types
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from difflib import get_close_matches
 from functools import cache
 from typing import Annotated, TypeVar, Union, get_args, get_origin
 
@@ -521,8 +522,6 @@ def _suggested_field(aliases: Mapping[str, str], written: str) -> str:
     for name in aliases.values():
         if bare in _SYNONYMS.get(name, ()):
             return name
-    from difflib import get_close_matches  # noqa: PLC0415 - slow to import
-
     close = get_close_matches(written.casefold(), aliases, 1, SIMILARITY_MIN)
     return aliases[close[0]] if close else ""
 

@@ -4,14 +4,12 @@ import asyncio
 import ssl
 from functools import lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.parse import unquote, urlsplit
+
+import aiohttp
 
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError, UnavailableError
 from skep.specs.endpoints import shown_url
-
-if TYPE_CHECKING:
-    import aiohttp
 
 # --- TLS trust
 
@@ -85,8 +83,6 @@ class UrlFetch:
             raise NotFoundError(f"could not read {url}: {error.strerror}") from error
 
     async def _http(self, url: str) -> bytes:
-        import aiohttp  # noqa: PLC0415 - slow to import
-
         shown = shown_url(url)
         timeout = aiohttp.ClientTimeout(total=self._timeout_s)
         try:
@@ -130,7 +126,7 @@ class TooLongError(ValueError):
     """A response exceeds its size limit."""
 
 
-async def read_within(response: "aiohttp.ClientResponse", bytes_max: int) -> bytearray:
+async def read_within(response: aiohttp.ClientResponse, bytes_max: int) -> bytearray:
     """Reads the whole body. If it exceeds `bytes_max`, closes the connection and raises TooLongError."""
     body = bytearray()
     async for piece in response.content.iter_any():
@@ -141,7 +137,7 @@ async def read_within(response: "aiohttp.ClientResponse", bytes_max: int) -> byt
     return body
 
 
-async def read_start(response: "aiohttp.ClientResponse", bytes_max: int) -> bytes:
+async def read_start(response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
     """Reads at most `bytes_max` bytes of the body, and closes the connection if there are more."""
     body = bytearray()
     async for piece in response.content.iter_any():

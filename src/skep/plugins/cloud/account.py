@@ -1,6 +1,6 @@
 """A cloud account: runs libcloud calls in a small thread pool, waits out rate limits and translates errors.
 
-libcloud is imported by an account's first call, because it is optional and slow to load.
+libcloud is imported by an account's first call, because it is optional.
 """
 
 import asyncio

@@ -20,6 +20,7 @@ from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.json import Json, RawJson
 from skep.plugins.file import compact_properties
 from skep.plugins.registry import numbered_name
+from skep.plugins.templates import render
 from skep.specs.go_json import go_string
 from skep.system.files import try_lock, write_atomically
 
@@ -126,8 +127,6 @@ def vagrantfile(machine: Machine, logical_id: str | None, tags: Mapping[str, str
         "Tags": dict(tags),
         "ruby": ruby,
     }
-    from skep.plugins.templates import render  # noqa: PLC0415 - slow to import
-
     return render(template.text, template.name, values)
 
 

@@ -14,6 +14,7 @@ from skep.specs.compose import scalars
 from skep.specs.compose.bodies import omit_empty, renamed
 from skep.specs.compose.report import VALUES, Place, Report
 from skep.specs.compose.shapes import Section
+from skep.specs.stack_service import workload_of
 
 VALIDATION_COST = 20
 """Validating a workload field takes about as long as reading this many values."""
@@ -121,8 +122,6 @@ def _simple_fields(service: Section, report: Report) -> Iterator[tuple[str, Json
 
 def _is_valid(field: str, value: Json, place: Place, report: Report) -> bool:
     """Whether the server accepts this field."""
-    from skep.specs.stack_service import workload_of  # noqa: PLC0415 - slow to import, and most stacks do not need it
-
     report.count(VALUES, VALIDATION_COST * (len(value) if isinstance(value, list) else 1), place)
     try:
         workload_of(StackService("service", {}, engine_only={field: value}), "stack", "")

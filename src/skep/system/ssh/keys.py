@@ -3,6 +3,9 @@
 from collections.abc import Collection
 from functools import cached_property
 
+from cryptography.hazmat.primitives import serialization as forms
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
 from skep.ports import Store
 
 HOST_KEYS = "hostkey/"
@@ -18,9 +21,6 @@ class MachineKeys:
 
     @cached_property
     def _pair(self) -> tuple[bytes, bytes]:
-        from cryptography.hazmat.primitives import serialization as forms  # noqa: PLC0415 - slow to import
-        from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey  # noqa: PLC0415
-
         key = Ed25519PrivateKey.from_private_bytes(self._seed)
         return (
             key.private_bytes(forms.Encoding.PEM, forms.PrivateFormat.OpenSSH, forms.NoEncryption()),
