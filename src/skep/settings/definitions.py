@@ -385,19 +385,23 @@ class Settings:
 
 _PAGE: Final = """# Settings
 
-`skep serve` reads each setting from the first of these sources that has it: flag, environment variable, settings file,
-default. An empty variable counts as unset.
+Put the settings of `skep serve` into `skep.toml` in the state directory (STATE), and validate them with
+`skep config check`:
 
-The settings file is `STATE/skep.toml`, where STATE is the state directory. `--config` selects another file. Its keys
-are the names in [the table below](#all-settings), for example `resync_s = 60`. `state_dir` and `config` cannot be set
-in the file. Relative paths of TLS files and of the store start at the file's directory.
+    resync_s = 60
 
-If any setting is unknown or invalid, the server reports all errors and does not start. `skep config check` validates
-the settings without starting a server.
+    [clusters.prod]
+    endpoints = ["ssh://root@manager-1", "ssh://root@manager-2"]
+
+[Each setting](#all-settings) also has a flag and a variable. A flag overrides the variable, which overrides the file.
+An empty variable counts as unset. The server does not start if any setting is unknown or invalid.
+
+`state_dir` and `config` cannot be set in the file. Relative paths of TLS files and of the store start at the file's
+directory.
 
 ## Clusters of engines
 
-A cluster is one or more Docker Engines, or the managers of one Swarm. skep detects the kind. In the file:
+A cluster is one or more Docker Engines, or the managers of one Swarm. skep detects the kind. With TLS:
 
     [clusters.prod]
     endpoints = ["tcp://10.0.0.1:2376", "tcp://10.0.0.2:2376"]
@@ -407,8 +411,8 @@ A cluster is one or more Docker Engines, or the managers of one Swarm. skep dete
     # tlskey = "key.pem"
 
 The same as flags: `--cluster prod=tcp://10.0.0.1:2376,tcp://10.0.0.2:2376 --cluster-tls prod=certs`.
-Repeat the flags for more clusters. In the environment variables, separate clusters with spaces. Clusters from all
-sources are merged by name: a flag overrides the environment, which overrides the file. The same applies to TLS files.
+Repeat the flags for more clusters. In the environment variables, separate clusters with spaces. Clusters and their
+TLS files from all sources are merged by name.
 
 | Engine | Support |
 |---|---|
@@ -442,8 +446,8 @@ machines of its own groups. For all other nodes, set a template:
     endpoints = ["ssh://root@manager-1"]
     node_endpoint = "ssh://root@{address}"
 
-The same as a flag: `--node-endpoint 'prod=ssh://root@{address}'`. For a Swarm that skep formed, omit `endpoints`.
-The template then replaces [skep's own SSH login](instance-plugins.md#how-skep-reaches-machines), also for the managers.
+For a Swarm that skep formed, omit `endpoints`. The template then replaces
+[skep's own SSH login](instance-plugins.md#how-skep-reaches-machines), also for the managers.
 
 The template can be any kind of endpoint, and uses the cluster's TLS files. `{address}` is the node's IP address in the
 Swarm, and `{hostname}` is its name in `docker node ls`. skep rejects values that are not a plain address or host name.
@@ -456,13 +460,7 @@ system, turn that off:
     [clusters.prod]
     shared_volumes = true
 
-The same as a flag: `--shared-volumes prod=true`. For a Swarm that skep formed, omit `endpoints`. skep then removes the
-pins of the services that it manages. That restarts no container.
-
-## Over TLS
-
-To serve the API over TLS, set all of `tls_listen`, `tls_cert`, `tls_key` and `tls_client_ca`. The client's
-[role](certificates.md#roles) decides its permissions. Renewed files apply to new connections without a restart.
+skep then removes the pins of the services that it manages, which restarts no container.
 
 ## All settings
 
