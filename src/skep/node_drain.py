@@ -26,6 +26,7 @@ from skep.model.service_drain import (
 )
 from skep.model.service_update import disturbs_others, may_disturb
 from skep.model.state import Phase
+from skep.model.swarm_errors import is_unplaced
 from skep.ports import Advance, Clock, Clusters, Engine
 from skep.service_updates import send_update
 from skep.system.logs import log
@@ -45,8 +46,6 @@ STARTING_S = 30.0
 """How long to wait for starting replicas. A replica in a crash loop is always starting."""
 
 _STARTING = frozenset({"assigned", "accepted", "preparing", "ready", "starting"})
-
-_NO_NODE = "no suitable node"
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -92,7 +91,7 @@ async def pending_replicas(manager: Engine, slots: frozenset[Slot]) -> PendingRe
 
 
 def _is_unplaceable(tasks: Iterable[Task]) -> bool:
-    return any(task.state == "pending" and _NO_NODE in task.error for task in tasks)
+    return any(task.state == "pending" and is_unplaced(task.error) for task in tasks)
 
 
 def _replaces(task: Task, old: Task, service: Service) -> bool:

@@ -39,6 +39,7 @@ from skep.model.errors import (
 )
 from skep.model.json import JsonObject
 from skep.model.phrases import failed_on
+from skep.model.swarm_errors import MANAGER_FAULTS
 from skep.model.text_cache import recent
 from skep.specs.hidden_values import HiddenValues, values_of_service
 
@@ -889,12 +890,10 @@ _CONFLICTS = (
     "has active endpoints",  # 403: a network that containers are still on
 )
 _UNAVAILABLE = (
-    "does not have a leader",
-    "not a swarm manager",
+    *MANAGER_FAULTS,
     "deadline exceeded",
     "DeadlineExceeded",
     "code = Unavailable",
-    "needs to be unlocked",
     "cannot connect to the docker daemon",
 )
 _REFUSALS = (

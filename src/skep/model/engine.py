@@ -131,7 +131,8 @@ LIVE = frozenset({"running", "ready"})
 @dataclass(frozen=True, slots=True)
 class Task:
     """A task of a service, in its current state since `since_s`. `ports` are host-mode (published, target) pairs.
-    `template` and `placement` are the service's hashes from when the task was created."""
+    `template` and `placement` are the service's hashes from when the task was created. `oom_killed` is not in a
+    manager's listing: the controller asks the task's node."""
 
     id: str
     service_id: str
@@ -151,6 +152,7 @@ class Task:
     reserved: Compute = NO_COMPUTE
     job_iteration: int | None = None
     image: str = ""
+    oom_killed: bool = False
 
     @property
     def runs(self) -> bool:

@@ -1,7 +1,7 @@
 """Plans, actions and notes. Dry runs, execution and messages all use the same plan."""
 
 from dataclasses import dataclass
-from enum import StrEnum
+from enum import Enum, StrEnum, auto
 
 from skep.model.spec import Key
 
@@ -96,6 +96,19 @@ class NoteKind(StrEnum):
     PROGRESS_DEADLINE_EXCEEDED = "ProgressDeadlineExceeded"
 
 
+class Cause(Enum):
+    """The causes of a crash loop that its output does not explain, and of a failed pull that no registry mends."""
+
+    NOT_STARTED = auto()
+    OUT_OF_MEMORY = auto()
+    UNLISTED_IMAGE = auto()
+    """This host has the image, but the groups do not copy it."""
+    UNBUILT_IMAGE = auto()
+    """The groups list the image, but this host lacks it."""
+    LOST_BUILD = auto()
+    """The service is pinned to a build that the node lacks."""
+
+
 @dataclass(frozen=True, slots=True)
 class Note:
     """Work left undone. `subject` is a member, slot or source, or empty for the whole object. `detail` is for users.
@@ -107,6 +120,7 @@ class Note:
     subject: str = ""
     detail: str = ""
     retry_s: float = 0.0
+    cause: Cause | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from typing import Literal
 from skep.model.images import unaliased
 from skep.model.lookups import Unresolved
 from skep.model.nodes import MachineNode
-from skep.model.plan import ActionKind, HostChange, NoteKind, Reason
+from skep.model.plan import ActionKind, Cause, HostChange, NoteKind, Reason
 from skep.model.spec import Key
 
 EVERYTHING = "every source"
@@ -75,7 +75,7 @@ class Member:
     running, wanted, updated: replicas that are available, desired, and up to date. A machine is one of one.
     foreign: not created by skep, and listed only for adoption.
     completed, failed: a job's successful containers, and replicas that have used up their attempts.
-    trouble: the kind of its tasks' errors.
+    trouble, cause: the kind of its tasks' errors, and their cause if it is known.
     votes: a dead manager counts towards the quorum until it is removed from Raft.
     canary: set while a release has yet to pass its canary; "started" once that canary exists.
     node: a machine's Swarm node as last seen, if any.
@@ -120,6 +120,7 @@ class Member:
     finished: bool = False
     spec_ms: int = 0
     volumes: tuple[str, ...] = ()
+    cause: Cause | None = None
 
     @property
     def healthy(self) -> bool:

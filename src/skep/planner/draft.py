@@ -4,7 +4,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from functools import cached_property
 
-from skep.model.plan import REMOVALS, Action, ActionKind, Note, NoteKind, Reason
+from skep.model.plan import REMOVALS, Action, ActionKind, Cause, Note, NoteKind, Reason
 from skep.model.state import Failure, Life, Member, Role
 from skep.planner import members, placement, quorum
 from skep.planner.data_holds import holds_data
@@ -101,8 +101,10 @@ class Draft:
         """The notes, without duplicates."""
         return tuple(self._notes)
 
-    def note(self, kind: NoteKind, subject: str = "", detail: str = "", retry_s: float = 0.0) -> None:
-        self._notes[Note(kind, subject, detail, retry_s)] = None
+    def note(
+        self, kind: NoteKind, subject: str = "", detail: str = "", retry_s: float = 0.0, cause: Cause | None = None
+    ) -> None:
+        self._notes[Note(kind, subject, detail, retry_s, cause)] = None
 
     def note_hold(self) -> None:
         """Note why creation is blocked: a permanent refusal or a temporary hold."""

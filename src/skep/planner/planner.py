@@ -82,7 +82,7 @@ def _update_in_place(draft: Draft) -> None:
             kind = NoteKind.JOB_FAILED if desired.once else NoteKind.RETRIES_EXHAUSTED
             draft.note(kind, detail=member.detail)
         elif member.trouble is not None and not (member.healthy and member.well_s >= LASTING_MAX_S):
-            draft.note(member.trouble, detail=member.detail)
+            draft.note(member.trouble, detail=member.detail, cause=member.cause)
         if member.foreign:
             _adopt(draft, member)
         elif _refused_by_cluster(draft.census, member):

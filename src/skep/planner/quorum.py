@@ -1,6 +1,7 @@
 """Allows one change to a Swarm's managers at a time, and only if the quorum survives (semantics.md 4.1, 4.2)."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from skep.model.plan import REMOVALS, Action, ActionKind, Note, NoteKind, Reason
 from skep.model.state import Member
@@ -39,20 +40,26 @@ def may_remove_reachable(reachable: int, members: int, target: int, *, overridde
 
 def refusal(census: Census, drafted: Sequence[Action], action: Action) -> Note | None:
     """The reason why this action on managers may not join the `drafted` ones; None if it may."""
-    why = _why_not(census, drafted, action)
-    kind = NoteKind.ROLL_REFUSED if why.endswith(_NO_SPARE) else NoteKind.WAITING_FOR_QUORUM
-    return Note(kind, action.member or action.slot or "", why) if why else None
-
-
-def _why_not(census: Census, drafted: Sequence[Action], action: Action) -> str:
     desired = census.desired
     if not desired.formed or desired.removed or action.kind not in CHANGES:
-        return ""
+        return None
+    if why := _other_change(census, drafted):
+        note = _waiting(why)
+    elif action.kind is ActionKind.CREATE:
+        note = _waiting(_creation_refusal(census))
+    else:
+        note = _removal_refusal(census, action, census.by_id[action.member])
+    return replace(note, subject=action.member or action.slot or "") if note else None
+
+
+def _waiting(why: str) -> Note | None:
+    return Note(NoteKind.WAITING_FOR_QUORUM, detail=why) if why else None
+
+
+def _other_change(census: Census, drafted: Sequence[Action]) -> str:
     if any(e.kind in CHANGES for e in census.ledger.entries) or any(a.kind in CHANGES for a in drafted):
         return "another manager change is under way"  # N2
-    if action.kind is ActionKind.CREATE:
-        return _creation_refusal(census)
-    return _removal_refusal(census, action, census.by_id[action.member])
+    return ""
 
 
 def _creation_refusal(census: Census) -> str:
@@ -63,20 +70,20 @@ def _creation_refusal(census: Census) -> str:
     return f"waiting for {', '.join(missing)} to be reachable" if missing else ""
 
 
-def _removal_refusal(census: Census, action: Action, member: Member) -> str:
+def _removal_refusal(census: Census, action: Action, member: Member) -> Note | None:
     desired = census.desired
     members = [m for m in (*census.staying, *census.gone) if m.votes or m is member]
     reachable = sum(m.healthy for m in members)
+    too_few = f"only {reachable} of {len(members)} managers are reachable"
     if not member.healthy:
         if len(members) == 1:
-            return _ONLY_ONE
-        if not member.votes or may_remove_unreachable(reachable, len(members)):
-            return ""
-        return f"only {reachable} of {len(members)} managers are reachable"
+            return _waiting(_ONLY_ONE)
+        return _waiting(too_few) if member.votes and not may_remove_unreachable(reachable, len(members)) else None
     target = desired.size if action.reason is Reason.SURPLUS else len(members)
     overridden = desired.max_unavailable > 0
     if may_remove_reachable(reachable, len(members), target, overridden=overridden):
-        return ""
+        return None
     if reachable < len(members):
-        return f"only {reachable} of {len(members)} managers are reachable"
-    return _ONLY_ONE if len(members) == 1 else f"removing one of {len(members)} managers {_NO_SPARE}"
+        return _waiting(too_few)
+    no_spare = Note(NoteKind.ROLL_REFUSED, detail=f"removing one of {len(members)} managers {_NO_SPARE}")
+    return _waiting(_ONLY_ONE) if len(members) == 1 else no_spare

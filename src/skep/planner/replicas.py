@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 from itertools import count, islice
 
-from skep.model.plan import REMOVALS, ActionKind, NoteKind, Reason
+from skep.model.phrases import OUT_OF_MEMORY
+from skep.model.plan import REMOVALS, ActionKind, Cause, NoteKind, Reason
 from skep.planner import members
 from skep.planner.draft import Draft
 from skep.planner.members import (
@@ -131,7 +132,8 @@ def note_problems(draft: Draft) -> None:
             kind = NoteKind.JOB_FAILED if census.desired.once else NoteKind.RETRIES_EXHAUSTED
             draft.note(kind, failure.subject, failure.message)
         elif failure.count >= CRASH_LOOP_ENDS:
-            draft.note(NoteKind.CRASH_LOOPING, failure.subject, failure.message)
+            cause = Cause.OUT_OF_MEMORY if OUT_OF_MEMORY in failure.message else None
+            draft.note(NoteKind.CRASH_LOOPING, failure.subject, failure.message, cause=cause)
     _note_failed_pulls(draft)
     if census.observed.partitioned:
         silent = ", ".join(sorted(census.observed.silent))

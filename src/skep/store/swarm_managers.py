@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 from skep.model.errors import NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError
+from skep.model.swarm_errors import MANAGER_FAULTS
 from skep.ports import Engine
 
 T = TypeVar("T")
@@ -14,12 +15,6 @@ TIMEOUT_S = 5.0
 
 NEXT_MANAGER_S = 0.5
 """The time after which a read also goes to the next manager."""
-
-_ADVICE = {
-    "not a swarm manager": "is not a Swarm manager",
-    "does not have a leader": "has no quorum: more than half of the Swarm's managers must be online",
-    "needs to be unlocked": "is locked: run `docker swarm unlock` there",
-}
 
 
 class Managers:
@@ -97,4 +92,4 @@ def _summary(failures: dict[str, SkepError]) -> UnavailableError:
 def _reason(endpoint: str, error: SkepError) -> str:
     if isinstance(error, NotFoundError):
         return f"{endpoint} does not have it (a new store is created only if all managers in the settings say so)"
-    return next((f"{endpoint} {say}" for text, say in _ADVICE.items() if text in str(error)), str(error))
+    return next((f"{endpoint} {say}" for text, say in MANAGER_FAULTS.items() if text in str(error)), str(error))

@@ -11,8 +11,7 @@ import pytest
 
 from skep.model.nodes import Drain
 from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary
-from skep.model.phrases import NOT_STARTED, OUT_OF_MEMORY
-from skep.model.plan import Note, NoteKind
+from skep.model.plan import Cause, Note, NoteKind
 from skep.model.state import Condition, ConditionType, Life
 from skep.model.views import KeyView
 from skep.planner.explain.object_problems import RULES, SIDE_RULES, ObjectFacts, Shortfall, Step, object_problems
@@ -213,9 +212,8 @@ def test_an_outage_explains_its_managers_groups_and_services() -> None:
     assert [(p.next, p.nodes) for p in causes.problems()] == [("n1: skep restarts it", ("n1",))]
 
 
-@pytest.mark.parametrize("error", [NOT_STARTED(why="invalid mount config"), f"exited with code 137: {OUT_OF_MEMORY}"])
-def test_a_crash_loop_with_a_known_cause_does_not_point_to_the_output(error: str) -> None:
-    loop = Condition(ConditionType.CRASH_LOOPING, True, "CrashLooping", error, NOW_S)
-    [problem] = object_problems(ObjectFacts(replace(WEB, conditions=(loop,))))
+@pytest.mark.parametrize("cause", [Cause.NOT_STARTED, Cause.OUT_OF_MEMORY])
+def test_a_crash_loop_with_a_known_cause_does_not_point_to_the_output(cause: Cause) -> None:
+    [problem] = object_problems(ObjectFacts(view("CrashLooping"), (Note(NoteKind.CRASH_LOOPING, cause=cause),)))
     assert (problem.reason, problem.command) == ("CrashLooping", "skep workload describe web")
     assert "output" not in problem.advice

@@ -206,6 +206,11 @@ def instance_spec(spec: GroupSpec, entry: Entry, spec_ms: int = 0) -> InstanceSp
     return InstanceSpec(spec.instance.properties, tags, logical_id=entry.slot)
 
 
+def image_drift(image: str) -> str:
+    """The entry in `Member.drift` of a machine that lacks the current build of a listed image."""
+    return f"image {image}"
+
+
 def member(
     description: InstanceDescription, health: MemberHealth, drift: tuple[str, ...], source: str, made: str | None = None
 ) -> Member:

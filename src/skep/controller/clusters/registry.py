@@ -231,8 +231,7 @@ class ClusterRegistry:
         good, why = await (round.once((state.name, "manager"), ask) if round else ask())
         if not good:
             self._last_good.pop(state.name, None)
-            hint = f". If most of them are gone for good: skep recover {state.name}" if NO_LEADER in why else ""
-            raise NotReadyError(f"no manager of cluster {state.name} responds with a quorum{why}{hint}")
+            raise NotReadyError(f"no manager of cluster {state.name} responds with a quorum{why}")
         self._last_good[state.name] = (good, self._clock.monotonic_s())
         return self._engines.engine(good)
 
@@ -259,7 +258,9 @@ class ClusterRegistry:
         silent = [endpoint for task, endpoint in asked.items() if not task.done()]
         self._patience_s[state.name] = min(2 * limit_s, PATIENCE_MAX_S) if silent and not good else PATIENCE_S
         told = sorted(f"{names[e]} {t.result() if t.done() else 'has not responded yet'}" for t, e in asked.items())
-        return good, f": {', '.join(told)}" if told else ""
+        lacks_leader = any(task.done() and task.result() == NO_LEADER for task in asked)
+        hint = f". If most of them are gone for good: skep recover {state.name}" if lacks_leader else ""
+        return good, f": {', '.join(told)}{hint}" if told else ""
 
     def trust(self, name: str, endpoint: str) -> None:
         """Use this manager without a probe: it has just reported a quorum."""

@@ -641,7 +641,7 @@ class GroupActuator:
                 outdated = await plugin.outdated_images(description.id, group.spec.images)
         except (TimeoutError, UnavailableError):
             return None
-        return tuple(f"image {image}" for image in outdated)
+        return tuple(map(machine_identity.image_drift, outdated))
 
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
         """Boot the machine while its cluster forms, load its images, then join it to the cluster.

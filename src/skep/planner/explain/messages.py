@@ -13,13 +13,12 @@ from skep.model.phrases import (
     FIX_RELEASE,
     HELD,
     NEXT_TRY,
-    NOT_STARTED,
     UNCOUNTED,
     UNREADABLE,
     with_advice,
     without_engine,
 )
-from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan, Reason
+from skep.model.plan import Action, ActionKind, Cause, HostChange, Note, NoteKind, Plan, Reason
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.state import ConditionType, Entry, Failure, Phase, Record
 from skep.model.views import FieldView
@@ -71,11 +70,6 @@ REMOVING = "Removing"
 
 DEPLOYED_ELSEWHERE = "DeployedElsewhere"
 """The reason of the Progressing condition after another tool has deployed a stack's service."""
-
-UNLISTED_IMAGE = "this host has the image"
-UNBUILT_IMAGE = "Images lists the image, but this host lacks it"
-LOST_BUILD = "the service is pinned to a build that the node lacks"
-"""Causes of a failed pull that no registry mends."""
 
 _TOO_FEW = "the group is below its desired size"
 """Reason.MISSING for a machine without a logical ID."""
@@ -208,7 +202,7 @@ def explain_note(note: Note, name: str = "", stack: str = "") -> str:
     """Describe a note. `name` is the workload's name, which prefixes replica numbers: `web.2`."""
     if note.kind is NoteKind.IMAGE_PULL_FAILED and note.subject and FAILED_CALL.read(note.detail):
         return of_source(note.subject, note.detail)
-    if note.kind is NoteKind.CRASH_LOOPING and NOT_STARTED.read(note.detail):
+    if note.kind is NoteKind.CRASH_LOOPING and note.cause is Cause.NOT_STARTED:
         return note.detail
     subject = f"{name}.{note.subject}" if name and note.subject and note.kind in _OF_NUMBERS else note.subject
     text = _STACK_RELEASE_FAILED if stack and note.kind is NoteKind.REVISION_FAILED else _NOTES[note.kind]

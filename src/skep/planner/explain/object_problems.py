@@ -10,12 +10,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from skep.model.overview import Attention, ProblemView
-from skep.model.phrases import LIVES_ELSEWHERE, NOT_STARTED, OUT_OF_MEMORY
-from skep.model.plan import Note
+from skep.model.phrases import LIVES_ELSEWHERE
+from skep.model.plan import Cause, Note
 from skep.model.spec import Kind
 from skep.model.state import Condition, ConditionType, VolumeTrouble
 from skep.model.views import KeyView
-from skep.planner.explain.messages import LOST_BUILD, UNBUILT_IMAGE, UNLISTED_IMAGE
 from skep.planner.members import LASTING_MAX_S
 
 AT_ONCE, NEVER = 0.0, math.inf
@@ -204,19 +203,19 @@ _CRASHING_RELEASE = Rule(
 """Replaces the rule for CrashLooping if the newest release is the likely cause."""
 
 _CRASH_CAUSES = {
-    NOT_STARTED(why=""): Rule(AT_ONCE, "containers cannot be started", "Fix the error in the spec or on the nodes."),
-    OUT_OF_MEMORY: Rule(
+    Cause.NOT_STARTED: Rule(AT_ONCE, "containers cannot be started", "Fix the error in the spec or on the nodes."),
+    Cause.OUT_OF_MEMORY: Rule(
         AT_ONCE, "containers run out of memory", "Raise Resources.Limits.Memory, or free memory on the nodes."
     ),
 }
-"""Replace the rule for CrashLooping if its error has this text. The containers' output does not explain these."""
+"""Replace the rule for CrashLooping. The containers' output does not explain these."""
 
 _PULL_ADVICE = {
-    UNLISTED_IMAGE: "Add the image to Images of the groups, or push it.",
-    UNBUILT_IMAGE: "Build or pull the image on this host.",
-    LOST_BUILD: "Run `skep apply --resolve` with the workload's file.",
+    Cause.UNLISTED_IMAGE: "Add the image to Images of the groups, or push it.",
+    Cause.UNBUILT_IMAGE: "Build or pull the image on this host.",
+    Cause.LOST_BUILD: "Run `skep apply --resolve` with the workload's file.",
 }
-"""Replaces the advice for ImagePullFailed if its error has this text."""
+"""Replaces the advice for ImagePullFailed."""
 
 ELSEWHERE = Rule(
     AT_ONCE,
@@ -333,19 +332,18 @@ def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
 def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule:
     if reason == "Held" and LIVES_ELSEWHERE.find(stated[reason].message):
         return ELSEWHERE
-    if reason == "ImagePullFailed":
-        advice = (advice for text, advice in _PULL_ADVICE.items() if text in stated[reason].message)
-        return replace(RULES[reason], advice=next(advice, RULES[reason].advice))
+    cause = next((note.cause for note in facts.notes if note.kind == reason), None)
+    if reason == "ImagePullFailed" and cause in _PULL_ADVICE:
+        return replace(RULES[reason], advice=_PULL_ADVICE[cause])
     if reason == "HoldsData" and facts.has_sick_holder:
         return replace(RULES[reason], advice="To keep the data, repair the machine.")
     if reason == "CrashLooping":
-        return _crash_rule(facts.release, stated[reason])
+        return _crash_rule(facts.release, stated[reason], _CRASH_CAUSES.get(cause) if cause else None)
     return _DEPLOY_AGAIN if reason == "DeployFailed" and "ObjectMissing" in stated else RULES[reason]
 
 
-def _crash_rule(release: Release | None, loop: Condition) -> Rule:
+def _crash_rule(release: Release | None, loop: Condition, known: Rule | None) -> Rule:
     """A release is blamed for a crash loop that began during its rollout, or soon after it was applied."""
-    known = next((rule for text, rule in _CRASH_CAUSES.items() if text in loop.message), None)
     if release and 0 <= loop.since_s - release.at_s < (WAITING_S if release.complete else NEVER):
         if known is None:
             return _CRASHING_RELEASE

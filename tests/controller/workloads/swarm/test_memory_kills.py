@@ -55,8 +55,10 @@ async def test_a_node_is_asked_once_why_a_task_was_killed(oom_killed: bool | Non
     async def engine_of(cluster: str, node: Node) -> Engine:
         return cast("Engine", engine)
 
-    kills, crashed = MemoryKills(engine_of), replace(KILLED, id="t2", error="task: non-zero exit (1)")
+    kills = MemoryKills(engine_of)
+    sick = replace(KILLED, id="t2", error=f"{KILLED.error}: dockerexec: unhealthy container")
     for _ in range(2):
-        tasks = await kills.explained("prod", cast("Engine", engine), [KILLED, crashed], limited=limited)
-        assert [task.error for task in tasks] == [KILLED.error + added, crashed.error]
+        tasks = await kills.explained("prod", cast("Engine", engine), [KILLED, sick], limited=limited)
+        assert [task.error for task in tasks] == [KILLED.error + added, sick.error]
+        assert [task.oom_killed for task in tasks] == [bool(oom_killed), False]
     assert engine.inspections == 1

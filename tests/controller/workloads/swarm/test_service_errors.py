@@ -8,6 +8,7 @@ import pytest
 from skep.controller.workloads.swarm.status import Trouble, counted, trouble_of
 from skep.model.engine import Service, Task
 from skep.model.phrases import NOT_STARTED
+from skep.model.plan import Cause
 from skep.model.plan import NoteKind as N
 from skep.model.spec import WorkloadSpec
 
@@ -85,6 +86,20 @@ def test_what_befalls_most_replicas_is_told(
 def test_the_error_of_a_pull_is_not_a_crash(error: str) -> None:
     tasks = [task("rejected", error)] * 3
     assert trouble_of({(1, ""): tasks}, NOW_S, WINDOW_S) == Trouble(N.IMAGE_PULL_FAILED, error)
+
+
+@pytest.mark.parametrize(
+    ("crash", "cause"),
+    [
+        (task("rejected", NO_PATH), Cause.NOT_STARTED),
+        (task("failed", NO_LOG), Cause.NOT_STARTED),
+        (replace(ENDED, oom_killed=True), Cause.OUT_OF_MEMORY),
+        (ENDED, None),
+    ],
+)
+def test_a_crash_loop_carries_its_cause(crash: Task, cause: Cause | None) -> None:
+    found = trouble_of({(1, ""): [crash] * 2}, NOW_S, WINDOW_S)
+    assert (found.kind, found.cause) == (N.CRASH_LOOPING, cause)
 
 
 DIED, BRIEF = task("failed", KILLED), replace(task("failed", EXIT, 200), created_s=NOW_S - 210)

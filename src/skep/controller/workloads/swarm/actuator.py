@@ -14,7 +14,7 @@ from skep.controller.workloads.swarm import canary as service_canary
 from skep.controller.workloads.swarm import completions as service_completions
 from skep.controller.workloads.swarm import status as service_status
 from skep.controller.workloads.swarm import undo as service_undo
-from skep.controller.workloads.swarm.status import TaskCounts, kind_of
+from skep.controller.workloads.swarm.status import TaskCounts
 from skep.controller.workloads.swarm.undo import SERVED_LABEL
 from skep.controller.workloads.swarm.workload import SLOT, Workload, with_platforms
 from skep.model.engine import Service, Task
@@ -31,14 +31,14 @@ from skep.model.errors import (
 from skep.model.images import ALIAS_PREFIX, is_id
 from skep.model.json import JsonObject, object_at, value_at
 from skep.model.phrases import NAME_CONFLICT
-from skep.model.plan import NoteKind, Reason
+from skep.model.plan import Cause, NoteKind, Reason
 from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, nodes_left, returned
 from skep.model.service_update import LOGIN_LABEL, Login, replaces_tasks, wants_renewal
 from skep.model.spec import Key
 from skep.model.spec_time import spec_ms_of
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Member, Observed, Phase
+from skep.model.swarm_errors import is_failed_pull
 from skep.model.volumes import is_single, local_volumes, pins_of, volumes_on, with_pins
-from skep.planner.explain.messages import LOST_BUILD
 from skep.planner.render import left_fields, service_spec, stack_service
 from skep.planner.render.service_spec import (
     DOUBLED,
@@ -57,6 +57,11 @@ from skep.service_updates import send_update
 
 DOUBLED_S = 10.0
 """How long a replica may have two tasks before skep intervenes. A start-first update has two briefly."""
+
+_LOST_BUILD = (
+    "the service is pinned to a build that the node lacks: if the tag {image} has moved, `skep apply --resolve` "
+    "releases its new build"
+)
 
 
 class Timers:
@@ -167,16 +172,17 @@ class ServiceActuator:
         if member.trouble is not NoteKind.IMAGE_PULL_FAILED or workload.group_images is None:
             return member
         images, cluster, image = workload.group_images, workload.cluster, workload.spec.image
-        advice = [await images.pull_advice(cluster, image)]
+        cause, first = await images.pull_advice(cluster, image)
         references = {service_spec.image_of(spec) for spec in workload.rendered.values()}
-        if any(map(is_id, references)) and not (is_id(image) or workload.spec.stack or any(advice)):
-            advice.append(f"{LOST_BUILD}: if the tag {image} has moved, `skep apply --resolve` releases its new build")
+        if any(map(is_id, references)) and not (is_id(image) or workload.spec.stack or cause):
+            cause, first = Cause.LOST_BUILD, _LOST_BUILD.format(image=image)
+        advice = [first]
         if any(reference.startswith(ALIAS_PREFIX) for reference in references):
             with contextlib.suppress(SkepError):
                 if workload.engine and not await images.reaches_all(cluster, image, workload.engine):
                     how = "deploy the stack again" if workload.spec.stack else "apply with --resolve"
                     advice.append(f"some nodes get no copy from this host: to use a registry, {how}")
-        return replace(member, detail="; ".join(filter(None, [member.detail, *advice])))
+        return replace(member, detail="; ".join(filter(None, [member.detail, *advice])), cause=cause)
 
     async def _observe_on_any_manager(self, desired: Desired) -> Observed:
         workload = self._workload
@@ -371,6 +377,7 @@ class ServiceActuator:
             failed=counted.failed,
             detail=counted.trouble.text or (found.update_message if undone else ""),
             trouble=counted.trouble.kind,
+            cause=counted.trouble.cause,
             crash=counted.crash,
             recovered=counted.trouble.is_over,
         )
@@ -688,7 +695,7 @@ def _as_undone(member: Member, why: str, fingerprint: str) -> Member:
         drift=() if member.fingerprint == fingerprint else restarting,
         updated=0,
         detail=why,
-        trouble=kind_of(why),
+        trouble=NoteKind.IMAGE_PULL_FAILED if is_failed_pull(why) else None,
     )
 
 

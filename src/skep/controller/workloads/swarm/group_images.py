@@ -11,14 +11,17 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import SkepError
 from skep.model.images import alias, is_id, is_of_tag, same_image
 from skep.model.nodes import GROUP_LABEL
+from skep.model.plan import Cause
 from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
 from skep.model.state import Life, Record
-from skep.planner.explain.messages import UNBUILT_IMAGE, UNLISTED_IMAGE
 from skep.ports import Engine, HoldsImages, Plugins, can
 from skep.store.documents import spec_of
 
 PATIENCE_S = 5.0
 """How long a machine may take to list its images."""
+
+_UNBUILT = "Images lists the image, but this host lacks it: build or pull it on this host"
+_UNLISTED = "this host has the image: to copy it to the machines, add it to Images of {groups}"
 
 
 def lists(group: GroupSpec, image: str) -> bool:
@@ -97,16 +100,17 @@ class GroupImages:
         """Whether a group of the cluster has the image in `Images`."""
         return any(lists(group, image) for group in await self._groups(cluster))
 
-    async def pull_advice(self, cluster: str, image: str) -> str:
-        """Advice for a failed pull, if groups could copy the image from this host, or are meant to."""
+    async def pull_advice(self, cluster: str, image: str) -> tuple[Cause | None, str]:
+        """The cause of a failed pull and advice, if groups could copy the image from this host, or are meant to."""
         able = [(group, copier) for group in await self._groups(cluster) if (copier := self._copier(group))]
         others = [str(group.key) for group, _ in able if not lists(group, image)]
         with suppress(SkepError):
             if able and await able[0][1].absent_images([image]):
-                return f"{UNBUILT_IMAGE}: build or pull it on this host" if len(others) < len(able) else ""
-            if others:
-                return f"{UNLISTED_IMAGE}: to copy it to the machines, add it to Images of {', '.join(others)}"
-        return ""
+                if len(others) < len(able):
+                    return Cause.UNBUILT_IMAGE, _UNBUILT
+            elif others:
+                return Cause.UNLISTED_IMAGE, _UNLISTED.format(groups=", ".join(others))
+        return None, ""
 
     async def _groups(self, cluster: str) -> list[GroupSpec]:
         documents = await self._catalog.list(Kind.GROUP)

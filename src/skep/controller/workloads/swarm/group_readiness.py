@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from skep.controller.clusters.machine_identity import image_drift
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.image_digests import has_tag_moved
@@ -94,7 +95,7 @@ class GroupReadiness:
             return False
         standing = await self._standing(document.key)
         seen = _seen_of(document, standing)
-        drifts = {f"image {listed}" for listed in spec.images if same_image(listed, image)}
+        drifts = {image_drift(listed) for listed in spec.images if same_image(listed, image)}
         is_noticed = seen is None or any(drifts.intersection(member.drift) for member in seen.observed.members)
         leaving = {e.member for e in standing.record.ledger.entries if e.kind in (ActionKind.DRAIN, ActionKind.DESTROY)}
         healthy = {member.id for member in seen.observed.members if member.healthy} if seen and pins else set()

@@ -5,9 +5,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from skep.model.engine import KILLED_CODE, Node, Task
+from skep.model.engine import Node, Task
 from skep.model.errors import SkepError
 from skep.model.phrases import OUT_OF_MEMORY
+from skep.model.swarm_errors import is_killed
 from skep.ports import Engine
 
 PATIENCE_S = 2.0
@@ -27,16 +28,15 @@ class MemoryKills:
 
     async def explained(self, cluster: str, manager: Engine, tasks: Sequence[Task], *, limited: bool) -> Sequence[Task]:
         """The tasks with the cause added to their errors. `limited`: they have a memory limit."""
-        killed = {task.id: task for task in tasks if task.error.endswith(f"exit ({KILLED_CODE})")}
+        killed = {task.id: task for task in tasks if is_killed(task.error)}
         if new := [task for id, task in killed.items() if id not in self._known]:
             nodes = {node.id: node for node in await manager.nodes()}
             found = await asyncio.gather(*(self._ask(cluster, nodes.get(task.node_id), task) for task in new))
             self._known.update(zip((task.id for task in new), found, strict=True))
-        causes = {True: OUT_OF_MEMORY, False: "", None: UNCONFIRMED if limited else ""}
-        cause_of = {id: causes[self._known.get(id)] for id in killed}
+        told = [_explained(t, self._known.get(t.id), limited=limited) if t.id in killed else t for t in tasks]
         while len(self._known) > REMEMBERED_MAX:
             del self._known[next(iter(self._known))]
-        return [replace(t, error=f"{t.error}: {cause_of[t.id]}") if cause_of.get(t.id) else t for t in tasks]
+        return told
 
     async def _ask(self, cluster: str, node: Node | None, task: Task) -> bool | None:
         """None if the node's engine is out of reach or has removed the container."""
@@ -47,3 +47,9 @@ class MemoryKills:
                 found = await (await self._engine_of(cluster, node)).container(task.container_id)
                 return found.oom_killed if found else None
         return None
+
+
+def _explained(task: Task, oom_killed: bool | None, *, limited: bool) -> Task:
+    if oom_killed:
+        return replace(task, error=f"{task.error}: {OUT_OF_MEMORY}", oom_killed=True)
+    return replace(task, error=f"{task.error}: {UNCONFIRMED}") if limited and oom_killed is None else task

@@ -370,6 +370,7 @@ class StackServiceActuator(ServiceActuator):
             failed=counts.failed,
             detail=counts.trouble.text,
             trouble=counts.trouble.kind,
+            cause=counts.trouble.cause,
             crash=counts.crash,
             recovered=counts.trouble.is_over,
         )

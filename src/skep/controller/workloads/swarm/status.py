@@ -1,7 +1,6 @@
 """Derives the status of a Swarm service from its tasks: replica counts, job results and errors."""
 
 import math
-import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -9,10 +8,19 @@ from itertools import takewhile
 
 from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.phrases import NOT_STARTED
-from skep.model.plan import NoteKind
+from skep.model.plan import Cause, NoteKind
 from skep.model.service_drain import is_halted
 from skep.model.spec import Restart, WorkloadSpec
 from skep.model.state import Crash
+from skep.model.swarm_errors import (
+    NODE_DIED_CODE,
+    blames_constraints,
+    exit_code,
+    failed_task,
+    is_failed_pull,
+    is_failed_start,
+    is_node_fault,
+)
 from skep.planner.members import LASTING_MAX_S
 from skep.planner.render.constraints import is_open, may_run
 from skep.planner.render.service_spec import has_health_check
@@ -21,23 +29,6 @@ from skep.planner.restarts import CRASH_LOOP_ENDS
 # --- Task errors
 
 FAILED = frozenset({"failed", "rejected"})
-
-_NO_IMAGE = re.compile(
-    r"No such image|pull access denied|manifest (for|unknown)|error pulling image|failed to (resolve reference|pull)"
-    r"|toomanyrequests|(^|: )(unauthorized|denied)\b|no basic auth credentials|error from registry"
-    r"|no matching manifest|no match for platform|failed to (copy: httpReadSeeker|register layer|extract layer)"
-    r"|(Get|Head) \"?https?://\S+/v2/|received unexpected HTTP status",
-    re.IGNORECASE,
-)
-"""Task errors that mean a failed pull. Engines before 29.7 report only the first; later ones pass on the cause."""
-
-_START_FAILED = "starting container failed"
-
-_DIED_WITH_NODE = "non-zero exit (255)"
-"""An engine reports this code for containers that died with it."""
-
-_NODE_FAULT = re.compile(rf"{re.escape(_DIED_WITH_NODE)}|No such container|node no longer meets constraints")
-"""Errors of tasks whose node was restarted or drained."""
 
 FULL_HISTORY = 4
 """Swarm keeps this many exits of a replica. So many are a crash loop in any case: programs can exit with 255 too."""
@@ -55,11 +46,7 @@ class Trouble:
     kind: NoteKind | None
     text: str
     is_over: bool = False
-
-
-def kind_of(text: str) -> NoteKind | None:
-    """Classify a task's error, or that of an undone release."""
-    return NoteKind.IMAGE_PULL_FAILED if _NO_IMAGE.search(text) and _START_FAILED not in text else None
+    cause: Cause | None = None
 
 
 def trouble_of(places: Mapping[tuple[int, str], Sequence[Task]], wall_s: float, window_s: float) -> Trouble:
@@ -84,7 +71,7 @@ def _error_since_last_run(tasks: Sequence[Task]) -> str:
     """The replica's newest error that no running or orderly ended task has followed. Its node's faults come last."""
     since = takewhile(lambda t: t.state != "running" and t.state not in ENDED - FAILED, reversed(tasks))
     errors = [t.error for t in since if t.error and t.state in FAILED]
-    return min(errors, key=lambda error: bool(_NODE_FAULT.search(error)), default="")
+    return min(errors, key=is_node_fault, default="")
 
 
 def _replica_trouble(tasks: Sequence[Task], wall_s: float, window_s: float) -> Trouble:
@@ -94,15 +81,16 @@ def _replica_trouble(tasks: Sequence[Task], wall_s: float, window_s: float) -> T
         return Trouble(NoteKind.UNPLACEABLE, last.error)
     if not failed or _has_outlived(last, failed[-1], wall_s):
         return Trouble(None, "")
-    if last.state != "running" and kind_of(failed[-1].error):
+    if last.state != "running" and is_failed_pull(failed[-1].error):
         return Trouble(NoteKind.IMAGE_PULL_FAILED, failed[-1].error)
-    crashes = [task for task in failed if not _NODE_FAULT.search(task.error)]
-    exits = len(crashes) + sum(_DIED_WITH_NODE in task.error for task in failed)
+    crashes = [task for task in failed if not is_node_fault(task.error)]
+    exits = len(crashes) + sum(exit_code(task.error) == NODE_DIED_CODE for task in failed)
     if len(crashes) < CRASH_LOOP_ENDS and exits < FULL_HISTORY:
         return Trouble(None, failed[-1].error)
     crash = (crashes or failed)[-1]
-    has_run = crash.state != "rejected" and not crash.error.startswith(_START_FAILED)
-    return Trouble(NoteKind.CRASH_LOOPING, crash.error if has_run else NOT_STARTED(why=crash.error))
+    if crash.state == "rejected" or is_failed_start(crash.error):
+        return Trouble(NoteKind.CRASH_LOOPING, NOT_STARTED(why=crash.error), cause=Cause.NOT_STARTED)
+    return Trouble(NoteKind.CRASH_LOOPING, crash.error, cause=Cause.OUT_OF_MEMORY if crash.oom_killed else None)
 
 
 def _has_outlived(task: Task, failed: Task, wall_s: float) -> bool:
@@ -114,7 +102,7 @@ def _has_outlived(task: Task, failed: Task, wall_s: float) -> bool:
 def _last_crash(places: Iterable[Sequence[Task]], since_s: float, wall_s: float) -> Crash | None:
     """The newest exit of any replica after `since_s`, except for exits that a node caused."""
     failed = ((t, tasks[-1]) for tasks in places for t in tasks if t.state == "failed" and t.since_s >= since_s)
-    crashes = [(task, last) for task, last in failed if not _NODE_FAULT.search(task.error)]
+    crashes = [(task, last) for task, last in failed if not is_node_fault(task.error)]
     if not crashes:
         return None
     task, last = max(crashes, key=lambda pair: pair[0].since_s)
@@ -134,9 +122,6 @@ ENDED = frozenset({"complete", "shutdown", "failed", "rejected", "remove", "orph
 
 UNDONE = frozenset({"paused", "rollback_started", "rollback_paused", "rollback_completed"})
 """Update states in which SwarmKit has stopped or undone a revision."""
-
-_CULPRIT = re.compile(r"termination of task (\w+)")
-"""Finds the failed task's ID in Swarm's update message."""
 
 Place = tuple[int, str]
 Last = Mapping[Place, Task]
@@ -248,8 +233,8 @@ def is_interrupted(service: Service, tasks: Sequence[Task], nodes: Sequence[Node
 
 def _culprit(service: Service, tasks: Sequence[Task]) -> Task | None:
     """The task that made Swarm pause or roll back the last update."""
-    told = _CULPRIT.search(service.update_message)
-    return next((t for t in tasks if told and t.id == told[1]), None)
+    id = failed_task(service.update_message)
+    return next((t for t in tasks if t.id == id), None)
 
 
 def running_on(tasks: Sequence[Task], nodes: Sequence[Node]) -> Sequence[Task]:
@@ -423,7 +408,7 @@ def _template_of_release(service: Service, tasks: Sequence[Task]) -> str:
 
 def _with_reason(spec: WorkloadSpec, task: Task) -> Task:
     """Treat exit code 0 as a failure if replicas should always run, and name the constraints of an unplaced task."""
-    if spec.constraints and "scheduling constraints not satisfied" in task.error:
+    if spec.constraints and blames_constraints(task.error):
         return replace(task, error=f"{task.error}; constraints: {', '.join(spec.constraints)}")
     is_failure = task.state == "complete" and not spec.restart.may_complete
     return replace(task, state="failed", error=error_of(spec, task)) if is_failure else task

@@ -4,7 +4,6 @@ A paused update keeps the failed template. Swarm uses it for every replacement, 
 replicas. skep therefore restores the last fully rolled-out template, and stores the reason in a label.
 """
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
@@ -13,6 +12,7 @@ from skep.model.engine import EXITED_STATES, LIVE, Service, Task
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.service_drain import UNDONE_LABEL
 from skep.model.spec import Rolling
+from skep.model.swarm_errors import is_own_exit
 from skep.planner.render.service_spec import FIELDS_LABEL, modes_differ, tolerates_failures
 from skep.ports import Clock, Engine
 
@@ -32,9 +32,6 @@ _STARTING = frozenset({"assigned", "accepted", "preparing", "ready", "starting"}
 
 POLL_S = 0.5
 
-_CRASHED = re.compile(r"non-zero exit \((?!137|143|255)")
-"""The program's own exit. The three codes also come from a container that was killed, or a node that restarted."""
-
 
 def is_failing(service: Service, tasks: Sequence[Task]) -> bool:
     """Whether a task of the newest template failed during an unfinished rollout."""
@@ -49,7 +46,7 @@ def crashes_late(service: Service, tasks: Sequence[Task], updating: Rolling) -> 
         return False
     made = [t for t in tasks if t.template == service.template and t.created_s >= service.update_began_s]
     is_rolling = service.update_state == "updating" and bool(_older(service, tasks))
-    return is_rolling and any(_CRASHED.search(t.error) for t in made)
+    return is_rolling and any(is_own_exit(t.error) for t in made)
 
 
 def unmonitored(service: Service, tasks: Sequence[Task], accepted_s: float) -> Sequence[Task]:

@@ -1,0 +1,89 @@
+"""Recognises Swarm's error texts, for which its API has no codes. No other module knows their wording.
+
+A task's error reaches skep in the task, and again in the label of an undone release. `docker/decode.py` turns the
+errors of calls into types.
+"""
+
+import re
+
+from skep.model.engine import KILLED_CODE
+
+# --- Tasks
+
+_NO_IMAGE = re.compile(
+    r"No such image|pull access denied|manifest (for|unknown)|error pulling image|failed to (resolve reference|pull)"
+    r"|toomanyrequests|(^|: )(unauthorized|denied)\b|no basic auth credentials|error from registry"
+    r"|no matching manifest|no match for platform|failed to (copy: httpReadSeeker|register layer|extract layer)"
+    r"|(Get|Head) \"?https?://\S+/v2/|received unexpected HTTP status",
+    re.IGNORECASE,
+)
+"""Engines before 29.7 report only the first; later ones pass on the cause."""
+
+_START_FAILED = "starting container failed"
+
+_NODE_FAULTS = ("No such container", "node no longer meets constraints")
+
+_EXIT = re.compile(r"non-zero exit \((-?\d+)\)")
+
+STOPPED_CODE, NODE_DIED_CODE = 143, 255
+"""The exit codes after SIGTERM, and of containers that died with their engine."""
+
+
+def exit_code(error: str) -> int | None:
+    """The exit code in a task's error, if it has one."""
+    return int(found[1]) if (found := _EXIT.search(error)) else None
+
+
+def is_own_exit(error: str) -> bool:
+    """Whether the program ended by itself with an error. It was not killed, and its node did not restart."""
+    return exit_code(error) not in (None, KILLED_CODE, STOPPED_CODE, NODE_DIED_CODE)
+
+
+def is_killed(error: str) -> bool:
+    """Whether the container was killed, and Swarm names no reason such as a failed health check."""
+    return error.endswith(f"exit ({KILLED_CODE})")
+
+
+def is_failed_pull(error: str) -> bool:
+    """Whether the node could not get the image."""
+    return bool(_NO_IMAGE.search(error)) and _START_FAILED not in error
+
+
+def is_failed_start(error: str) -> bool:
+    """Whether the container was created, but its program never ran."""
+    return error.startswith(_START_FAILED)
+
+
+def is_node_fault(error: str) -> bool:
+    """Whether the task's node was restarted or drained."""
+    return exit_code(error) == NODE_DIED_CODE or any(text in error for text in _NODE_FAULTS)
+
+
+def is_unplaced(error: str) -> bool:
+    """Whether the scheduler found no node."""
+    return "no suitable node" in error
+
+
+def blames_constraints(error: str) -> bool:
+    """Whether constraints excluded some of the nodes."""
+    return "scheduling constraints not satisfied" in error
+
+
+# --- Services
+
+_CULPRIT = re.compile(r"termination of task (\w+)")
+
+
+def failed_task(update_message: str) -> str:
+    """The ID of the task that made Swarm pause or roll back an update, or ""."""
+    return found[1] if (found := _CULPRIT.search(update_message)) else ""
+
+
+# --- Managers
+
+MANAGER_FAULTS = {
+    "not a swarm manager": "is not a Swarm manager",
+    "does not have a leader": "has no quorum: more than half of the Swarm's managers must be online",
+    "needs to be unlocked": "is locked: run `docker swarm unlock` there",
+}
+"""The errors of an engine that cannot manage its Swarm now, and skep's words for each."""
