@@ -121,6 +121,8 @@ class LocalCalls(Calls):
         host.started(found)
 
     async def stop_container(self, container: str, grace_s: int | None) -> None:
+        if self._kernel.timings.grace_s:
+            await self._kernel.clock.sleep(self._kernel.timings.grace_s)
         await self._act("stop container", lambda host: self._stop(host, container))
 
     def _stop(self, host: Host, container: str) -> None:

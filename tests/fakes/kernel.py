@@ -39,8 +39,8 @@ class Timings:
     task_start_s: float = 0.6
     task_fail_s: float = 0.3
     task_stop_s: float = 1.0
-    removed_stop_s: float = 0.0
-    """The stop of a container whose service was removed."""
+    grace_s: float = 0.0
+    """The stop of a plain container, or of one whose service was removed."""
     restart_s: float = 5.0
     update_begin_s: float = 0.1
     monitor_s: float = 5.0

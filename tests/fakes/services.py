@@ -113,7 +113,7 @@ class Orchestrator:
         for task in service.tasks:
             task.desired = "remove"
             self._end_container(task)
-        if stop_s := self._kernel.timings.removed_stop_s:
+        if stop_s := self._kernel.timings.grace_s:
             self.stopping[service.id] = service
             self._kernel.later(stop_s, self.stopping.pop, service.id)
         self._kernel.changed(f"service {service.name} removed", by_us=True)

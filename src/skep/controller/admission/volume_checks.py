@@ -10,7 +10,7 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import wanted_workloads
-from skep.controller.repository.workload_index import stack_term
+from skep.controller.repository.workload_index import deleted_terms
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.backend import CONTAINERS
 from skep.model.errors import Fault, NotFoundError, NotReadyError, UnavailableError
@@ -90,8 +90,8 @@ class VolumeChecks:
         request = {spec.name: writer_of(spec) for one in requests for spec in one.workloads}
         for one, cluster in await self._clusters(requests):
             running = cluster.writers()
-            owned = await self.catalog.workloads_with([stack_term(one.key.name)]) if one.key.kind is Kind.STACK else ()
-            deleted = [document.key.name for document in owned if document.removed]
+            alike = await self.catalog.workloads_with(term for spec in one.workloads for term in deleted_terms(spec))
+            deleted = [document.key.name for document in alike if document.removed]  # the reconcile waits for these
             for spec in one.workloads:
                 of = f"services.{spec.stack.service}." if spec.stack else ""
                 faults = found.setdefault(one.key, [])

@@ -35,6 +35,7 @@ class Resolved:
     share: the other groups of a group's Swarm.
     discard_canary: removes a service's canary. Called when the workload is held, deleted or freed.
     before_acting: stores a group's home. A reconcile calls it, and a dry run does not.
+    lingers: why a deleted object must stay although it has no members, if so.
     """
 
     desired: Desired
@@ -46,6 +47,7 @@ class Resolved:
     share: DrainScope = ALONE
     discard_canary: Callable[[], Awaitable[None]] | None = None
     before_acting: Callable[[], Awaitable[None]] | None = None
+    lingers: str = ""
 
 
 class Backend(Protocol):
@@ -54,7 +56,8 @@ class Backend(Protocol):
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
         """Resolve a spec. A missing dependency is a hold, not an error.
 
-        `world` holds the specs of all groups. For a group, it also holds those of all workloads.
+        `world` holds the specs of all groups. For a group, it also holds those of all workloads, and for a workload,
+        the deleted ones with its mounts.
         """
 
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:

@@ -362,7 +362,7 @@ class Reconciler:
         observed, settled, outcomes = self._settle(desired, listed, record.ledger, before)
         desired = remaining(desired, observed, settled.ledger)
         if document.removed and is_deletion_done(observed, settled.ledger):
-            if not (why := self._lingers(key)):
+            if not (why := resolved.lingers or self._lingers(key)):
                 return await self._finish_deletion(document, world)
             desired = replace(desired, hold_removal=why)
         differs = await self._differs_from_backup(document, desired, observed, settled.ledger)

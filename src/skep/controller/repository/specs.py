@@ -9,9 +9,9 @@ from weakref import WeakValueDictionary
 from skep.controller.aside import LARGE_BYTES, aside
 from skep.controller.repository.outside_texts import hidden_in
 from skep.controller.repository.revisions import attribution, kept
-from skep.controller.repository.workload_index import WorkloadIndex
+from skep.controller.repository.workload_index import WorkloadIndex, deleted_terms
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, did_you_mean
-from skep.model.spec import Key, Kind
+from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import Deploy, Revision
 from skep.model.text_cache import Results, keep
 from skep.ports import Store, Versioned
@@ -31,6 +31,7 @@ from skep.store.documents import (
     is_unknown,
     readable,
     record_path,
+    spec_of,
     spec_path,
 )
 
@@ -131,12 +132,16 @@ class SpecCatalog:
     async def for_reconcile(self, key: Key) -> tuple[SpecDocument | None, tuple[SpecDocument, ...]]:
         """Return the key's spec and the specs that it can depend on. Raises RefusedError if its own is unreadable.
 
-        A workload depends only on groups, so its reconcile costs the same however many workloads exist.
+        A workload depends only on groups and on deleted workloads with its mounts, so its reconcile costs the same
+        however many workloads exist.
         """
         world = await self.list(Kind.GROUP if key.kind is Kind.WORKLOAD else None)
         document = await self.get(key) if key.kind is Kind.WORKLOAD else next((d for d in world if d.key == key), None)
         if document is not None and document.fault:
             raise RefusedError(document.fault)
+        spec = spec_of(document.spec) if document and not document.removed else None
+        if isinstance(spec, WorkloadSpec) and (terms := deleted_terms(spec)):
+            world += tuple(one for one in await self.workloads_with(terms) if one.removed and not one.fault)
         return document, world
 
     def _document(self, stored: Versioned) -> SpecDocument:

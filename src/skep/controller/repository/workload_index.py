@@ -1,4 +1,4 @@
-"""Finds workloads by name, published port or stack, so that a change need not read all of them."""
+"""Finds workloads by name, published port, stack or mount, so that a change need not read all of them."""
 
 from collections.abc import Iterable
 
@@ -19,6 +19,11 @@ def port_terms(spec: WorkloadSpec) -> list[str]:
 def stack_term(stack: str) -> str:
     """Matches the workloads that a stack owns."""
     return f"stack {stack}"
+
+
+def deleted_terms(spec: WorkloadSpec) -> list[str]:
+    """Match the deleted workloads that mount one of the spec's volumes or host paths for writing."""
+    return [f"deleted {mount.source}" for mount in spec.mounts if mount.source and not mount.read_only]
 
 
 class WorkloadIndex:
@@ -42,8 +47,9 @@ class WorkloadIndex:
             return
         spec = spec_of(document.spec) if is_readable(document.spec) else None
         ports = port_terms(spec) if isinstance(spec, WorkloadSpec) else []
+        mounts = deleted_terms(spec) if isinstance(spec, WorkloadSpec) and document.removed else []
         stack = [stack_term(document.owner.stack)] if document.owner else []
-        self._terms[key] = tuple({*self._terms.get(key, ()), name_term(key.name), *ports, *stack})
+        self._terms[key] = tuple({*self._terms.get(key, ()), name_term(key.name), *ports, *mounts, *stack})
         for term in self._terms[key]:
             self._keys.setdefault(term, set()).add(key)
 

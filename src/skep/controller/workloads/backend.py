@@ -7,14 +7,16 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.backend import NowhereActuator, Resolved
 from skep.controller.repository.image_digests import pin_restored
+from skep.controller.repository.revisions import revision_at
 from skep.controller.workloads.containers.backend import ContainerBackend
 from skep.controller.workloads.swarm.actuator import is_reached
 from skep.controller.workloads.swarm.backend import ServiceBackend
 from skep.model.engine import ClusterKind, ClusterSnapshot
-from skep.model.spec import WorkloadSpec
+from skep.model.spec import Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Life, Observed, Record
 from skep.planner.explain.conditions import is_deletion_done
 from skep.planner.render.docker_limits import endpoint_refusal
+from skep.planner.volumes.checks import awaited_writer
 from skep.store.documents import SpecDocument, spec_of
 
 CONTAINERS = frozenset({ClusterKind.ENGINE, ClusterKind.CLASSIC})
@@ -22,7 +24,7 @@ CONTAINERS = frozenset({ClusterKind.ENGINE, ClusterKind.CLASSIC})
 
 
 LEFT_POLL_S = 1.0
-"""Polling interval while a workload waits for its predecessor's deletion. No event reports that."""
+"""Polling interval while a workload waits for the deletion of another one. No event reports that."""
 
 
 class WorkloadBackend:
@@ -43,8 +45,22 @@ class WorkloadBackend:
         if record.unresolved and record.observed_generation != document.generation:
             record = replace(record, unresolved=None)
         resolved = await self._in_place(document, pin_restored(document, record), world)
+        if not resolved.desired.hold and (hold := self._awaited_writer(document, record, resolved.cluster, world)):
+            resolved = replace(resolved, desired=replace(resolved.desired, hold=hold), poll_s=LEFT_POLL_S)
         unresolved = resolved.record.unresolved
         return replace(resolved, desired=replace(resolved.desired, unresolved=unresolved)) if unresolved else resolved
+
+    def _awaited_writer(
+        self, document: SpecDocument, record: Record, cluster: str, world: Sequence[SpecDocument]
+    ) -> str:
+        """A message while the workload takes over data that a deleted one may still write, otherwise empty."""
+        deleted = [one for one in world if one.removed and one.key.kind is Kind.WORKLOAD and not one.fault]
+        if document.removed or not deleted:
+            return ""
+        here = (_workload(one.spec) for one in deleted if self._topology.cluster_of(one, world) in ("", cluster))
+        settled = revision_at(document.history, record.settled)
+        before = _workload(settled.spec) if settled and not settled.removed else None
+        return awaited_writer(_workload(document.spec), before, here)
 
     async def _begins_elsewhere(self, document: SpecDocument, record: Record) -> bool:
         """Whether the record belongs to a deleted predecessor on another cluster, or another kind of cluster (W22)."""
@@ -113,6 +129,12 @@ class WorkloadBackend:
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
         await self._containers.forget(document.key)
         await self._services.forgotten(document, world)
+
+
+def _workload(text: bytes) -> WorkloadSpec:
+    spec = spec_of(text)
+    assert isinstance(spec, WorkloadSpec)
+    return spec
 
 
 def _made_on(resolved: Resolved, document: SpecDocument, kind: ClusterKind, *, static: bool) -> Resolved:

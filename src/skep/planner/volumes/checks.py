@@ -1,7 +1,7 @@
 """Finds what a new spec would do to data: the faults that refuse it, and the warnings of its plan."""
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.model.engine import Service, Task
@@ -94,6 +94,15 @@ def revived_writers(new: Writer, running: Mapping[str, Writer], declared: Collec
         is_renamed = _is_twin(new, old) and not (new.name in declared and old.name in declared)
         if is_renamed and _may_overlap(new, old) and (both := sorted(_taken(new, running) & old.sources)):
             yield f"{_harm(new, old, both)}. Scale {old.name} to 0 first"
+
+
+def awaited_writer(spec: WorkloadSpec, before: WorkloadSpec | None, deleted: Iterable[WorkloadSpec]) -> str:
+    """Say which deleted workload may still write data that this one did not write `before`. Empty if none."""
+    taken = writer_of(spec).sources - (writer_of(before).sources if before else frozenset())
+    for old in deleted:
+        if both := sorted(taken.intersection(one.source for one in _data_mounts(old))):
+            return f"waiting until {old.name} is deleted, because it may still write to {_named(both)}"
+    return ""
 
 
 def _taken(new: Writer, running: Mapping[str, Writer]) -> frozenset[str]:

@@ -660,17 +660,17 @@ async def service_named(engine: Engine, name: str) -> Service | None:
 
 
 async def until_stopped(engine: Engine, name: str, clock: Clock) -> None:
-    """Wait until the containers of a removed service have stopped, which can take up to StopGrace.
-
-    Tasks of a new service with the same name are ignored.
-    """
-    while True:
-        named = await service_named(engine, name)
-        tasks = await engine.tasks({"name": [f"{name}."]})
-        left = [t for t in tasks if named is None or t.service_id != named.id]
-        if not left or not service_status.running_on(left, await engine.nodes()):
-            return
+    """Wait until the containers of a removed service have stopped, which can take up to StopGrace."""
+    while await is_stopping(engine, name):
         await clock.sleep(STOPPING_POLL_S)
+
+
+async def is_stopping(engine: Engine, name: str) -> bool:
+    """Whether containers of a removed service still run. Tasks of a new service with the same name are ignored."""
+    named = await service_named(engine, name)
+    tasks = await engine.tasks({"name": [f"{name}."]})
+    left = [t for t in tasks if named is None or t.service_id != named.id]
+    return bool(left and service_status.running_on(left, await engine.nodes()))
 
 
 async def drained_nodes(engine: Engine, service: Service) -> frozenset[str]:

@@ -22,13 +22,20 @@ from skep.controller.repository.revisions import (
 from skep.controller.volume_pins import Pins, VolumeUser
 from skep.controller.workloads.ownership import Owner, OwnerProbes
 from skep.controller.workloads.swarm import canary as service_canary
-from skep.controller.workloads.swarm.actuator import LastResults, ServiceActuator, Timers, service_named
+from skep.controller.workloads.swarm.actuator import (
+    STOPPING_POLL_S,
+    LastResults,
+    ServiceActuator,
+    Timers,
+    is_stopping,
+    service_named,
+)
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.group_readiness import Readiness, is_newer
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
 from skep.controller.workloads.swarm.returning_drift import ReturningDrift
 from skep.controller.workloads.swarm.workload import SLOT, Workload, with_platforms
-from skep.model.errors import BugError, NotReadyError
+from skep.model.errors import BugError, NotFoundError, NotReadyError, UnavailableError
 from skep.model.images import is_of_tag, same_image
 from skep.model.json import JsonObject
 from skep.model.spec import WorkloadSpec
@@ -177,7 +184,9 @@ class ServiceBackend:
     async def _with_pins(self, document: SpecDocument, resolved: Resolved, actuator: "ServiceActuator") -> Resolved:
         """Find the nodes of the workload's volumes. This comes last: no node is chosen while machines come and go."""
         workload, desired, record = actuator.workload, resolved.desired, resolved.record
-        if self._pins is None or document.removed or not workload.spec.mounts:
+        if document.removed:
+            return await _lingering(resolved, workload)
+        if self._pins is None or not workload.spec.mounts:
             return resolved
         if workload.engine is None:
             actuator.pins = ServicePins.unknown(kept_volumes(workload.spec), desired.hold)
@@ -389,3 +398,14 @@ async def _ids(
     wanted: Sequence[str], engine: Engine, ask: Callable[[], Awaitable[Mapping[str, str]]]
 ) -> Mapping[str, str]:
     return await rounds.shared(engine, ask) if wanted else {}
+
+
+async def _lingering(resolved: Resolved, workload: Workload) -> Resolved:
+    """Keep a deleted workload while its containers stop, also after a restart of skep. Others wait for its data."""
+    if workload.engine is None or not service_spec.writes_to_data(workload.spec):
+        return resolved
+    try:
+        why = "its containers are still stopping" if await is_stopping(workload.engine, workload.spec.name) else ""
+    except (UnavailableError, NotFoundError) as error:
+        why = str(error)
+    return replace(resolved, lingers=why, poll_s=STOPPING_POLL_S) if why else resolved

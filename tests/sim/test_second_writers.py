@@ -1,0 +1,88 @@
+"""No second server opens a directory while the first one is being deleted."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.model.spec import Key, Kind
+from tests.sim.container_farm import Farm, farmed
+from tests.sim.controller import Simulation
+from tests.sim.database import VOLUME, Database, with_database
+from tests.sim.stack_files import SHOP
+from tests.sim.test_volume_checks import stored_in
+
+STOP_S = 40.0
+NOTES = Key(Kind.WORKLOAD, "notes")
+
+
+def stop_slowly(sim: Simulation) -> None:
+    kernel = sim.world.kernel
+    kernel.timings = replace(kernel.timings, grace_s=STOP_S)
+
+
+async def starts_after_the_stop(shop: Database, name: str, old: str) -> None:
+    await shop.sim.clock.sleep(10)
+    assert shop.swarm.services.stopping
+    assert old in " ".join((await shop.core.view(Key(Kind.WORKLOAD, name))).waiting)
+    while shop.swarm.services.stopping:
+        assert shop.swarm.services.find(name) is None
+        await shop.sim.clock.sleep(0.5)
+    await shop.sim.clock.sleep(10)
+    assert shop.runs_on(name)
+
+
+@pytest.mark.parametrize("after_s", [0, 5])
+@pytest.mark.parametrize("crashes", [False, True])
+def test_a_workload_waits_for_a_deleted_one_to_stop(after_s, crashes):
+    async def test(shop):
+        await shop.sim.apply(stored_in("notes"))
+        await shop.settle()
+        stop_slowly(shop.sim)
+        await shop.core.remove(NOTES, "ann", False)
+        await shop.sim.clock.sleep(after_s)
+        await shop.sim.apply(stored_in("memos"))
+        await shop.sim.clock.sleep(2)
+        if crashes:
+            await shop.restart()
+        await starts_after_the_stop(shop, "memos", "notes")
+
+    with_database(test)()
+
+
+@with_database
+async def test_a_stack_waits_for_a_deleted_one_to_stop(shop):
+    await shop.deploy()
+    stop_slowly(shop.sim)
+    await shop.core.remove(SHOP, "ann", False)
+    await shop.sim.clock.sleep(5)
+    shop.name, shop.file["volumes"] = "store", {"data": {"external": True, "name": VOLUME}}
+    await shop.send()
+    await starts_after_the_stop(shop, "store_db", "shop_db")
+
+
+@with_database
+async def test_a_deletion_delays_neither_its_sharers_nor_other_volumes(shop):
+    await shop.sim.apply(stored_in("notes"), stored_in("memos"))
+    await shop.settle()
+    stop_slowly(shop.sim)
+    await shop.core.remove(NOTES, "ann", False)
+    await shop.sim.apply(stored_in("memos", Env={"A": "1"}), stored_in("todos", Mounts=["todos:/data"]))
+    await shop.sim.clock.sleep(STOP_S - 10)
+    assert shop.swarm.services.stopping
+    assert [(await shop.core.view(Key(Kind.WORKLOAD, name))).converged for name in ("memos", "todos")] == [True, True]
+
+
+def test_a_container_waits_for_a_deleted_one_to_stop():
+    async def body(farm: Farm) -> None:
+        await farm.up(1, name="notes", Mounts=["notes:/data"], StopGrace=60)
+        stop_slowly(farm.sim)
+        await farm.sim.core.remove(NOTES, "ann", False)
+        await farm.clock.sleep(1)
+        assert farm.containers("notes")
+        await farm.apply(1, name="memos", Mounts=["notes:/data"])
+        for _ in range(60):
+            await farm.clock.sleep(1)
+            assert not (farm.containers("notes") and farm.containers("memos"))
+        assert farm.containers("memos")
+
+    farmed(body)
