@@ -23,7 +23,6 @@ from tests.sim.large import CountedStore, LargeCluster
 from tests.sim.loop import InlineThreads, run
 
 from bench.scale import resident_mib
-from bench.simulated import SimulatedFront
 from bench.table import Row, told
 from skep.api.app import create_api
 from skep.model.engine import Service, Task
@@ -95,7 +94,7 @@ async def server() -> AsyncIterator[ASGIApp]:
     cluster.store = SlowStore(cluster.stored)
     cluster.engines = [StackSwarm(cluster)]
     async with cluster.running() as core:
-        yield create_api(SimulatedFront(core))
+        yield create_api(core)
 
 
 async def ask(app: ASGIApp, path: str, body: bytes = b"", *, is_admin: bool = True) -> bytes:

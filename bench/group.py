@@ -15,12 +15,13 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.controller.clusters.event_watch import Wakeups
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.loop.wakeups import Wakeups
 from skep.docker.engine import DockerEngines
 from skep.model.machine import InstanceSpec
+from skep.model.views import Caller
 from skep.plugins.file import FileInstances
 from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.registry import PluginRegistry
@@ -132,7 +133,7 @@ def there(folder: Path) -> int:
 
 async def converged(place: Place) -> bool:
     """Whether skep says so."""
-    return all(view.converged for view in await place.core.views())
+    return all(view.converged for view in await place.core.status.views())
 
 
 async def existing() -> float:
@@ -143,7 +144,7 @@ async def existing() -> float:
 
     async with running() as place:
         began_s = time.monotonic()
-        await place.core.apply([group(MANY, "instance-file")], "bench")
+        await place.core.commands.apply([group(MANY, "instance-file")], Caller("bench"))
         await until(all_there, f"{MANY} files")
         return time.monotonic() - began_s
 
@@ -161,7 +162,7 @@ async def by_hand() -> float:
 async def idle() -> tuple[float, int]:
     """Seconds of CPU for each resync of the group at rest, and how many of its files were opened meanwhile."""
     async with running(RESYNC_S) as place:
-        await place.core.apply([group(MANY, "instance-file")], "bench")
+        await place.core.commands.apply([group(MANY, "instance-file")], Caller("bench"))
         await until(lambda: converged(place), "the group at rest")
         await asyncio.sleep(2 * RESYNC_S)
         opened.clear()
@@ -180,11 +181,11 @@ async def rolling() -> float:
         return len(found) == FEW and not found & old
 
     async with running() as place:
-        await place.core.apply([group(FEW, "instance-simulator")], "bench")
+        await place.core.commands.apply([group(FEW, "instance-simulator")], Caller("bench"))
         await until(lambda: converged(place), "the group at rest")
         old = {item.id for item in await place.simulator.describe({})}
         began_s = time.monotonic()
-        await place.core.apply([group(FEW, "instance-simulator", "another")], "bench")
+        await place.core.commands.apply([group(FEW, "instance-simulator", "another")], Caller("bench"))
         await until(rolled, "all machines are new")
         return time.monotonic() - began_s
 

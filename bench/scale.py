@@ -92,11 +92,11 @@ async def _change(cluster: LargeCluster, core: ControlPlane, workloads: int, ste
     async def kill(core: ControlPlane, number: int) -> None:
         cluster.kill(number)
         if cluster.swarm:
-            await core.summary(Key(Kind.WORKLOAD, name_of(number)))
+            await core.status.summary(Key(Kind.WORKLOAD, name_of(number)))
 
     for name, change, numbers in (("apply", apply, new), ("death", kill, old), ("delete", delete, new)):
         await asyncio.sleep(SETTLE_S)
-        await core.clusters()  # probes the engines now, since that is no cost of a change
+        await core.status.clusters()  # probes the engines now, since that is no cost of a change
         await asyncio.sleep(2)
         with _step(cluster, steps, name, len(numbers)):
             for number in numbers:
@@ -108,7 +108,7 @@ async def _change(cluster: LargeCluster, core: ControlPlane, workloads: int, ste
 
 
 async def _require_converged(cluster: LargeCluster, core: ControlPlane, workloads: int) -> None:
-    assert sum(view.converged for view in (await core.listed()).views) == workloads
+    assert sum(view.converged for view in (await core.status.listed()).views) == workloads
     assert list(cluster.replicas().values()) == [REPLICAS] * workloads
 
 

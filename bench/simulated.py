@@ -8,19 +8,17 @@ import signal
 import sys
 from pathlib import Path
 from random import Random
-from typing import Any
 
 from tests.sim.controller import PlainSecrets
 from tests.sim.loop import SimClock
 from tests.sim.world import World as Simulated
 
 from skep.api.app import create_api
-from skep.api.control_plane_api import ImageName, Info
 from skep.api.listeners.server import ApiServer
-from skep.controller.clusters.event_watch import Wakeups
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.loop.wakeups import Wakeups
 from skep.model.engine import StaticCluster
 from skep.plugins.registry import PluginRegistry
 from skep.server.daemon import collect_while_busy, keep_pauses_short
@@ -28,22 +26,6 @@ from skep.store.sqlite import SqliteStore
 
 SOCKET = "skep.sock"
 IMAGE = "web:1"
-
-
-class SimulatedFront:
-    """The core, and what the process itself answers."""
-
-    def __init__(self, core: ControlPlane) -> None:
-        self._core = core
-
-    def info(self) -> Info:
-        return Info("skep", "0", "", "", 0)
-
-    async def build_image(self, which: ImageName) -> str:
-        return IMAGE
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._core, name)
 
 
 def _core(folder: Path, clusters: int) -> tuple[ControlPlane, SqliteStore]:
@@ -79,7 +61,7 @@ async def _serve(folder: Path, clusters: int) -> None:
     steps = asyncio.create_task(collect_while_busy())
     running = asyncio.create_task(core.run("bench"))
     await core.ready.wait()
-    await ApiServer(folder / SOCKET, create_api(SimulatedFront(core))).serve(stop)
+    await ApiServer(folder / SOCKET, create_api(core)).serve(stop)
     running.cancel()
     steps.cancel()
     await asyncio.gather(running, return_exceptions=True)

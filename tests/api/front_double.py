@@ -1,15 +1,19 @@
-"""A small ControlPlaneApi without a world: it keeps what is applied, and shows what a test lets it show."""
+"""Stands in for all parts of a control plane: it keeps what is applied, and shows what a test lets it show."""
 
 import asyncio
 import json
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
 
-from skep.api.control_plane_api import ImageName, Info, LogStream
+from skep.controller.control_plane import Server
+from skep.controller.operations.logs.stream import LogStream
 from skep.controller.status.overview.feed import Feed
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
+from skep.model.images import ImageName
 from skep.model.leadership import LeaderView
 from skep.model.logs import LogOptions
 from skep.model.overview import Overview, ProblemView
@@ -18,6 +22,7 @@ from skep.model.state import Condition, ConditionType, Event
 from skep.model.views import (
     ActionView,
     ApplyOptions,
+    Caller,
     ChangeView,
     ClusterView,
     DrainEffectView,
@@ -25,6 +30,7 @@ from skep.model.views import (
     EffectView,
     ExportView,
     FieldView,
+    Info,
     KeyView,
     Listed,
     MemberView,
@@ -95,6 +101,14 @@ STACK = replace(
 
 NODE = NodeView("n1", "worker-1", "managers", "10.20.0.2", "worker", "ready", "active", group="workers", machine="m1")
 
+
+async def _build_image(which: ImageName) -> str:
+    return f"skep/{which}:1"
+
+
+INFO = Info("default", "0.1.0", "unix:///var/run/docker.sock", "/var/lib/skep", 4711)
+SERVER = Server(INFO, "host-1", "/var/lib/skep/skep.db", _build_image)
+FIRST_TERM = SimpleNamespace(records=lambda: SimpleNamespace(term=1))
 ALONE = LeaderView("host-1", "leader", "host-1", "", 1, "/var/lib/skep/skep.db")
 
 PAUSED = Condition(
@@ -115,15 +129,35 @@ class VolumesDouble:
     async def of(self, key: Key, cluster: str) -> tuple[VolumeView, ...]:
         return self.listed.volumes
 
-    async def notes_on_free(self, key: Key) -> tuple[str, ...]:
-        return self.change.notes
-
     async def pin(self, request: VolumeRequest, node: str = "") -> VolumeChangeView:
         self.requests.append((request, node))
         return self.change
 
     async def remove(self, request: VolumeRequest) -> VolumeChangeView:
         return await self.pin(request)
+
+
+class _Clusters:
+    """The part `clusters`, and when called, the method `status.clusters`."""
+
+    def __init__(self, front: "FrontDouble") -> None:
+        self._front = front
+
+    async def __call__(self) -> tuple[ClusterView, ...]:
+        self._front._ask()
+        return self._front.known_clusters
+
+    async def accept(self, cluster: str, swarm_id: str, by: Caller) -> ClusterView:
+        self._front._ask(by)
+        return ClusterView(cluster, "swarm", "settings")
+
+    async def export(self, name: str) -> ExportView:
+        self._front._ask()
+        return ExportView(name, "# no nodes\n")
+
+    async def recover(self, cluster: str, manager: str, by: Caller, *, confirmed: bool) -> RecoveryView:
+        self._front._ask(by)
+        return RecoveryView(cluster, manager or "10.20.0.11", 3, f"group/{cluster}", confirmed)
 
 
 class FrontDouble:
@@ -155,19 +189,17 @@ class FrontDouble:
         self.node_lists = deque([NodeListView((NODE,))])
         self.drain_effects: tuple[DrainEffectView, ...] = ()
         self.drains: list[tuple[str, str, bool, bool]] = []
-
-    def info(self) -> Info:
-        return Info("default", "0.1.0", "unix:///var/run/docker.sock", "/var/lib/skep", 4711)
-
-    def leader_view(self) -> LeaderView:
-        return ALONE
+        self.server, self.observations = replace(SERVER, build_image=self.build_image), FIRST_TERM
+        self.commands = self.dry_runs = self.status = self.stacks = self.logs = self.exec = self.event_log = self
+        self.nodes = SimpleNamespace(list=self.list_nodes, drain=self.drain, activate=self.activate)
+        self.clusters = _Clusters(self)
 
     def is_ready(self) -> bool:
         return self.ready
 
-    async def apply(self, files: Sequence[SourceFile], who: str, options: ApplyOptions) -> tuple[ChangeView, ...]:
+    async def apply(self, files: Sequence[SourceFile], by: Caller, options: ApplyOptions) -> tuple[ChangeView, ...]:
         self.logins.update(options.logins)
-        self._ask(who, options.why, options.if_generation)
+        self._ask(by)
         self.adopted, self.kind, self.resolved = options.adopt, options.kind, options.resolve
         return tuple(self._store(name, count) for name, count in _documents(files))
 
@@ -176,8 +208,8 @@ class FrontDouble:
         self.adopted, self.kind, self.resolved = options.adopt, options.kind, options.resolve
         return tuple(self._plan(name, count) for name, count in _documents(files))
 
-    async def exec(self, name: str, request: ExecRequest, who: str, attach: Attach) -> ExecResult:
-        self._ask(who)
+    async def run(self, name: str, request: ExecRequest, who: str, attach: Attach) -> ExecResult:
+        self._ask(Caller(who))
         self.processes.append(EchoProcess(request))
         async with self.processes[-1] as process:
             await attach(ExecTarget(name, "node-1", "c0ffee"), process)
@@ -187,31 +219,17 @@ class FrontDouble:
         self._ask()
         return tuple(str(Key(Kind.WORKLOAD, name)) for name, _ in _documents(files))
 
-    async def delete(
-        self,
-        files: Sequence[SourceFile],
-        who: str,
-        cascade: bool,
-        why: str = "",
-        if_generation: int | None = None,
-        *,
-        dissolve: bool = False,
+    async def delete_files(
+        self, files: Sequence[SourceFile], by: Caller, *, cascade: bool, dissolve: bool
     ) -> tuple[ChangeView, ...]:
         keys = [Key(Kind.WORKLOAD, name) for name, _ in _documents(files)]
-        asked = [await self.remove(key, who, cascade, why=why, if_generation=if_generation) for key in keys]
-        return tuple(change for changes in asked for change in changes)
+        return tuple([change for key in keys for change in await self.delete(key, by, cascade=cascade)])
 
-    async def remove(
-        self,
-        key: Key,
-        who: str,
-        cascade: bool,
-        *,
-        why: str = "",
-        if_generation: int | None = None,
-        dissolve: bool = False,
-    ) -> tuple[ChangeView, ...]:
-        self._ask(who, why, if_generation)
+    async def free_files(self, files: Sequence[SourceFile], by: Caller) -> tuple[ChangeView, ...]:
+        return tuple([await self.free(Key(Kind.WORKLOAD, name), by) for name, _ in _documents(files)])
+
+    async def delete(self, key: Key, by: Caller, *, cascade: bool, dissolve: bool = False) -> tuple[ChangeView, ...]:
+        self._ask(by)
         view = await self.view(key)
         if view.role == "manager" and not cascade:
             raise RefusedError(f"{key} is named by group/workers: remove that first, or use --cascade")
@@ -219,49 +237,45 @@ class FrontDouble:
         del self.shown[key]
         return (ChangeView(str(key), "removed", view.generation + 1),)
 
-    async def free(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
-        self._ask(who, why, if_generation)
+    async def free(self, key: Key, by: Caller) -> ChangeView:
+        self._ask(by)
         view = await self.view(key)
         del self.shown[key]
-        return ChangeView(str(key), "freed", view.generation)
+        return ChangeView(str(key), "freed", view.generation, notes=self.volumes.change.notes)
 
-    async def retry(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
-        self._ask(who, why)
+    async def retry(self, key: Key, by: Caller) -> ChangeView:
+        self._ask(by)
         view = await self.view(key)
         self.shown[key] = replace(view, generation=view.generation + 1)
         return ChangeView(str(key), "configured", view.generation + 1)
 
-    async def scale(
-        self, key: Key, count: int, who: str, why: str = "", if_generation: int | None = None
-    ) -> ChangeView:
-        self._ask(who, why, if_generation)
+    async def scale(self, key: Key, count: int, by: Caller) -> ChangeView:
+        self._ask(by)
         await self.view(key)
         return self._store(key.name, count, key.kind)
 
-    async def pause(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
-        self._ask(who, why)
+    async def pause(self, key: Key, by: Caller) -> ChangeView:
+        self._ask(by)
         view = await self.view(key)
-        self.shown[key] = replace(view, paused=f"by {who}: {why}")
+        self.shown[key] = replace(view, paused=f"by {by.who}: {by.why}")
         return ChangeView(str(key), "paused", view.generation)
 
-    async def resume(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
-        self._ask(who, why)
+    async def resume(self, key: Key, by: Caller) -> ChangeView:
+        self._ask(by)
         view = await self.view(key)
         self.shown[key] = replace(view, paused="")
         return ChangeView(str(key), "resumed", view.generation)
 
-    async def dry_run(self, key: Key, request: DryRun) -> tuple[PlanView, ...]:
+    async def of_command(self, key: Key, request: DryRun) -> tuple[PlanView, ...]:
         view = await self.view(key)
         stack = StackPlanView(restores=request.to or 1) if key.kind is Kind.STACK else None
         return (PlanView(view.key, "configured", stack=stack, generation=view.generation),)
 
-    async def available_commands(self, key: Key) -> tuple[str, ...]:
+    async def available(self, key: Key) -> tuple[str, ...]:
         return ("resume" if (await self.view(key)).paused else "pause",)
 
-    async def rollback(
-        self, key: Key, to: int | None, who: str, why: str = "", if_generation: int | None = None
-    ) -> ChangeView:
-        self._ask(who, why, if_generation)
+    async def rollback(self, key: Key, to: int | None, by: Caller) -> ChangeView:
+        self._ask(by)
         view = await self.view(key)
         self.rolled_to.append(to)
         self.shown[key] = replace(view, generation=view.generation + 1)
@@ -300,14 +314,14 @@ class FrontDouble:
         env = {"Env": {"PASSWORD": "hidden"}} if hidden else {}
         return json.dumps({"Name": view.name, "Count": view.desired, **env}, separators=(",", ":"))
 
-    async def logs(self, name: str, options: LogOptions, cursor: str = "", failed: bool = False) -> LogStream:
+    async def open(self, name: str, options: LogOptions, cursor: str = "", failed: bool = False) -> LogStream:
         return await self.containers.server().open(name, options, cursor, failed)
 
-    async def stack_logs(self, name: str, workloads: Sequence[str], options: LogOptions, cursor: str = "") -> LogStream:
-        async def names() -> Sequence[str]:
-            return workloads or [member.id for member in (await self.view(Key(Kind.STACK, name))).members]
+    async def deployed(self, stack: str, only: Sequence[str]) -> Sequence[str]:
+        return only or [member.id for member in (await self.view(Key(Kind.STACK, stack))).members]
 
-        return await self.containers.server().open_several(names, options, cursor)
+    async def open_several(self, *arguments: Any) -> LogStream:
+        return await self.containers.server().open_several(*arguments)
 
     async def announce(self, key: str, reason: str, message: str) -> None:
         self.log.append(Event(len(self.log) + 1, 1_795_329_000.0, key, reason, message))
@@ -333,57 +347,39 @@ class FrontDouble:
     async def problems(self) -> tuple[ProblemView, ...]:
         return self.feed.since("", 100.0).problems
 
-    async def clusters(self) -> tuple[ClusterView, ...]:
-        self._ask()
-        return self.known_clusters
-
-    async def unmanaged_stacks(self) -> tuple[UnmanagedStackView, ...]:
+    async def unmanaged(self) -> tuple[UnmanagedStackView, ...]:
         return ()
 
-    async def nodes(self, cluster: str = "") -> NodeListView:
+    async def list_nodes(self, cluster: str = "") -> NodeListView:
         self._ask()
         return self.node_lists.popleft() if len(self.node_lists) > 1 else self.node_lists[0]
 
     async def drain(
-        self, node: str, cluster: str, who: str, why: str = "", *, force: bool = False, dry_run: bool = False
+        self, node: str, cluster: str, by: Caller, *, force: bool = False, dry_run: bool = False
     ) -> NodeChangeView:
-        self._ask(who, why)
+        self._ask(by)
         self.drains.append((node, cluster, force, dry_run))
         view = NODE if dry_run else replace(NODE, availability="draining")
         return NodeChangeView(view, not dry_run, self.drain_effects)
 
-    async def activate(
-        self, node: str, cluster: str, who: str, why: str = "", *, dry_run: bool = False
-    ) -> NodeChangeView:
-        self._ask(who, why)
+    async def activate(self, node: str, cluster: str, by: Caller, *, dry_run: bool = False) -> NodeChangeView:
+        self._ask(by)
         return NodeChangeView(NODE, not dry_run)
-
-    async def accept_swarm(self, cluster: str, swarm_id: str, who: str, why: str = "") -> ClusterView:
-        self._ask(who, why)
-        return ClusterView(cluster, "swarm", "settings")
-
-    async def export_cluster(self, name: str) -> ExportView:
-        self._ask()
-        return ExportView(name, "# no nodes\n")
-
-    async def recover(self, cluster: str, manager: str, who: str, why: str = "", *, confirmed: bool) -> RecoveryView:
-        self._ask(who, why)
-        return RecoveryView(cluster, manager or "10.20.0.11", 3, f"group/{cluster}", confirmed)
 
     async def build_image(self, which: ImageName) -> str:
         self._ask()
-        return f"skep/{which}:1"
+        return await _build_image(which)
 
     async def tell(self, event: Event) -> None:
         async with self.news:
             self.log.append(event)
             self.news.notify_all()
 
-    def _ask(self, who: str | None = None, why: str = "", if_generation: int | None = None) -> None:
-        if who is not None:
-            self.conditions.append(if_generation)
-            self.asked_by.append(who)
-            self.reasons.append(why)
+    def _ask(self, by: Caller | None = None) -> None:
+        if by is not None:
+            self.conditions.append(by.if_generation)
+            self.asked_by.append(by.who)
+            self.reasons.append(by.why)
         if self.error is not None:
             raise self.error
 

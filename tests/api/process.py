@@ -16,7 +16,7 @@ from pathlib import Path
 from skep.api.app import create_api
 from skep.api.listeners.server import ApiServer
 from skep.api.listeners.tls import Certificates, ServerFiles, TlsServer
-from skep.model.views import ApplyOptions, ChangeView
+from skep.model.views import ApplyOptions, Caller, ChangeView
 from skep.specs.parse import SourceFile, parse
 from tests.api.front_double import WORKLOAD, FrontDouble
 from tests.api.running import DEADLINE_S
@@ -26,7 +26,7 @@ from tests.api.tls_certificates import CLIENT, SERVER, Subject, TestAuthority
 class ParsingFront(FrontDouble):
     """Finds the faults that a core would find before it stores anything."""
 
-    async def apply(self, files: Sequence[SourceFile], who: str, options: ApplyOptions) -> tuple[ChangeView, ...]:
+    async def apply(self, files: Sequence[SourceFile], by: Caller, options: ApplyOptions) -> tuple[ChangeView, ...]:
         return tuple(ChangeView(str(parsed.spec.key), "created", 1) for parsed in parse(files))
 
 

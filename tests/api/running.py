@@ -14,8 +14,8 @@ from typing import Any
 
 from skep.api.access import LoopbackServer
 from skep.api.app import create_api
-from skep.api.control_plane_api import ControlPlaneApi
 from skep.api.listeners.server import ApiServer, ServerTimeouts
+from skep.controller.control_plane import ControlPlane
 
 DEADLINE_S = 30
 
@@ -44,7 +44,7 @@ class Answer:
 class Running:
     """A server that runs; `run` puts a coroutine onto its loop and gives the result."""
 
-    def __init__(self, front: ControlPlaneApi, path: Path, patience: ServerTimeouts | None = None) -> None:
+    def __init__(self, front: ControlPlane, path: Path, patience: ServerTimeouts | None = None) -> None:
         self.path = path
         self._front = front
         self._patience = patience
@@ -125,7 +125,7 @@ class Running:
 
 
 @contextmanager
-def running(front: ControlPlaneApi, path: Path, patience: ServerTimeouts | None = None) -> Iterator[Running]:
+def running(front: ControlPlane, path: Path, patience: ServerTimeouts | None = None) -> Iterator[Running]:
     server = Running(front, path, patience)
     server.start()
     try:

@@ -32,8 +32,8 @@ class Server:
 
     def __init__(self, name: str, folder: Path, waits: Waits) -> None:
         self.name, self.socket = name, folder / name
-        self.plane = FrontDouble([GROUP, WORKLOAD])
-        self.plane.ready = False
+        self.front = FrontDouble([GROUP, WORKLOAD])
+        self.front.ready = False
         self.leader, self.holder, self.term = "", "", 0
         self.store_age_s: float | None = 0.0
         self.store_error, self.refreshes, self.asked = "", 0, 0
@@ -64,8 +64,8 @@ class Server:
             self.name, role, self.leader, address, self.term, "etcd://db:2379", self.store_age_s, self.store_error
         )
 
-    def front(self) -> FrontDouble:
-        return self.plane
+    def plane(self) -> FrontDouble:
+        return self.front
 
     def holder_address(self) -> str:
         return self.holder
@@ -94,11 +94,11 @@ class Server:
         self.term += 1
         self.leader = leader.name if leader else ""
         self.holder = leader.address if leader and leader is not self else ""
-        self.plane.ready = leader is self
+        self.front.ready = leader is self
 
     def lose_store(self, age_s: float | None = 42.0) -> None:
         """The lease has expired, and its holder stays known."""
-        self.leader, self.plane.ready = "", False
+        self.leader, self.front.ready = "", False
         self.store_error, self.store_age_s = "no member responds", age_s
 
     async def ask(self, method: str, path: str, body: object = None, **options: Any) -> Answer:

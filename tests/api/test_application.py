@@ -1,8 +1,7 @@
-"""Routes are built on first use, HEAD works wherever GET does, and long answers let other requests run."""
+"""HEAD works wherever GET does, and long answers let other requests run."""
 
 import asyncio
 import json
-import re
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -35,26 +34,6 @@ async def call(app: FastAPI, method: str, target: str, seen: Callable[[Message],
 
     await app({**scope, "state": state}, requests.get, send)
     return sent
-
-
-async def test_every_route_is_found_without_an_earlier_request_elsewhere(front: FrontDouble) -> None:
-    """A route that is included under a shorter prefix than its own would depend on the order of requests."""
-    paths = create_api(front).openapi()["paths"]
-    apps: dict[str, FastAPI] = {}
-    for path in paths:
-        area = "/".join(path.split("/")[:3])
-        app = apps[area] = apps.get(area) or create_api(front)
-        for method in paths[path]:
-            start, *_ = await call(app, method.upper(), re.sub(r"{.*?}", "node", path) + "?unknown=1")
-            assert start["status"] == (200 if path in OPEN else 422), (method, path)
-
-
-async def test_a_request_builds_only_the_routes_of_its_prefix(front: FrontDouble) -> None:
-    app = create_api(front)
-    assert not app.routes
-    for _ in range(2):
-        await call(app, "GET", "/v1/status")
-    assert len(app.routes) == 1
 
 
 @pytest.mark.parametrize("path", [*sorted(OPEN), "/v1/workloads/web", "/v1/events/stream", "/v1/overview/stream"])

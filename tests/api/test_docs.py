@@ -10,7 +10,7 @@ import pytest
 
 from skep.api.app import create_api
 from skep.api.routes.metrics import MetricsSample, exposition
-from tests.api.front_double import FrontDouble
+from tests.api.front_double import ALONE, INFO, FrontDouble
 from tests.api.running import Running, running
 from tests.api.whole import WholeFront
 
@@ -47,8 +47,7 @@ def test_every_route_is_on_the_page() -> None:
 
 
 def test_every_metric_is_on_the_page() -> None:
-    front = FrontDouble()
-    sample = MetricsSample(front.info(), ready=True, leader=front.leader_view())
+    sample = MetricsSample(INFO, ready=True, leader=ALONE)
     names = re.findall(r"^# TYPE (skep_\S+)", exposition(sample).decode(), re.MULTILINE)
     assert len(names) >= 10
     assert [name for name in names if f"`{name}`" not in PAGE] == []

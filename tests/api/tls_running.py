@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from skep.api.app import create_api
-from skep.api.control_plane_api import ControlPlaneApi
 from skep.api.listeners.tls import Certificates, ServerFiles, TlsServer
+from skep.controller.control_plane import ControlPlane
 from tests.api.running import DEADLINE_S, Answer
 from tests.api.tls_certificates import CLIENT, SERVER, Pair, Subject, TestAuthority
 
@@ -56,7 +56,7 @@ class TlsRunning:
 
 @contextmanager
 def tls_running(
-    front: ControlPlaneApi, folder: Path, look_every_s: float = 0.0, handshake_s: float = DEADLINE_S
+    front: ControlPlane, folder: Path, look_every_s: float = 0.0, handshake_s: float = DEADLINE_S
 ) -> Iterator[TlsRunning]:
     """Served until the block ends; certificates are looked at with each connection unless told otherwise."""
     authority = TestAuthority(folder / "ca")

@@ -8,14 +8,14 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 from skep.api.app import create_api
-from skep.api.control_plane_api import ControlPlaneApi
 from skep.api.listeners.server import ApiServer
 from skep.api.listeners.web_server import WebServer
+from skep.controller.control_plane import ControlPlane
 from tests.api.running import DEADLINE_S, Answer, Running
 
 
 class WebRunning(Running):
-    def __init__(self, front: ControlPlaneApi, state_dir: Path, address: str) -> None:
+    def __init__(self, front: ControlPlane, state_dir: Path, address: str) -> None:
         super().__init__(front, state_dir / "s")
         self._web = WebServer(address, state_dir)
 
@@ -47,7 +47,7 @@ class WebRunning(Running):
 
 
 @contextmanager
-def web_running(front: ControlPlaneApi, state_dir: Path, address: str = "127.0.0.1:0") -> Iterator[WebRunning]:
+def web_running(front: ControlPlane, state_dir: Path, address: str = "127.0.0.1:0") -> Iterator[WebRunning]:
     server = WebRunning(front, state_dir, address)
     server.start()
     try:

@@ -1,17 +1,16 @@
 """A real core over the simulated world in real time, as the front of a server."""
 
 import asyncio
+from dataclasses import replace
 from operator import attrgetter
 from random import Random
-from types import SimpleNamespace
 from typing import Any
 
-from skep.api.control_plane_api import ImageName, Info, VolumesApi
 from skep.controller.control_plane import ControlPlane
 from skep.model.engine import StaticCluster
-from skep.model.leadership import LeaderView
+from skep.model.views import Caller, Info
 from skep.specs.parse import SourceFile
-from tests.api.front_double import ALONE
+from tests.api.front_double import FIRST_TERM, SERVER
 from tests.sim.controller import Life, Simulation, managers, texts, workload
 from tests.sim.loop import SimClock
 from tests.sim.world import World
@@ -21,6 +20,8 @@ FARM = StaticCluster("farm", ("sim://farm",))
 
 class WholeFront:
     """Everything that a core can do; `start` and `stop` are called on the server's loop."""
+
+    server, observations = replace(SERVER, info=Info("skep", "0.1.0", "", "/var/lib/skep", 1)), FIRST_TERM
 
     def __init__(self) -> None:
         self._life: Life | None = None
@@ -34,28 +35,38 @@ class WholeFront:
         self._life = Simulation(world, random, clock, static=(FARM,)).begin()
         await self._life.ready()
         documents = (managers(), {**workload("web", 2), "Cluster": "farm"})
-        await self._life.core.apply([SourceFile("start", texts(documents))], "test")
+        await self._life.core.commands.apply([SourceFile("start", texts(documents))], Caller("test"))
 
     async def stop(self) -> None:
         if self._life is not None:
             await self._life.kill()
 
-    def info(self) -> Info:
-        return Info("skep", "0.1.0", "", "/var/lib/skep", 1)
-
-    def leader_view(self) -> LeaderView:
-        return ALONE
-
-    async def build_image(self, which: ImageName) -> str:
-        return f"skep/{which}:1"
+    def is_ready(self) -> bool:
+        return self._life is not None and self.core.is_ready()
 
     @property
     def core(self) -> ControlPlane:
         assert self._life is not None
         return self._life.core
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.core, name)
+    async def started(self) -> ControlPlane:
+        return self.core
+
+    def __getattr__(self, part: str) -> Any:
+        return _Part(self, part)
+
+
+class _Part:
+    """The API takes its parts before the core exists."""
+
+    def __init__(self, front: WholeFront, name: str) -> None:
+        self._front, self._name = front, name
+
+    def __getattr__(self, method: str) -> Any:
+        async def call(*arguments: Any, **named: Any) -> Any:
+            return await attrgetter(f"{self._name}.{method}")(await self._front.started())(*arguments, **named)
+
+        return call
 
 
 class LateFront(WholeFront):
@@ -65,20 +76,7 @@ class LateFront(WholeFront):
         super().__init__()
         self._starting: asyncio.Task[None] | None = None
 
-    def is_ready(self) -> bool:
-        return self._life is not None and self.core.is_ready()
-
-    def __getattr__(self, name: str) -> Any:
-        return self._late(name)
-
-    @property
-    def volumes(self) -> Any:
-        return SimpleNamespace(**{name: self._late(f"volumes.{name}") for name in vars(VolumesApi) if name[0] != "_"})
-
-    def _late(self, name: str) -> Any:
-        async def call(*arguments: Any, **named: Any) -> Any:
-            self._starting = self._starting or asyncio.create_task(self.start())
-            await asyncio.shield(self._starting)
-            return await attrgetter(name)(self.core)(*arguments, **named)
-
-        return call
+    async def started(self) -> ControlPlane:
+        self._starting = self._starting or asyncio.create_task(self.start())
+        await asyncio.shield(self._starting)
+        return self.core

@@ -11,7 +11,7 @@ import pytest
 from skep.cli.apply import with_option_names
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, Kind
-from skep.model.views import ChangeView
+from skep.model.views import Caller, ChangeView
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import Running, running
 from tests.cli.shell import Shell
@@ -192,8 +192,8 @@ def test_cascade_tells_all_that_goes(tmp_path: Path) -> None:
     class Cascading(FrontDouble):
         """Takes a workload with it."""
 
-        async def remove(self, key: Key, who: str, cascade: bool, **asked: Any) -> tuple[ChangeView, ...]:
-            return (ChangeView("workload/web", "removed", 4), *await super().remove(key, who, cascade, **asked))
+        async def delete(self, key: Key, by: Caller, **asked: Any) -> tuple[ChangeView, ...]:
+            return (ChangeView("workload/web", "removed", 4), *await super().delete(key, by, **asked))
 
     with running(Cascading([GROUP, MANAGERS, WORKLOAD]), tmp_path / "s"):
         result = Shell(tmp_path / "s").skep("group", "destroy", "managers", "--cascade")
@@ -206,7 +206,7 @@ def test_cascade_tells_all_that_goes(tmp_path: Path) -> None:
 
 def test_deleting_nothing_is_a_sentence(shell: Shell, tmp_path: Path) -> None:
     class Nothing(FrontDouble):
-        async def delete(self, *asked: Any, **more: Any) -> tuple[ChangeView, ...]:
+        async def delete_files(self, *asked: Any, **more: Any) -> tuple[ChangeView, ...]:
             return ()
 
     file = tmp_path / "web.json"

@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model.spec import Key
-from skep.model.views import ChangeView, ObjectPlanView, RevisionView
+from skep.model.views import Caller, ChangeView, ObjectPlanView, RevisionView
 from tests.api.front_double import STACK, FrontDouble
 from tests.cli.shell import Shell
 
@@ -14,7 +14,7 @@ class HistoryFront(FrontDouble):
     async def history(self, key: Key, hidden: bool) -> tuple[RevisionView, ...]:
         return (RevisionView(1, "ann", 0.0, False, "{}", "sale", CHANGES, result="failed"),)
 
-    async def free(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
+    async def free(self, key: Key, by: Caller) -> ChangeView:
         site = ObjectPlanView("config", "shop_site", "rotated", "shop_site-1a")
         return ChangeView(str(key), "freed", 1, rotated=(site, ObjectPlanView("secret", "tls", "rotated", "tls-2b")))
 

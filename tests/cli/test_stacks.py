@@ -10,12 +10,13 @@ from typing import Any
 import pytest
 
 from skep.cli import click_parser, commands, stack_files, stack_tables, tables, wait
-from skep.controller.commands.dry_runs import STACK_REMOVED
+from skep.controller.kinds.stack import STACK_REMOVED
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, StackSpec
 from skep.model.state import Condition, ConditionType, Event
 from skep.model.views import (
     ApplyOptions,
+    Caller,
     ChangeView,
     DryRun,
     FieldView,
@@ -62,7 +63,7 @@ class StackFront(FrontDouble):
         self.received: dict[str, Any] = {}
         self.effects = StackPlanView()
 
-    async def apply(self, files: Sequence[SourceFile], who: str, options: ApplyOptions) -> tuple[ChangeView, ...]:
+    async def apply(self, files: Sequence[SourceFile], by: Caller, options: ApplyOptions) -> tuple[ChangeView, ...]:
         self.logins.update(options.logins)
         self.adopted, self.received = options.adopt, {str(one.spec.key): one.spec for one in parse(files)}
         return tuple(ChangeView(key, "created", 1, stack=self.effects) for key in self.received)
@@ -70,13 +71,13 @@ class StackFront(FrontDouble):
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions) -> tuple[PlanView, ...]:
         return tuple(PlanView(str(one.spec.key), "configured", stack=self.effects) for one in parse(files))
 
-    async def dry_run(self, key: Key, request: DryRun) -> tuple[PlanView, ...]:
+    async def of_command(self, key: Key, request: DryRun) -> tuple[PlanView, ...]:
         if request.command != "delete":
-            return await super().dry_run(key, request)
+            return await super().of_command(key, request)
         services = tuple(ServicePlanView(one.id, "removed") for one in (await self.view(key)).members)
         return (PlanView(str(key), "removed", stack=StackPlanView(services, notes=(STACK_REMOVED,))),)
 
-    async def unmanaged_stacks(self) -> tuple[UnmanagedStackView, ...]:
+    async def unmanaged(self) -> tuple[UnmanagedStackView, ...]:
         return (UnmanagedStackView("blog\x1b", "eu", 2),)
 
 

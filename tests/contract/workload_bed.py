@@ -10,7 +10,7 @@ from skep.controller.control_plane import ControlPlane
 from skep.docker.node_image import EXAMPLE_IMAGE
 from skep.model.engine import ClusterKind, Container
 from skep.model.spec import Key, Kind
-from skep.model.views import KeyView
+from skep.model.views import Caller, KeyView
 from skep.ports import Clock, Engine
 from skep.specs.parse import SourceFile
 
@@ -83,15 +83,15 @@ class Bed:
         """No count: `Mode: global`."""
         document: dict[str, object] = {"Name": name, "Image": image, "Cluster": self.cluster, **more}
         document |= {"Mode": "global"} if count is None else {"Count": count}
-        await self.life.core.apply([SourceFile("contract", json.dumps(document))], "contract")
+        await self.life.core.commands.apply([SourceFile("contract", json.dumps(document))], Caller("contract"))
 
     async def delete(self, name: str) -> None:
         """Wait until nothing of it is left."""
-        await self.life.core.remove(Key(Kind.WORKLOAD, name), "contract", False)
+        await self.life.core.commands.delete(Key(Kind.WORKLOAD, name), Caller("contract"))
         await self.until(lambda: self.view(name), None)
 
     async def view(self, name: str) -> KeyView | None:
-        return next((v for v in await self.life.core.views() if v.name == name), None)
+        return next((v for v in await self.life.core.status.views() if v.name == name), None)
 
     async def converged(self, name: str) -> KeyView:
         found: list[KeyView] = []
@@ -121,7 +121,7 @@ class Bed:
         end_s = self.clock.monotonic_s() + WITHIN_S
         while (seen := await read()) != wanted:
             if self.clock.monotonic_s() > end_s:
-                views = "\n".join(map(str, await self.life.core.views()))
+                views = "\n".join(map(str, await self.life.core.status.views()))
                 raise AssertionError(f"still {seen!r} and not {wanted!r} after {WITHIN_S:g} s\n{views}")
             await self.clock.sleep(POLL_S)
 

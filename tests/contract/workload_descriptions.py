@@ -15,7 +15,7 @@ async def one_that_ends_says_how_and_what_comes_next(bed: Bed) -> None:
 
     async def is_told() -> bool:
         """One that ended before it is to be removed, at no time of its own, and may be there for a moment yet."""
-        seen = (await bed.life.core.view(Key(Kind.WORKLOAD, web))).members
+        seen = (await bed.life.core.status.view(Key(Kind.WORKLOAD, web))).members
         told[:] = [m for m in seen if m.restarts and m.last_error and m.next and (m.next_in_s > 0 or not timed)]
         return bool(told)
 

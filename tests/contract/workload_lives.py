@@ -5,10 +5,10 @@ import random
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
 
-from skep.controller.clusters.event_watch import Wakeups
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.loop.wakeups import Wakeups
 from skep.controller.workloads.containers.inventory import CLASSIC_AGE_S
 from skep.model.engine import StaticCluster
 from skep.plugins.registry import PluginRegistry

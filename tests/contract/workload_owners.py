@@ -14,7 +14,7 @@ from skep.model.engine import ClusterKind, Service
 from skep.model.errors import SkepError
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.views import ApplyOptions, KeyView
+from skep.model.views import ApplyOptions, Caller, KeyView
 from skep.specs.parse import SourceFile
 from tests.contract.workload_bed import IMAGE, OTHER_IMAGE, STATE_LABEL, Bed, Check, name
 
@@ -23,7 +23,7 @@ async def _freed(bed: Bed, web: str) -> set[str]:
     """The containers that stay when a workload of two is forgotten."""
     await bed.apply(web, 2)
     before = set(await bed.runs(web, 2))
-    await bed.life.core.free(Key(Kind.WORKLOAD, web), "contract")
+    await bed.life.core.commands.free(Key(Kind.WORKLOAD, web), Caller("contract"))
     await bed.until(lambda: bed.view(web), None)
     assert set(await bed.running(web)) == before
     return before
@@ -117,7 +117,9 @@ async def a_name_under_which_somebody_left_containers_is_told_and_they_are_kept(
     assert set(await bed.running(web)) == left
     document = f'{{"Name": "{web}", "Image": "{IMAGE}", "Count": 2, "Cluster": "{bed.cluster}"}}'
     async with _kept_by_another(bed, web):
-        await bed.life.core.apply([SourceFile("contract", document)], "contract", ApplyOptions(adopt=True))
+        await bed.life.core.commands.apply(
+            [SourceFile("contract", document)], Caller("contract"), ApplyOptions(adopt=True)
+        )
         await bed.converged(web)
     assert not left & set(await bed.runs(web, 2))
     await bed.delete(web)
@@ -173,7 +175,9 @@ async def what_is_nobodys_is_told_and_kept_and_ours_are_made_beside_it(bed: Bed)
 
 async def _adopt(bed: Bed, web: str, count: int, image: str = IMAGE, **more: object) -> KeyView:
     document = {"Name": web, "Image": image, "Cluster": bed.cluster, "Count": count, **more}
-    await bed.life.core.apply([SourceFile("contract", json.dumps(document))], "contract", ApplyOptions(adopt=True))
+    await bed.life.core.commands.apply(
+        [SourceFile("contract", json.dumps(document))], Caller("contract"), ApplyOptions(adopt=True)
+    )
     return await bed.converged(web)
 
 
@@ -212,7 +216,7 @@ async def what_was_adopted_and_freed_stays_and_is_its_own_again_when_it_comes_ba
     web = name()
     old = set(await _of_2015(bed, web))
     await _adopt(bed, web, 2)
-    await bed.life.core.free(Key(Kind.WORKLOAD, web), "contract")
+    await bed.life.core.commands.free(Key(Kind.WORKLOAD, web), Caller("contract"))
     await bed.until(lambda: bed.view(web), None)
     assert await _alive(bed, old) == old
     view = await bed.apply(web, 2)
@@ -286,7 +290,7 @@ async def a_service_of_another_life_is_told_and_kept_until_it_is_adopted(bed: Be
         await bed.delete(web)
     assert (await _service(bed, web)).version == theirs.version
     document = f'{{"Name": "{web}", "Image": "{IMAGE}", "Count": 2, "Cluster": "{bed.cluster}"}}'
-    await bed.life.core.apply([SourceFile("contract", document)], "contract", ApplyOptions(adopt=True))
+    await bed.life.core.commands.apply([SourceFile("contract", document)], Caller("contract"), ApplyOptions(adopt=True))
     await bed.converged(web)
     assert (await _service(bed, web)).id == theirs.id
     await bed.runs(web, 2)

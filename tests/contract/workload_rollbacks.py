@@ -21,7 +21,7 @@ async def a_roll_that_fails_goes_back_by_itself_and_tells_why(bed: Bed) -> None:
     assert view.generation == 3
     after = await bed.runs(web, 3)
     assert first < set(after) or bed.kind is ClusterKind.SWARM
-    newest, failed, _ = await bed.life.core.history(Key(Kind.WORKLOAD, web))
+    newest, failed, _ = await bed.life.core.status.history(Key(Kind.WORKLOAD, web))
     assert (newest.who, newest.automatic, failed.automatic) == ("skep", True, False)
     assert newest.why.startswith("generation 2 failed: ")
     assert _condition(view, ConditionType.ROLLED_BACK) == (True, "RollFailed")

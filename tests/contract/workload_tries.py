@@ -3,6 +3,7 @@
 from skep.model.engine import ClusterKind
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
+from skep.model.views import Caller
 from tests.contract.workload_bed import Bed, Check, name
 
 ENDS_BADLY = ["sh", "-c", "sleep 0.2; exit 3"]
@@ -23,7 +24,7 @@ async def _tried_again(bed: Bed, name: str, reason: str, and_then: str) -> None:
     """A simulated Swarm shows no container that has ended."""
     await _stands_still(bed, name, 1, reason)
     before = {r.id for r in await bed.look(name)}
-    await bed.life.core.retry(Key(Kind.WORKLOAD, name), "contract")
+    await bed.life.core.commands.retry(Key(Kind.WORKLOAD, name), Caller("contract"))
 
     async def is_another() -> bool:
         return not before or bool({r.id for r in await bed.look(name)} - before)

@@ -9,6 +9,7 @@ from skep.model.engine import ClusterKind
 from skep.model.errors import NotFoundError
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
+from skep.model.views import Caller
 from tests.contract.workload_bed import IMAGE, OTHER_IMAGE, STATE_LABEL, Bed, Check, Replica, name
 from tests.contract.workload_rollbacks import ROLLBACK_CHECKS
 
@@ -217,11 +218,13 @@ async def a_rollback_brings_the_old_image_back_and_keeps_the_count(bed: Bed) -> 
     web = name()
     await bed.apply(web, 1)
     await bed.apply(web, 2, OTHER_IMAGE)
-    change = await bed.life.core.rollback(Key(Kind.WORKLOAD, web), None, "contract", "the other was worse")
+    change = await bed.life.core.commands.rollback(
+        Key(Kind.WORKLOAD, web), None, Caller("contract", "the other was worse")
+    )
     assert (change.change, change.generation) == ("configured", 3)
     await bed.converged(web)
     assert _images(await bed.runs(web, 2)) == {IMAGE}
-    newest = (await bed.life.core.history(Key(Kind.WORKLOAD, web)))[0]
+    newest = (await bed.life.core.status.history(Key(Kind.WORKLOAD, web)))[0]
     assert (newest.generation, newest.who, newest.why) == (3, "contract", "the other was worse")
     await bed.delete(web)
 
@@ -232,7 +235,7 @@ async def while_it_is_paused_it_heals_and_scales_as_it_was_and_another_image_wai
     key = Key(Kind.WORKLOAD, web)
     await bed.apply(web, 2)
     first = set(await bed.runs(web, 2))
-    await bed.life.core.pause(key, "contract", "to look")
+    await bed.life.core.commands.pause(key, Caller("contract", "to look"))
     await bed.ask(web, 3, OTHER_IMAGE)
     three = await bed.runs(web, 3)
     assert first < set(three)
@@ -250,7 +253,7 @@ async def while_it_is_paused_it_heals_and_scales_as_it_was_and_another_image_wai
     view = await bed.view(web)
     assert view is not None
     assert (view.converged, view.paused, bool(view.outdated)) == (False, "by contract: to look", True)
-    await bed.life.core.resume(key, "contract")
+    await bed.life.core.commands.resume(key, Caller("contract"))
     await bed.converged(web)
     assert _images(await bed.runs(web, 3)) == {OTHER_IMAGE}
     await bed.delete(web)

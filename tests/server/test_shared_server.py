@@ -63,24 +63,26 @@ async def test_a_server_follows_leads_keeps_its_view_and_is_replaced(
     running, gateway = asyncio.create_task(server.run()), Gateway(server, None)
     try:
         await holds(lambda: server.view().leader == "b")
-        assert (server.view().role, server.holder_address(), server.front().is_ready()) == ("follower", "b:1", False)
+        assert (server.view().role, server.holder_address(), server.plane().is_ready()) == ("follower", "b:1", False)
         assert replicas.documents == {}
 
         await set_lease(Lease(2))
-        await holds(lambda: server.front().is_ready())
+        await holds(lambda: server.plane().is_ready())
         assert (server.view().role, server.view().term, await server.peer_secret() is None) == ("leader", 3, False)
         assert await readiness(gateway) == 200
-        assert [event.message for event in await server.front().events(0, 30)] == ["a leads instead of b, in term 3"]
-        led = weakref.ref(server.front())
+        assert [event.message for event in await server.plane().status.events(0, 30)] == [
+            "a leads instead of b, in term 3"
+        ]
+        led = weakref.ref(server.plane())
         gc.freeze()  # as the daemon does with all that survives a full collection
 
         await set_lease(Lease(0))  # the store was restored, so nobody may lead for one lease
         await server.refresh()
         await asyncio.sleep(2 * POLL_S)  # lets the server look at the lease
-        assert (server.view().role, server.front() is led(), server.front().is_ready()) == ("follower", True, False)
+        assert (server.view().role, server.plane() is led(), server.plane().is_ready()) == ("follower", True, False)
 
         await set_lease(Lease(9, b, 600))
-        await holds(lambda: server.front() is not led())
+        await holds(lambda: server.plane() is not led())
         assert await readiness(gateway) == 503
         await holds(lambda: gc.collect() >= 0 and led() is None)
     finally:
@@ -105,7 +107,7 @@ async def test_another_controller_name_is_refused_and_other_clusters_are_reporte
     leader = joined(tmp_path / "a", replicas)
     running = [asyncio.create_task(leader.run())]
     try:
-        await holds(lambda: leader.front().is_ready())
+        await holds(lambda: leader.plane().is_ready())
         with pytest.RaisesGroup(pytest.RaisesExc(RefusedError, match="start it with --controller skep")):
             await joined(tmp_path / "b", replicas, controller="other").run()
         with capture_logs() as lines:

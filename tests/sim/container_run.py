@@ -262,7 +262,7 @@ class ContainerScenario(Keeper):
 
     async def _missing(self) -> str:
         await self._life.ready()
-        views = await self._life.core.views()
+        views = await self._life.core.status.views()
         if late := [v for v in views if not v.converged]:
             return "\n".join(map(in_short, late))
         if {v.name for v in views} != set(self.wanted):

@@ -8,13 +8,13 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field
 from random import Random
 
-from skep.controller.clusters.event_watch import Wakeups
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.loop.wakeups import Wakeups
 from skep.model.engine import StaticCluster
 from skep.model.errors import StaleTermError
-from skep.model.views import KeyView
+from skep.model.views import Caller, KeyView
 from skep.plugins.flavors.combo import ComboFlavor
 from skep.plugins.flavors.swarm import SwarmFlavor
 from skep.plugins.flavors.vanilla import VanillaFlavor
@@ -141,16 +141,16 @@ class Simulation:
 
     async def apply(self, *documents: object) -> None:
         assert self.core is not None
-        await self.core.apply([SourceFile("sim", texts(documents))], "sim")
+        await self.core.commands.apply([SourceFile("sim", texts(documents))], Caller("sim"))
 
     async def delete(self, *documents: dict[str, object]) -> None:
         assert self.core is not None
         self.ending |= {str(d["ID"]) for d in documents if "ID" in d}
-        await self.core.delete([SourceFile("sim", texts(documents))], "sim", False)
+        await self.core.commands.delete_files([SourceFile("sim", texts(documents))], Caller("sim"))
 
     async def views(self) -> tuple[KeyView, ...]:
         assert self.core is not None
-        return await self.core.views()
+        return await self.core.status.views()
 
     async def converged(self, within_s: float) -> None:
         """Every key is where it shall be, and nothing that was removed is left; AssertionError with the state."""

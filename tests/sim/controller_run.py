@@ -152,7 +152,7 @@ class Scenario(Keeper):
     async def _insist(self) -> None:
         """A revision that Swarm gave up is tried again only as a new one: people ask for another count. Where faults
         took the very manager that was to stay, the last one can't be exchanged for it (N7): people ask for three."""
-        for view in await self._life.core.views():
+        for view in await self._life.core.status.views():
             if view.key == "group/managers" and view.desired == 1 and self._is_another(view):
                 self.wishes.managers = 3
                 await self._apply(self.wishes.of_managers())
@@ -168,7 +168,7 @@ class Scenario(Keeper):
     async def _missing(self) -> str:
         """What is not as it shall be; empty when everything is."""
         await self._life.ready()
-        views = await self._life.core.views()
+        views = await self._life.core.status.views()
         late = [v for v in views if not v.converged]
         if late:
             return "\n".join(map(in_short, late))

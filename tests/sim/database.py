@@ -63,7 +63,7 @@ class Database(Project):
     async def problems(self, after_s: float = 40) -> dict[str, ProblemView]:
         """The problems by reason."""
         await self.sim.clock.sleep(after_s)
-        return {one.reason: one for one in await self.core.problems()}
+        return {one.reason: one for one in await self.core.status.problems()}
 
 
 def with_database(test: Callable[[Database], Awaitable[None]], seed: int = 1) -> Callable[[], None]:

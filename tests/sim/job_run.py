@@ -9,7 +9,7 @@ from skep.model.engine import Container
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.views import KeyView
+from skep.model.views import Caller, KeyView
 from tests.sim.arrival import in_short
 from tests.sim.container_hosts import AloneHost, Behaviour
 from tests.sim.container_run import ContainerScenario, count_of
@@ -149,19 +149,19 @@ class JobScenario(ContainerScenario):
         self.jobs.forget(str(document["Name"]))
 
     async def _pause(self) -> None:
-        await self._with_one(lambda core, key: core.pause(key, "sim", "to look"))
+        await self._with_one(lambda core, key: core.commands.pause(key, Caller("sim", "to look")))
 
     async def _resume(self) -> None:
-        await self._with_one(lambda core, key: core.resume(key, "sim"))
+        await self._with_one(lambda core, key: core.commands.resume(key, Caller("sim")))
 
     async def _retry(self) -> None:
-        await self._with_one(lambda core, key: core.retry(key, "sim"))
+        await self._with_one(lambda core, key: core.commands.retry(key, Caller("sim")))
 
     async def _roll_back(self) -> None:
         """To what it was before, in all but the count."""
         for name in self._one():
             self.jobs.forget(name)
-            if await self._said(name, lambda core, key: core.rollback(key, None, "sim")):
+            if await self._said(name, lambda core, key: core.commands.rollback(key, None, Caller("sim"))):
                 self.wanted[name] = await self._stored(name)
 
     async def _scale(self) -> None:
@@ -192,7 +192,7 @@ class JobScenario(ContainerScenario):
 
     async def _stored(self, name: str) -> Document:
         """What it is now, as far as this scenario tells jobs apart."""
-        document = await self._ask(lambda core: core.document(Key(Kind.WORKLOAD, name)))
+        document = await self._ask(lambda core: core.catalog.get(Key(Kind.WORKLOAD, name)))
         assert document is not None
         image = next(i for i in (QUICK, LONG, FAILING) if f'"{i}"'.encode() in document.spec)
         return self.wanted[name] | {"Image": image}
@@ -203,18 +203,18 @@ class JobScenario(ContainerScenario):
         """Whoever failed as often as he may is tried again, and what can't end well is another job now."""
         await self._start_registry()
         for name, document in list(self.wanted.items()):
-            await self._said(name, lambda core, key: core.resume(key, "sim"))
+            await self._said(name, lambda core, key: core.commands.resume(key, Caller("sim")))
             if document["Image"] == FAILING:
                 await self._apply(self._drawn(name, QUICK))
 
     async def _insist(self) -> None:
-        for view in await self._life.core.views():
+        for view in await self._life.core.status.views():
             if _progress(view) == "Failed":
-                await self._said(view.name, lambda core, key: core.retry(key, "sim"))
+                await self._said(view.name, lambda core, key: core.commands.retry(key, Caller("sim")))
 
     async def _missing(self) -> str:
         await self._life.ready()
-        views = await self._life.core.views()
+        views = await self._life.core.status.views()
         if late := [v for v in views if not v.converged]:
             return "\n".join(map(in_short, late))
         wanted = {name: count_of(document) for name, document in self.wanted.items()}
@@ -234,7 +234,7 @@ class JobScenario(ContainerScenario):
 
 
 async def _scaled(count: int, core: ControlPlane, key: Key) -> object:
-    return await core.scale(key, count, "sim")
+    return await core.commands.scale(key, count, Caller("sim"))
 
 
 def _progress(view: KeyView) -> str:

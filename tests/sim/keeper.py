@@ -7,6 +7,7 @@ from typing import Any, TypeVar
 
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
+from skep.model.views import Caller
 from skep.planner.members import LASTING_MAX_S
 from skep.specs.parse import SourceFile
 from skep.store.documents import RECORD_BYTES_MAX
@@ -215,7 +216,7 @@ class Keeper:
         files = [SourceFile("sim", texts(documents))]
         while True:
             try:
-                await self._ask(lambda core: core.apply(files, "sim"))
+                await self._ask(lambda core: core.commands.apply(files, Caller("sim")))
             except RefusedError as error:
                 assert "being deleted" in str(error), error
                 await self._sleep(5.0)
@@ -225,7 +226,7 @@ class Keeper:
 
     async def _remove(self, *documents: Document) -> None:
         files = [SourceFile("sim", texts(documents))]
-        await self._ask(lambda core: core.delete(files, "sim", True))
+        await self._ask(lambda core: core.commands.delete_files(files, Caller("sim"), cascade=True))
         self.sim.world.kernel.history.append(f"{self._now_s():9.3f} .. deleted {files[0].text}")
 
     async def _ask(self, request: Callable[[ControlPlane], Awaitable[T]]) -> T:

@@ -8,12 +8,13 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 from random import Random
 
-from skep.controller.clusters.event_watch import Wakeups
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.loop.wakeups import Wakeups
 from skep.model.engine import StaticCluster
 from skep.model.spec import Key, Kind
+from skep.model.views import Caller
 from skep.planner.render.service_spec import STATE_LABEL
 from skep.plugins.registry import PluginRegistry
 from skep.ports import Versioned
@@ -142,8 +143,8 @@ class LargeCluster:
 
 async def apply(core: ControlPlane, number: int, **more: object) -> None:
     spec = {"Name": name_of(number), "Image": "web:1", "Count": REPLICAS, **more}
-    await core.apply([SourceFile("large", json.dumps(spec))], "large")
+    await core.commands.apply([SourceFile("large", json.dumps(spec))], Caller("large"))
 
 
 async def delete(core: ControlPlane, number: int) -> None:
-    await core.remove(Key(Kind.WORKLOAD, name_of(number)), "large", cascade=False)
+    await core.commands.delete(Key(Kind.WORKLOAD, name_of(number)), Caller("large"))

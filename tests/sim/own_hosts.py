@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from skep.model.errors import SkepError, UnavailableError
 from skep.model.hosts import HostFacts, HostSpec
 from skep.model.json import RawJson
-from skep.model.views import ApplyOptions, ChangeView, PlanView
+from skep.model.views import ApplyOptions, Caller, ChangeView, PlanView
 from skep.plugins.ssh.instances import SshInstances
 from skep.specs.parse import SourceFile
 from tests.fakes.kernel import Faults
@@ -121,11 +121,15 @@ class Site:
 
     async def plan(self, *documents: object, adopt: bool = False) -> tuple[PlanView, ...]:
         assert self.sim.core
-        return await self.sim.core.plan([SourceFile("hosts.yaml", texts(documents))], ApplyOptions(adopt=adopt))
+        return await self.sim.core.dry_runs.plan(
+            [SourceFile("hosts.yaml", texts(documents))], ApplyOptions(adopt=adopt)
+        )
 
     async def apply(self, *documents: object, adopt: bool = False) -> tuple[ChangeView, ...]:
         assert self.sim.core
-        return await self.sim.core.apply([SourceFile("hosts.yaml", texts(documents))], "ann", ApplyOptions(adopt=adopt))
+        return await self.sim.core.commands.apply(
+            [SourceFile("hosts.yaml", texts(documents))], Caller("ann"), ApplyOptions(adopt=adopt)
+        )
 
     def watch(self, what: str, by_us: bool) -> str | None:
         """No act of ours founds a second Swarm, takes the quorum away, or puts an address into Raft twice."""

@@ -10,12 +10,12 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Any, TypeVar, cast
 
-from skep.controller.clusters.event_watch import Wakeups
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
 from skep.controller.leadership.election import Election
 from skep.controller.leadership.term import Term, TermStore
+from skep.controller.loop.wakeups import Wakeups
 from skep.model.engine import StaticCluster
 from skep.model.errors import ConflictError, StaleTermError, UnavailableError
 from skep.model.leadership import Candidate, Host

@@ -14,6 +14,7 @@ from skep.controller.loop import late_calls
 from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
+from skep.model.views import Caller
 from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument, decode, spec_path
 from tests.fakes.kernel import Timings
@@ -112,7 +113,7 @@ class Scenario:
     async def _missing(self) -> str:
         if home := self.wishes.home(self.fleet.replicas.documents):
             await self.fleet.hand_over(next(server for server in self.fleet.running() if server.name == home))
-        views = await self.fleet.ask(lambda core: core.views())
+        views = await self.fleet.ask(lambda core: core.status.views())
         return "\n".join(in_short(view) for view in views if not view.converged) or self.wishes.wrong()
 
     # --- Users
@@ -122,9 +123,11 @@ class Scenario:
         files = [SourceFile("sim", wish.text)]
         try:
             if wish.is_deletion:
-                changes = await self.fleet.ask(lambda core: core.delete(files, "sim", True))
+                changes = await self.fleet.ask(
+                    lambda core: core.commands.delete_files(files, Caller("sim"), cascade=True)
+                )
             else:
-                changes = await self.fleet.ask(lambda core: core.apply(files, "sim"))
+                changes = await self.fleet.ask(lambda core: core.commands.apply(files, Caller("sim")))
         except RefusedError as error:
             raise AssertionError(f"refused: {error}") from error
         self.fleet.note(f"{'deleted' if wish.is_deletion else 'applied'} {wish.text}")

@@ -9,7 +9,7 @@ from skep.controller.control_plane import ControlPlane
 from skep.model.engine import LIVE
 from skep.model.spec import StackSpec
 from skep.model.stack_objects import ObjectKind
-from skep.model.views import ApplyOptions, PlanView, StackPlanView
+from skep.model.views import ApplyOptions, Caller, PlanView, StackPlanView
 from skep.planner.render.service_spec import Names
 from skep.planner.render.stack_service import with_ids
 from skep.planner.stacks.objects import data_of
@@ -77,9 +77,9 @@ class Project:
     async def send(self, *, adopt: bool = False, **options: Any) -> StackPlanView:
         """Plan and apply, and require that both report the same."""
         files, objects = request(self.spec(**options)), dict(self.swarm.objects.all)
-        [plan] = await self.core.plan(files, ApplyOptions(adopt=adopt))
+        [plan] = await self.core.dry_runs.plan(files, ApplyOptions(adopt=adopt))
         assert self.swarm.objects.all == objects
-        [done] = await self.core.apply(files, "ann", ApplyOptions(adopt=adopt))
+        [done] = await self.core.commands.apply(files, Caller("ann"), ApplyOptions(adopt=adopt))
         assert plan == replace(
             PlanView(done.key, done.change, generation=plan.generation),
             changed=done.changed,

@@ -8,6 +8,7 @@ import pytest
 from skep.cli.tables import state_of
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
+from skep.model.views import Caller
 from tests.api.bodies import as_json
 from tests.fakes.foreign import ForeignInstances
 from tests.sim.controller import Simulation, group, simulation, workers, workload
@@ -60,7 +61,7 @@ def test_managers_are_not_given_another_cluster(way: str, freed: bool) -> None:
             await sim.apply(named(10, 11, 12))
             await sim.converged(200)
             if freed:
-                await core.free(MANAGERS, "sim")
+                await core.commands.free(MANAGERS, Caller("sim"))
                 await sim.clock.sleep(20)
             await refused(
                 sim, way, "holds the managers of cluster managers. Moving them", on(named(10, 11, 12), "blue")
@@ -93,7 +94,7 @@ def test_managers_that_were_freed_and_are_gone_may_come_back_as_another_cluster(
         async with sim.running() as core:
             await sim.apply(named(10))
             await sim.converged(200)
-            await core.free(MANAGERS, "sim")
+            await core.commands.free(MANAGERS, Caller("sim"))
             for machine in sim.world.group("managers"):
                 sim.world.vanish(machine)
             await sim.apply(on(named(10), "blue"))
@@ -110,7 +111,7 @@ def test_one_manager_that_was_freed_is_not_replaced_when_it_is_taken_back() -> N
         async with sim.running() as core:
             await sim.apply(named(10))
             await sim.converged(200)
-            await core.free(MANAGERS, "sim")
+            await core.commands.free(MANAGERS, Caller("sim"))
             changed = named(10)
             changed["Properties"]["Instance"]["Properties"] = {"Note": "two"}
             await refused(sim, "apply", "one manager, and this spec would replace its machine", changed)
@@ -183,7 +184,7 @@ def test_three_managers_that_can_t_be_rolled_are_told_so_at_once_for_nothing_but
             state = state_of(as_json(view))
             assert (state.word, state.final) == ("Refused", True)
             assert "would leave no spare for the quorum; set Updating.MaxUnavailable to 1" in state.detail
-            assert [e.reason for e in await core.events(0, 0.0, str(MANAGERS))].count("RollRefused") == 1
+            assert [e.reason for e in await core.status.events(0, 0.0, str(MANAGERS))].count("RollRefused") == 1
             await sim.apply(sized("1GiB", 10, 11, 12))
             await sim.converged(1000)
         assert not sim.world.violations
@@ -235,7 +236,7 @@ def test_machines_stay_with_the_plugin_that_knows_them(way: str, freed: bool) ->
     async def body(sim: Simulation, other: ForeignInstances) -> None:
         assert sim.core is not None
         if freed:
-            await sim.core.free(BOXES, "sim")
+            await sim.core.commands.free(BOXES, Caller("sim"))
         await refused(sim, way, "group boxes has 3 machines of plugin instance-sim, which other", boxes("other"))
         assert other.attempts == []
 
@@ -261,7 +262,7 @@ async def rolled_back(sim: Simulation, generation: int) -> None:
     """A rollback is refused as an apply would be (W48)."""
     assert sim.core is not None
     with pytest.raises(RefusedError, match="which instance-sim cannot manage"):
-        await sim.core.rollback(BOXES, generation, "sim")
+        await sim.core.commands.rollback(BOXES, generation, Caller("sim"))
 
 
 def test_a_group_that_is_paused_stays_with_its_plugin_also_while_it_is_empty() -> None:
@@ -269,11 +270,11 @@ def test_a_group_that_is_paused_stays_with_its_plugin_also_while_it_is_empty() -
 
     async def body(sim: Simulation, other: ForeignInstances) -> None:
         assert sim.core is not None
-        await sim.core.pause(BOXES, "sim")
+        await sim.core.commands.pause(BOXES, Caller("sim"))
         await sim.apply(boxes(size=0))
         await sim.until(lambda _: not sim.world.group("boxes"), 60)
         await refused(sim, "apply", "group boxes while it is paused. Resume it first", boxes("other"))
-        await sim.core.resume(BOXES, "sim")
+        await sim.core.commands.resume(BOXES, Caller("sim"))
         await sim.apply(boxes("other"))
         await sim.converged(60)
         assert len(other.machines) == 3
@@ -290,7 +291,7 @@ def test_a_plugin_that_can_t_be_asked_may_have_machines_unless_they_were_freed()
         other.silent = True
         await refused(sim, "apply", "may have machines of plugin other, .* free the group", boxes())
         assert sim.core is not None
-        await sim.core.free(BOXES, "sim")
+        await sim.core.commands.free(BOXES, Caller("sim"))
         await sim.apply(boxes())
         await sim.converged(60)
         assert (len(sim.world.group("boxes")), len(other.machines)) == (3, 3)

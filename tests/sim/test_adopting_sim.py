@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model.state import AdoptedContainers
-from skep.model.views import ApplyOptions
+from skep.model.views import ApplyOptions, Caller
 from skep.specs.parse import SourceFile
 from skep.store.documents import adopted_path, decode
 from tests.controller.values import WEB
@@ -32,7 +32,9 @@ async def _crashed(sim: Simulation, crash_at: int) -> bool:
     """Whether the controller that adopts acted so often, and died of it; another one has seen to the rest by then."""
     first = sim.begin()
     await first.ready()
-    await first.core.apply([SourceFile("sim", texts([workload("web", 3)]))], "sim", ApplyOptions(adopt=True))
+    await first.core.commands.apply(
+        [SourceFile("sim", texts([workload("web", 3)]))], Caller("sim"), ApplyOptions(adopt=True)
+    )
     await first.kill()
     second = sim.begin(crash_at)
     await sim.clock.sleep(RESYNC_S)

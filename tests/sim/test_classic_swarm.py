@@ -43,7 +43,7 @@ class Site:
     async def right(self, count: int, within_s: float = 240.0) -> None:
         end_s = self.sim.clock.monotonic_s() + within_s
         while not (self.states() == {"running": count} and await self._says_so()):
-            assert self.sim.clock.monotonic_s() < end_s, f"{self.states()}\n{await self.bed.life.core.views()}"
+            assert self.sim.clock.monotonic_s() < end_s, f"{self.states()}\n{await self.bed.life.core.status.views()}"
             await self.sim.clock.sleep(0.1)
 
     async def _says_so(self) -> bool:

@@ -8,6 +8,7 @@ from skep.model.engine import StaticCluster
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.machine import InstanceSpec
 from skep.model.spec import Key
+from skep.model.views import Caller
 from skep.specs.parse import SourceFile
 from tests.fakes.instances import Machine
 from tests.sim.controller import Simulation, managers, simulation, texts, workers, workload
@@ -114,8 +115,8 @@ def test_a_swarm_of_the_settings_that_lost_its_majority_is_recovered() -> None:
             sim.world.vanish(machine)
         await sim.clock.sleep(60.0)
         with pytest.raises(NotFoundError, match=r"there is no cluster pord; did you mean prod\?"):
-            await sim.core.recover("pord", "", "sim", confirmed=True)
-        view = await sim.core.recover("prod", "", "sim", confirmed=True)
+            await sim.core.clusters.recover("pord", "", Caller("sim"), confirmed=True)
+        view = await sim.core.clusters.recover("prod", "", Caller("sim"), confirmed=True)
         assert (view.manager, view.managers, view.group) == (made[0].id, 3, "")
         await sim.until(lambda views: all(v.converged for v in views) and sim.world.running("web") == 5, 120)
 
@@ -147,7 +148,7 @@ def test_a_plan_says_which_cluster_has_to_be_named_as_apply_would(cluster: str, 
 
     async def body(sim: Simulation, made: list[Machine]) -> None:
         asked = [managers(1), workload() | ({"Cluster": cluster} if cluster else {})]
-        plans = await sim.core.plan([SourceFile("sim", texts(asked))])
+        plans = await sim.core.dry_runs.plan([SourceFile("sim", texts(asked))])
         [web] = [one for one in plans if one.key == "workload/web"]
         assert len(web.actions) == actions
         assert told in " ".join(web.notes)
@@ -181,7 +182,7 @@ def test_the_name_of_a_freed_cluster_can_be_given_to_the_same_one_in_the_setting
             await sim.apply(managers(1), workers(1), workload())
             await sim.converged(60)
             assert sim.core is not None
-            await sim.core.free(Key.parse("group/managers"), "sim")
+            await sim.core.commands.free(Key.parse("group/managers"), Caller("sim"))
         [manager] = sim.world.group("managers")
         sim.static = (StaticCluster("managers", (f"sim://{manager.id}",)),)
         acts = sim.world.acts["provision"]
@@ -203,7 +204,7 @@ def test_clusters_are_shown_with_their_engines() -> None:
             assert sim.core is not None
             await sim.apply(managers(1))
             await sim.converged(60)
-            shown = {v.name: v for v in await sim.core.clusters()}
+            shown = {v.name: v for v in await sim.core.status.clusters()}
             assert {n: (v.kind, v.origin) for n, v in shown.items()} == {
                 "prod": ("swarm", "settings"),
                 "moon": ("unknown", "settings"),
@@ -215,7 +216,7 @@ def test_clusters_are_shown_with_their_engines() -> None:
                 ("10.9.0.10", "answering"),
             ]
             sim.world.stop(sim.world.group("managers")[0])
-            [silent] = next(v for v in await sim.core.clusters() if v.name == "managers").engines
+            [silent] = next(v for v in await sim.core.status.clusters() if v.name == "managers").engines
             assert (silent.state, bool(silent.error)) == ("silent", True)
 
     run(main)
@@ -250,7 +251,7 @@ def test_a_removal_is_not_over_while_its_cluster_has_left_the_settings(kind: str
             assert "on cluster prod, which is no longer in the settings" in " ".join(view.waiting)
             assert sim.core is not None
             if way == "free":
-                await sim.core.free(WEB, "sim")
+                await sim.core.commands.free(WEB, Caller("sim"))
                 assert await sim.views() == ()
         sim.static = static
         async with sim.running():

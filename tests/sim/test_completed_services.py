@@ -142,7 +142,7 @@ async def test_a_change_during_an_update_is_no_failure_of_that_update(project: P
         while live.version == version:
             await project.sim.clock.sleep(0.001)
     await project.settle()
-    assert not [event.message for event in await project.core.events(0, 0) if "still differs" in event.message]
+    assert not [event.message for event in await project.core.status.events(0, 0) if "still differs" in event.message]
 
 
 @pytest.mark.parametrize("resolve_image", ["always", "changed"])

@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.errors import InvalidError
 from skep.model.json import JsonObject, object_at
-from skep.model.views import DryRun
+from skep.model.views import Caller, DryRun
 from skep.planner.render.anonymous_volumes import is_named_by_docker
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.stack_files import SHOP
@@ -60,10 +60,10 @@ def test_a_volume_that_docker_named_survives_a_deploy_and_a_removal() -> None:
 
         await deploy(farm, web("environment: [A=1]"))
         assert volumes(farm) == [first]
-        [plan] = await farm.sim.core.dry_run(SHOP, DryRun("delete"))
+        [plan] = await farm.sim.core.dry_runs.of_command(SHOP, DryRun("delete"))
         assert plan.stack is not None
         assert plan.stack.notes[1:] == (f"keeps anonymous volume {first['/data']} (/data of shop_web)",)
-        await farm.sim.core.remove(SHOP, "ann", cascade=False)
+        await farm.sim.core.commands.delete(SHOP, Caller("ann"))
         await farm.clock.sleep(120)
         assert (host.containers, first["/data"] in host.volumes) == ({}, True)
 
@@ -76,7 +76,7 @@ def test_a_freed_stack_with_anonymous_volumes_is_adopted_without_a_restart() -> 
         farm.hosts[0].image_volumes = {"web:1": ("/image",)}
         await deploy(farm, web("volumes: [/written]"))
         before = farm.containers("shop_web")
-        await farm.sim.core.free(SHOP, "ann")
+        await farm.sim.core.commands.free(SHOP, Caller("ann"))
         await deploy(farm, web("volumes: [/written]"))
         assert farm.containers("shop_web") == before
 

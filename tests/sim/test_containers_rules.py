@@ -6,6 +6,7 @@ from skep.model.engine import Container
 from skep.model.errors import RejectedError, UnavailableError
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
+from skep.model.views import Caller
 from tests.fakes.host import FakeContainer
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import AloneHost
@@ -333,7 +334,7 @@ def test_w38_a_slot_that_ended_too_often_is_left_until_somebody_says_retry_and_a
             assert len(new.attempts("create")) == 3
             [view] = await new.sim.views()
             assert any("RetriesExhausted" in c.reason for c in view.conditions), view.conditions
-            await core.retry(WEB, "test")
+            await core.commands.retry(WEB, Caller("test"))
             await new.clock.sleep(5)
             assert len(new.attempts("create")) > 3
 

@@ -210,12 +210,14 @@ def test_who_asks_for_a_fresh_reading_sees_what_no_event_tells() -> None:
         await sim.clock.sleep(5)
         assert sim.core is not None
         assert sim.world.kill_task("web")
-        [old] = [v for v in await sim.core.views() if v.name == "web"]
-        [fresh] = [v for v in await sim.core.views(fresh=True) if v.name == "web"]
+        [old] = [v for v in await sim.core.status.views() if v.name == "web"]
+        [fresh] = [v for v in await sim.core.status.views(fresh=True) if v.name == "web"]
         assert (old.ready, old.converged) == (5, True)
         assert (fresh.ready, fresh.converged) == (4, False)
         await sim.converged(60)
-        told = [e for e in await sim.core.events(0, 0, "workload/web") if e.reason in ("Unavailable", "Available")]
+        told = [
+            e for e in await sim.core.status.events(0, 0, "workload/web") if e.reason in ("Unavailable", "Available")
+        ]
         assert [e.message for e in told][-2:] == ["4 of 5 available", "5 of 5 available"]
 
     simulated(body)
@@ -227,7 +229,7 @@ def test_what_a_swarm_can_not_do_is_refused_in_words_and_changes_nothing() -> No
         before = dict(sim.world.acts)
         asked: dict[str, object] = {**workload(), "Devices": ["/dev/fuse"], "Count": 6}
         assert sim.core is not None
-        dry = await sim.core.plan([SourceFile("sim", texts([asked]))])
+        dry = await sim.core.dry_runs.plan([SourceFile("sim", texts([asked]))])
         await sim.apply(asked, {**workload("solo"), "GPUs": "all"})
         await sim.until(lambda views: len([*refused(views)]) == 2, 60)
         await sim.clock.sleep(60)

@@ -4,7 +4,7 @@ import pytest
 
 from skep.cli.wait import Goal, judge
 from skep.model.spec import Key
-from skep.model.views import KeyView
+from skep.model.views import Caller, KeyView
 from tests.api.bodies import as_json
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import Behaviour
@@ -20,7 +20,7 @@ POLL_S = 0.3
 
 async def shown(sim: Simulation) -> KeyView:
     assert sim.core is not None
-    return next(v for v in await sim.core.views(fresh=True) if v.key == str(WEB))
+    return next(v for v in await sim.core.status.views(fresh=True) if v.key == str(WEB))
 
 
 async def watched(sim: Simulation, for_s: float) -> list[KeyView]:
@@ -97,9 +97,9 @@ def test_w49_a_count_that_is_waited_for_is_reached_while_a_roll_waits(count: int
         await farm.up(4)
         core = farm.sim.core
         assert core is not None
-        await core.pause(WEB, "ann")
+        await core.commands.pause(WEB, Caller("ann"))
         await farm.apply(4, "web:2")
-        change = await core.scale(WEB, count, "ann")
+        change = await core.commands.scale(WEB, count, Caller("ann"))
         farm.watch.asked("web", count, None)
         goal, began_s = Goal(str(WEB), change.generation, count=True), farm.now_s
         while not (line := judge(goal, as_json(await shown(farm.sim)))).done:

@@ -9,7 +9,7 @@ from skep.infrakit.group_plugin import CommittedGroups
 from skep.model.errors import RefusedError
 from skep.model.overview import Attention
 from skep.model.spec import Key
-from skep.model.views import ApplyOptions, DryRun
+from skep.model.views import ApplyOptions, Caller, DryRun
 from skep.model.volumes import with_volumes, without_pins
 from skep.planner.volumes.sites import pin_to
 from skep.specs.parse import SourceFile
@@ -47,7 +47,7 @@ async def hold(shop: Database, home: Machine, after_s: float = 200, advice: str 
 
 
 async def give_up(shop: Database) -> None:
-    await shop.core.remove(shop.spec().key, "ann", False)
+    await shop.core.commands.delete(shop.spec().key, Caller("ann"))
     await shop.sim.clock.sleep(30)
     await shop.core.pins.change("managers", shop.manager, VOLUME, None)
 
@@ -62,10 +62,10 @@ async def lose_state(shop: Database) -> None:
 async def test_a_rollout_replaces_the_other_machines_and_holds(shop):
     home, new = await deployed(shop), workers(2, Note="new")
     before, tasks = machines(shop), shop.tasks()
-    [plan] = await shop.core.plan([SourceFile("sim", texts([new]))], ApplyOptions())
+    [plan] = await shop.core.dry_runs.plan([SourceFile("sim", texts([new]))], ApplyOptions())
     assert [(one.effect, one.count) for one in plan.effects] == [("replace", 1), ("keep", 1)]
     assert any(home.id in note and GIVE_UP in note for note in plan.notes)
-    [change] = await shop.core.apply([SourceFile("sim", texts([new]))], "ann")
+    [change] = await shop.core.commands.apply([SourceFile("sim", texts([new]))], Caller("ann"))
     assert change.notes == tuple(note for note in plan.notes if GIVE_UP in note)
     await hold(shop, home, 5)
     await hold(shop, home)
@@ -81,9 +81,9 @@ async def test_a_scale_and_a_rollback_name_only_the_machine_that_they_cannot_tou
     await shop.sim.converged(400)
     held = f"machine {(await deployed(shop)).id} holds volume {VOLUME}."
     for count, is_held in ((1, False), (0, True), (2, False)):
-        change = await shop.core.scale(WORKERS, count, "ann")
+        change = await shop.core.commands.scale(WORKERS, count, Caller("ann"))
         assert any(held in note for note in change.notes) == is_held
-    assert any(held in note for note in (await shop.core.rollback(WORKERS, 1, "ann")).notes)
+    assert any(held in note for note in (await shop.core.commands.rollback(WORKERS, 1, Caller("ann"))).notes)
 
 
 @with_database
@@ -96,7 +96,7 @@ async def test_a_hold_delays_no_release_and_no_drain(shop):
     await shop.sim.apply(workload(count=2, image="web:2"))
     await shop.sim.until(lambda views: all(v.converged for v in views if v.name == "web"), 45)
     await hold(shop, home, 0)
-    await shop.core.drain(shop.sim.world.group("managers")[0].id, "", "ann", "", force=True, dry_run=False)
+    await shop.core.nodes.drain(shop.sim.world.group("managers")[0].id, "", Caller("ann"), force=True, dry_run=False)
     assert "NodeDrained" in await shop.problems(60)
 
 
@@ -189,7 +189,7 @@ def test_a_volume_that_is_pinned_during_a_removal_stops_it(after_s):
         await shop.sim.converged(300)
         [node] = shop.workers
         await shop.sim.apply(workers(0))
-        while not (await shop.core.standing(WORKERS)).record.ledger.entries:
+        while not (await shop.core.observations.standing(WORKERS)).record.ledger.entries:
             await shop.sim.clock.sleep(0.01)
         await shop.sim.clock.sleep(after_s)
         shop.set_node(node, labels=with_volumes(shop.swarm.shown(node), [VOLUME]).labels)
@@ -214,8 +214,8 @@ async def test_data_that_is_only_seen_is_kept_unless_it_is_exempt(shop):
 @with_database
 async def test_deleting_the_group_works_and_its_plan_lists_the_volumes(shop):
     home = await deployed(shop)
-    [plan] = await shop.core.dry_run(WORKERS, DryRun("delete"))
-    [change] = await shop.core.remove(WORKERS, "ann", False)
+    [plan] = await shop.core.dry_runs.of_command(WORKERS, DryRun("delete"))
+    [change] = await shop.core.commands.delete(WORKERS, Caller("ann"))
     assert plan.notes == change.notes == (f"pinned data is destroyed: machine {home.id} holds volume {VOLUME}",)
     assert [(one.effect, one.count) for one in plan.effects] == [("remove", 2)]
     await shop.sim.until(lambda _: not machines(shop), 200)
@@ -243,7 +243,7 @@ def test_a_host_with_data_stays_in_the_swarm_when_it_is_no_longer_listed():
         assert f"host {B} holds volume data" in plan.notes[0]
         assert plan.notes[0] in change.notes
         await site.sim.clock.sleep(200)
-        assert [one.reason for one in await core.problems()] == ["HoldsData"]
+        assert [one.reason for one in await core.status.problems()] == ["HoldsData"]
         assert site.roles() == {A: "manager", B: "worker", D: "worker"}
         await site.apply(own_hosts.managers(A, B, D), own_hosts.workers(C))
         await site.sim.converged(200)

@@ -32,9 +32,9 @@ def test_a_deletion_does_not_announce_availability() -> None:
         async with sim.running() as plane:
             await sim.apply(managers(1), web)
             await sim.clock.sleep(120)
-            before = (await plane.events(0, 0))[-1].seq
+            before = (await plane.status.events(0, 0))[-1].seq
             await sim.delete(web)
             await sim.until(lambda views: len(views) == 1, 60)
-            assert [event.message for event in await plane.events(before, 0) if event.reason != "Removed"] == []
+            assert [event.message for event in await plane.status.events(before, 0) if event.reason != "Removed"] == []
 
     run(main)

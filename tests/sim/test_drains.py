@@ -7,6 +7,7 @@ import pytest
 
 from skep.model.images import unaliased
 from skep.model.spec import Key
+from skep.model.views import Caller
 from tests.fakes.kernel import Observer
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
@@ -229,7 +230,7 @@ def test_a_scale_does_not_wait_for_machines() -> None:
 def test_an_update_does_not_wait_for_a_roll_that_is_paused() -> None:
     async def body(sim: Simulation) -> None:
         assert sim.core is not None
-        await sim.core.pause(Key.parse("group/workers"), "sim")
+        await sim.core.commands.pause(Key.parse("group/workers"), Caller("sim"))
         await sim.apply(*BOTH)
         await sim.until(lambda _: image(sim) == "web:2", 10)
 

@@ -8,7 +8,7 @@ import pytest
 from skep.controller.workloads.swarm.stack_services import RECENT_IMAGE_S
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, SkepError
 from skep.model.spec import Key, Kind
-from skep.model.views import ApplyOptions, ChangeView, DryRun, PlanView
+from skep.model.views import ApplyOptions, Caller, ChangeView, DryRun, PlanView
 from skep.specs.parse import SourceFile
 from tests.sim.controller import texts, workers, workload
 from tests.sim.stack_files import SHOP, request
@@ -33,26 +33,28 @@ def scenario(test: Callable[[Project], Awaitable[None]]) -> Callable[[], None]:
 
 
 async def stored(p: Project) -> object:
-    views = await p.core.views()
+    views = await p.core.status.views()
     specs = [(view.key, view.generation, view.paused, view.removed) for view in views]
-    return specs, await p.core.events(0, 0), p.tasks(), set(p.sim.world.machines)
+    return specs, await p.core.status.events(0, 0), p.tasks(), set(p.sim.world.machines)
 
 
 async def command(p: Project, key: Key, run: DryRun) -> tuple[ChangeView, ...]:
     match run.command:
         case "delete":
-            return await p.core.remove(key, "ann", run.cascade, if_generation=run.if_generation)
+            return await p.core.commands.delete(
+                key, Caller("ann", if_generation=run.if_generation), cascade=run.cascade
+            )
         case "scale":
-            return (await p.core.scale(key, run.count, "ann", "", run.if_generation),)
+            return (await p.core.commands.scale(key, run.count, Caller("ann", if_generation=run.if_generation)),)
         case "rollback":
-            return (await p.core.rollback(key, run.to, "ann", "", run.if_generation),)
-    return (await getattr(p.core, run.command)(key, "ann", "", run.if_generation),)
+            return (await p.core.commands.rollback(key, run.to, Caller("ann", if_generation=run.if_generation)),)
+    return (await getattr(p.core.commands, run.command)(key, Caller("ann", if_generation=run.if_generation)),)
 
 
 async def planned_and_done(p: Project, key: Key, run: DryRun) -> PlanView:
     """Require that the plan stores nothing, and that the command reports the same and removes the announced tasks."""
     before, tasks = await stored(p), p.tasks()
-    [plan] = await p.core.dry_run(key, run)
+    [plan] = await p.core.dry_runs.of_command(key, run)
     assert await stored(p) == before
     [done] = await command(p, key, replace(run, if_generation=plan.generation))
     assert (plan.key, plan.change) == (done.key, done.change)
@@ -90,14 +92,14 @@ async def test_each_command_does_what_its_plan_says(p: Project) -> None:
 @scenario
 async def test_the_plan_of_resuming_shows_the_withheld_release(p: Project) -> None:
     for key in (WEB, SHOP):
-        await p.core.pause(key, "ann")
+        await p.core.commands.pause(key, Caller("ann"))
     p.web["image"] = "web:1"
     await p.sim.apply(workload("web", 3, "web:1"))
     await p.send()
     await p.sim.clock.sleep(30)
-    plan, tasks = (await p.core.dry_run(WEB, DryRun("resume")))[0], p.tasks()
+    plan, tasks = (await p.core.dry_runs.of_command(WEB, DryRun("resume")))[0], p.tasks()
     assert (plan.changed, effects(plan)) == (("Image web:2 -> web:1",), {"replace": 3})
-    await p.core.resume(WEB, "ann")
+    await p.core.commands.resume(WEB, Caller("ann"))
     await p.sim.until(lambda views: all(view.converged for view in views if view.name == "web"), 300)
     assert len(tasks - p.tasks()) == 3
     stack = (await planned_and_done(p, SHOP, DryRun("resume"))).stack
@@ -121,7 +123,7 @@ async def test_a_plan_is_refused_with_the_error_of_its_command(p: Project) -> No
     before = await stored(p)
     for key, run, error in cases:
         with pytest.raises(error) as planned:
-            await p.core.dry_run(key, run)
+            await p.core.dry_runs.of_command(key, run)
         with pytest.raises(error) as done:
             await command(p, key, run)
         assert str(planned.value) == str(done.value)
@@ -130,7 +132,7 @@ async def test_a_plan_is_refused_with_the_error_of_its_command(p: Project) -> No
 
 @scenario
 async def test_a_cascade_plans_every_object_that_it_deletes(p: Project) -> None:
-    plans = await p.core.dry_run(MANAGERS, DryRun("delete", cascade=True))
+    plans = await p.core.dry_runs.of_command(MANAGERS, DryRun("delete", cascade=True))
     assert [one.count for plan in plans for one in plan.effects if one.disks] == [1, 1]
     p.sim.ending |= {"managers", "workers"}
     done = await command(p, MANAGERS, DryRun("delete", cascade=True))
@@ -142,33 +144,33 @@ async def test_a_cascade_plans_every_object_that_it_deletes(p: Project) -> None:
 async def test_plans_work_while_the_cluster_is_unreachable(p: Project) -> None:
     p.sim.world.cut(p.sim.world.group("managers")[0], 600)
     await p.sim.clock.sleep(30)
-    [plan] = await p.core.dry_run(WEB, DryRun("scale", count=4))
+    [plan] = await p.core.dry_runs.of_command(WEB, DryRun("scale", count=4))
     assert plan.changed == ("Count 3 -> 4",)
     assert plan.notes
     for key in (WEB, SHOP, WORKERS):
         for run in (DryRun("retry"), DryRun("pause"), DryRun("delete")):
-            assert [one.key for one in await p.core.dry_run(key, run)] == [str(key)]
+            assert [one.key for one in await p.core.dry_runs.of_command(key, run)] == [str(key)]
 
 
 @scenario
 async def test_only_the_commands_that_would_be_accepted_are_listed(p: Project) -> None:
     async def listed(key: Key) -> str:
-        return " ".join(await p.core.available_commands(key))
+        return " ".join(await p.core.dry_runs.available(key))
 
     assert await listed(WEB) == "apply scale rollback retry pause delete"
     assert await listed(SHOP) == "apply rollback retry pause delete"
     assert await listed(SHOP_WEB) == "scale retry pause"
     assert await listed(MANAGERS) == "apply retry pause delete"
-    await p.core.pause(WORKERS, "ann")
+    await p.core.commands.pause(WORKERS, Caller("ann"))
     assert await listed(WORKERS) == "apply scale retry resume delete"
-    await p.core.remove(WEB, "ann", False)
+    await p.core.commands.delete(WEB, Caller("ann"))
     assert await listed(WEB) == ""
 
 
 @scenario
 async def test_the_history_has_results_and_rollback_targets(p: Project) -> None:
     async def history(key: Key) -> list[tuple[str, str, bool]]:
-        return [(one.image, one.result, one.restorable) for one in await p.core.history(key)]
+        return [(one.image, one.result, one.restorable) for one in await p.core.status.history(key)]
 
     assert await history(SHOP) == [("", "succeeded", False), ("", "succeeded", True)]
     assert await history(SHOP_WEB) == [("web:2", "succeeded", False), ("web:1", "succeeded", False)]
@@ -194,15 +196,17 @@ async def test_the_history_has_results_and_rollback_targets(p: Project) -> None:
 @scenario
 async def test_one_stale_generation_stops_the_whole_apply(p: Project) -> None:
     files = [SourceFile("sim", texts([workers(2), workload("new", 1), workload("web", 4)]))]
-    generations = {plan.key: plan.generation for plan in await p.core.plan(files)}
+    generations = {plan.key: plan.generation for plan in await p.core.dry_runs.plan(files)}
     assert generations == {"group/workers": 1, "workload/new": 0, "workload/web": 2}
-    await p.core.retry(WEB, "bob")
+    await p.core.commands.retry(WEB, Caller("bob"))
     await p.settle()
     before = await stored(p)
     with pytest.raises(ConflictError, match="workload/web"):
-        await p.core.apply(files, "ann", ApplyOptions(if_generations=generations))
+        await p.core.commands.apply(files, Caller("ann"), ApplyOptions(if_generations=generations))
     assert await stored(p) == before
-    done = await p.core.apply(files, "ann", ApplyOptions(if_generations=generations | {"workload/web": 3}))
+    done = await p.core.commands.apply(
+        files, Caller("ann"), ApplyOptions(if_generations=generations | {"workload/web": 3})
+    )
     assert [change.change for change in done] == ["configured", "created", "configured"]
 
 
@@ -210,7 +214,7 @@ async def test_one_stale_generation_stops_the_whole_apply(p: Project) -> None:
 async def test_cached_images_spare_the_registry_for_a_limited_time(p: Project) -> None:
     async def digest_planned(digit: str, *, cached: bool) -> str:
         p.sim.world.registry["web:2"] = f"sha256:{digit * 64}"
-        [plan] = await p.core.plan(request(p.spec()), ApplyOptions(cached_images=cached))
+        [plan] = await p.core.dry_runs.plan(request(p.spec()), ApplyOptions(cached_images=cached))
         assert plan.stack is not None
         [image] = [one.new for service in plan.stack.services for one in service.fields if one.field == "Image"]
         return image[-1]

@@ -3,6 +3,7 @@
 from skep.cli.tables import state_of
 from skep.model.overview import Attention
 from skep.model.spec import Key, Kind
+from skep.model.views import Caller
 from tests.cli.test_wait import as_json
 from tests.fakes.swarm import SimSwarm
 from tests.sim.container_run import farm
@@ -22,21 +23,21 @@ def test_a_ready_workload_needs_the_user_once_its_engine_is_a_swarm() -> None:
             await sim.converged(60)
             SimSwarm(sim.world.kernel, host, host.address)
             await sim.clock.sleep(90)  # until a resync has probed the engine
-            view = await core.view(WEB)
+            view = await core.status.view(WEB)
             assert (view.converged, CHANGED in state_of(as_json(view)).detail) == (True, True)
-            [problem] = await core.problems()
+            [problem] = await core.status.problems()
             assert (problem.attention, CHANGED in problem.error) == (Attention.NEEDS_YOU, True)
 
-            change = await core.scale(WEB, 2, "ann")
+            change = await core.commands.scale(WEB, 2, Caller("ann"))
             assert (change.effects, [CHANGED in note for note in change.notes]) == ((), [True])
             await sim.clock.sleep(5)
-            assert [one.attention for one in await core.problems()] == [Attention.NEEDS_YOU]
+            assert [one.attention for one in await core.status.problems()] == [Attention.NEEDS_YOU]
 
             await sim.delete(workload())
             await sim.until(lambda views: not views, 60)
             await sim.apply(workload(count=2))
             await sim.converged(60)
             await sim.clock.sleep(5)
-            assert not await core.problems()
+            assert not await core.status.problems()
 
     run(main)

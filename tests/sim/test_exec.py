@@ -50,13 +50,13 @@ def attach(seconds: float, error: Exception | None = None) -> Attach:
 
 
 async def exec_events(core: ControlPlane) -> list[str]:
-    return [e.message.partition(" in ")[2] for e in await core.events(0, 0, "workload/db") if "Exec" in e.reason]
+    return [e.message.partition(" in ")[2] for e in await core.status.events(0, 0, "workload/db") if "Exec" in e.reason]
 
 
 def test_each_row_of_describe_leads_to_its_own_engine() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         for name, count in (("web", 3), ("agent", 3), ("db", 2)):
-            rows = (await core.view(Key.parse(f"workload/{name}"))).members
+            rows = (await core.status.view(Key.parse(f"workload/{name}"))).members
             assert len(rows) == len(await core.replicas.running(name)) == count
             for row in rows:
                 [replica] = await core.replicas.running(f"agent.{row.node}" if name == "agent" else row.slot)
@@ -91,14 +91,14 @@ def test_errors_name_the_alternatives() -> None:
 
 def test_events_show_who_and_the_outcome_but_no_secret() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
-        await core.exec("db", REQUEST, "ann", attach(90))
+        await core.exec.run("db", REQUEST, "ann", attach(90))
         for error in (
             DisconnectedError("the client disconnected"),
             RejectedError("secret"),
             UnavailableError("secret"),
         ):
             with pytest.raises(type(error)):
-                await core.exec("db.2", REQUEST, "bob", attach(0, error))
+                await core.exec.run("db.2", REQUEST, "bob", attach(0, error))
         events = [event.replace(LEFT_RUNNING, "…") for event in await exec_events(core)]
         assert events[::2] == ["db.1 on farm by ann started", *["db.2 on farm by bob started"] * 3]
         assert events[1::2] == [
@@ -114,7 +114,9 @@ def test_events_show_who_and_the_outcome_but_no_secret() -> None:
 def test_a_terminal_is_hung_up_when_its_client_leaves() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         with pytest.raises(DisconnectedError):
-            await core.exec("db", replace(REQUEST, tty=True), "ann", attach(0, DisconnectedError("the client left")))
+            await core.exec.run(
+                "db", replace(REQUEST, tty=True), "ann", attach(0, DisconnectedError("the client left"))
+            )
         assert (await exec_events(core))[-1].endswith(": the client left")
 
     on_clusters(body)
@@ -122,9 +124,9 @@ def test_a_terminal_is_hung_up_when_its_client_leaves() -> None:
 
 def test_sessions_above_the_limit_are_refused_until_one_ends() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
-        sessions = [core.exec("db", REQUEST, "ann", attach(30)) for _ in range(SESSIONS_MAX + 1)]
+        sessions = [core.exec.run("db", REQUEST, "ann", attach(30)) for _ in range(SESSIONS_MAX + 1)]
         results = await asyncio.gather(*sessions, return_exceptions=True)
         assert ["limit" in str(result) for result in results if isinstance(result, Exception)] == [True]
-        assert (await core.exec("db", REQUEST, "ann", attach(0))).code == 3
+        assert (await core.exec.run("db", REQUEST, "ann", attach(0))).code == 3
 
     on_clusters(body)

@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from skep.model.views import Caller
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.container_run import farm
@@ -34,7 +35,7 @@ async def with_old_ends(farm: Farm, killed: int = 4, **more: object) -> None:
 
 async def told(farm: Farm, *reasons: str) -> list[str]:
     assert farm.sim.core is not None
-    events = await farm.sim.core.events(0, 0, str(WEB))
+    events = await farm.sim.core.status.events(0, 0, str(WEB))
     return [one.message for one in events if one.reason in reasons]
 
 
@@ -46,7 +47,7 @@ def test_w47_a_roll_to_a_template_of_which_one_died_long_ago_is_completed(how: s
         more = {"Updating": {"FailureAction": action}}
         await with_old_ends(farm, 1, **more)
         if how == "rollback":
-            await farm.sim.core.rollback(WEB, None, "ann")
+            await farm.sim.core.commands.rollback(WEB, None, Caller("ann"))
         else:
             await farm.apply(4, Updating=more["Updating"])
         farm.wanted["web"] = 4, "web:1"
@@ -82,12 +83,12 @@ def test_w38_old_ends_use_up_no_try_and_are_no_events_of_a_later_generation() ->
         await farm.up(4, **more)
         farm.kill(1)
         await farm.clock.sleep(60)
-        await farm.sim.core.retry(WEB, "ann")
+        await farm.sim.core.commands.retry(WEB, Caller("ann"))
         await farm.right(30)
         await farm.clock.sleep(LONG_S)
         before = len(await told(farm, "Ended", "RetriesExhausted"))
         await farm.up(4, "web:2", **more)
-        await farm.sim.core.rollback(WEB, None, "ann")
+        await farm.sim.core.commands.rollback(WEB, None, Caller("ann"))
         farm.wanted["web"] = 4, "web:1"
         await farm.right(120)
         await farm.up(1, **more)
@@ -107,7 +108,7 @@ def test_w47_what_dies_in_a_roll_while_skep_is_away_fails_it_and_what_died_befor
         async with new.sim.running():
             await with_old_ends(new, Updating=up)
             assert new.sim.core is not None
-            await new.sim.core.rollback(WEB, None, "ann")
+            await new.sim.core.commands.rollback(WEB, None, Caller("ann"))
             await new.clock.sleep(20)
         again = [(h, c) for h, c in new.containers() if c.shown.image.startswith("web:1")]
         assert again

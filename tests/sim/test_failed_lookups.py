@@ -6,7 +6,7 @@ from skep.model.errors import InvalidError
 from skep.model.lookups import LookupFailure
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.views import ApplyOptions
+from skep.model.views import ApplyOptions, Caller
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.stack_files import request
 from tests.sim.stack_project import Project, simulated
@@ -37,7 +37,7 @@ def test_a_lookup_that_fails_after_the_request_is_shown_until_the_next_change() 
     async def body(farm: Farm) -> None:
         async def remarks() -> list[str]:
             assert farm.sim.core is not None
-            conditions = (await farm.sim.core.view(WEB)).conditions
+            conditions = (await farm.sim.core.status.view(WEB)).conditions
             return [one.message for one in conditions if one.type is ConditionType.IMAGE_UNRESOLVED]
 
         from_registry(farm)
@@ -65,7 +65,7 @@ def test_resolving_a_new_workload_asks_the_registry_although_the_engines_have_pu
         await asked_again(farm.sim, 3)
         await farm.right(60)
         assert farm.sim.core is not None
-        assert ConditionType.IMAGE_UNRESOLVED in {one.type for one in (await farm.sim.core.view(WEB)).conditions}
+        assert ConditionType.IMAGE_UNRESOLVED in {one.type for one in (await farm.sim.core.status.view(WEB)).conditions}
         assert images(farm) == {OLD}
 
     farmed(body, engines=2)
@@ -85,20 +85,20 @@ async def test_a_deploy_keeps_the_running_build_and_warns(p: Project) -> None:
         warnings = (f"warning: service db: {told}", f"warning: service web: {told}")
         assert ((await p.deploy()).notes, p.change) == (warnings, "unchanged")
         with pytest.raises(InvalidError, match=r"(?s)services\.db\.image: .*services\.web\.image: "):
-            await p.core.apply(request(p.spec()), "ann", ApplyOptions(resolve=True))
+            await p.core.commands.apply(request(p.spec()), Caller("ann"), ApplyOptions(resolve=True))
     p.web["environment"] = {"A": "1"}
     assert (await p.deploy()).notes == warnings
-    assert {one.detail for one in (await p.core.view(Key(Kind.STACK, "shop"))).members} == {told}
+    assert {one.detail for one in (await p.core.status.view(Key(Kind.STACK, "shop"))).members} == {told}
     p.sim.world.registry_failure = None
     assert (await p.deploy()).totals.restarts == 0
-    assert {one.detail for one in (await p.core.view(Key(Kind.STACK, "shop"))).members} == {""}
+    assert {one.detail for one in (await p.core.status.view(Key(Kind.STACK, "shop"))).members} == {""}
 
 
 @simulated
 async def test_a_missing_tag_of_the_running_repository_is_refused(p: Project) -> None:
     await deploy_from_registry(p)
     p.web["image"] = "web:typo"
-    for send in (p.core.plan(request(p.spec())), p.core.apply(request(p.spec()), "ann")):
+    for send in (p.core.dry_runs.plan(request(p.spec())), p.core.commands.apply(request(p.spec()), Caller("ann"))):
         with pytest.raises(InvalidError, match=r"services\.web\.image: .*has no image web:typo.*--resolve-image never"):
             await send
     assert (await p.send(resolve_image="never")).totals.restarts == 3

@@ -6,6 +6,7 @@ import pytest
 
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
+from skep.model.views import Caller
 from tests.sim.container_farm import HOUR_S
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
@@ -52,7 +53,7 @@ def test_five_tries_take_away_no_more_than_one_may(release: Mapping[str, object]
             for attempt in range(5):
                 if attempt % 2:
                     assert sim.core is not None
-                    await sim.core.retry(WEB, "sim")
+                    await sim.core.commands.retry(WEB, Caller("sim"))
                 else:
                     await sim.apply({**GOOD, **release, "Labels": {"try": str(attempt)}})
                 least = min(least, await fewest(sim, pause_s))
@@ -63,7 +64,7 @@ def test_five_tries_take_away_no_more_than_one_may(release: Mapping[str, object]
             assert of_web(await sim.views()).current == 5
             before = running_tasks(sim)
             assert sim.core is not None
-            back = await sim.core.rollback(WEB, None, "sim")
+            back = await sim.core.commands.rollback(WEB, None, Caller("sim"))
             assert [(told.effect, told.count) for told in back.effects] == [("keep", 5)]
             await sim.converged(60)
             assert running_tasks(sim) == before

@@ -2,6 +2,7 @@
 
 from skep.model.engine import StaticCluster
 from skep.model.spec import Key
+from skep.model.views import Caller
 from skep.store.documents import cluster_path, record_path
 from tests.controller.values import WEB, WORKERS
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
@@ -14,7 +15,7 @@ MANAGERS = Key.parse("group/managers")
 async def free(sim: Simulation, *keys: Key) -> None:
     assert sim.core is not None
     for key in keys:
-        await sim.core.free(key, "sim")
+        await sim.core.commands.free(key, Caller("sim"))
 
 
 async def left(sim: Simulation, key: Key) -> bool:

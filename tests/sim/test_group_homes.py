@@ -13,7 +13,7 @@ from skep.model.errors import InvalidError, RefusedError
 from skep.model.leadership import Host
 from skep.model.overview import Attention
 from skep.model.spec import Key, Kind
-from skep.model.views import KeyView
+from skep.model.views import Caller, KeyView
 from skep.ports import Versioned
 from skep.specs.parse import SourceFile
 from skep.store.documents import homes_of_copied_groups
@@ -61,12 +61,12 @@ class Site:
         self.core = await self.fleet.hand_over(running.get(name) or self.fleet.start(name))
 
     async def apply(self, *documents: object) -> list[tuple[str, ...]]:
-        return [change.notes for change in await self.core.apply(files(*documents), "ann")]
+        return [change.notes for change in await self.core.commands.apply(files(*documents), Caller("ann"))]
 
     async def converged(self) -> None:
         for _ in range(300):
             await asyncio.sleep(1)
-            if not (late := [view for view in await self.core.views() if not view.converged]):
+            if not (late := [view for view in await self.core.status.views() if not view.converged]):
                 return
         raise AssertionError("\n".join(map(in_short, late)))
 
@@ -110,33 +110,33 @@ async def swarm_on_a(site: Site) -> None:
 
 @simulated
 async def test_another_leader_holds_the_groups_and_says_where_they_live(site: Site) -> None:
-    [plan] = await site.core.plan(files(of_plugin(managers())))
+    [plan] = await site.core.dry_runs.plan(files(of_plugin(managers())))
     assert (plan.notes, site.homes()) == ((HERE,), [])
     await swarm_on_a(site)
-    await site.core.apply(stack_files.request(stack_files.shop(stack_files.service("db"))), "ann")
+    await site.core.commands.apply(stack_files.request(stack_files.shop(stack_files.service("db"))), Caller("ann"))
     await site.converged()
     await site.lead("b")
     [[note], _] = await site.apply(of_plugin(workers(3)), workload(count=2))
     assert note.startswith(f"{elsewhere('workers')}. It may have a new name: its file host-id begins with id-a. ")
     await site.stays_idle()
 
-    for view in await site.core.views():
+    for view in await site.core.status.views():
         said = elsewhere("workers" if view.name == "workers" else "managers")
         assert any(said in condition.message for condition in view.conditions), in_short(view)
         assert not view.converged
         assert ready_column(view) == f"?/{view.desired}"
-    held = await site.core.view(WORKERS)
+    held = await site.core.status.view(WORKERS)
     assert (held.members, held.conditions[0].message) == ((), "the machines on another server cannot be counted")
-    for plan in await site.core.plan(files(of_plugin(workers(0)), workload(count=1))):
+    for plan in await site.core.dry_runs.plan(files(of_plugin(workers(0)), workload(count=1))):
         assert not plan.actions
         assert [note for note in plan.notes if "lives on server a" in note]
-    problems = await site.core.problems()
+    problems = await site.core.status.problems()
     assert problems
     for problem in problems:
         assert (problem.attention, problem.command) == (Attention.NEEDS_YOU, "skep leader take"), problem
         assert "lives on server a" in problem.error
     with pytest.raises(RefusedError, match="lives on server a"):
-        await site.core.recover("managers", "", "ann", confirmed=True)
+        await site.core.clusters.recover("managers", "", Caller("ann"), confirmed=True)
 
     await site.lead("a")
     await site.converged()
@@ -147,10 +147,10 @@ async def test_another_leader_holds_the_groups_and_says_where_they_live(site: Si
 async def test_a_deletion_waits_for_the_home_and_then_removes_it(site: Site) -> None:
     await swarm_on_a(site)
     await site.lead("b")
-    changes = await site.core.remove(MANAGERS, "ann", cascade=True)
+    changes = await site.core.commands.delete(MANAGERS, Caller("ann"), cascade=True)
     assert changes[-1].notes[0].startswith(elsewhere("workers"))
     await site.stays_idle()
-    assert {"managers", "workers"} <= {view.name for view in await site.core.views()}
+    assert {"managers", "workers"} <= {view.name for view in await site.core.status.views()}
     site.sim.ending.add("managers")
     await site.lead("a")
     await site.converged()
@@ -165,7 +165,7 @@ async def test_free_and_apply_create_the_swarm_again_if_the_host_is_gone(site: S
         site.world.vanish(machine)
     await site.lead("b")
     for key in (MANAGERS, WORKERS):
-        await site.core.free(key, "ann")
+        await site.core.commands.free(key, Caller("ann"))
     await site.apply(of_plugin(managers()), of_plugin(workers(1)))
     await site.converged()
     assert (site.hosts(), site.world.running("web")) == (["b", "b"], 5)
@@ -177,7 +177,7 @@ async def test_groups_freed_by_mistake_are_taken_back_at_their_home(site: Site) 
     acts = site.world.acts.copy()
     await site.lead("b")
     for key in (MANAGERS, WORKERS):
-        await site.core.free(key, "ann")
+        await site.core.commands.free(key, Caller("ann"))
     await asyncio.sleep(40)
     await site.lead("a")
     await swarm_on_a(site)
@@ -202,13 +202,13 @@ async def test_releases_go_on_beside_held_workers_in_a_drain(site: Site) -> None
     await site.apply(managers(), of_plugin(workers(2)), workload())
     await site.converged()
     await site.apply(of_plugin(workers(1)))
-    while not (await site.core.standing(WORKERS)).record.ledger.entries:  # noqa: ASYNC110 - virtual time
+    while not (await site.core.observations.standing(WORKERS)).record.ledger.entries:  # noqa: ASYNC110 - virtual time
         await asyncio.sleep(0.001)
     site.fleet.started[0].crash()
     await site.lead("b")
     await site.apply(workload(image="web:2"))
     await asyncio.sleep(50)
-    assert [view.name for view in await site.core.views() if not view.converged] == ["workers"]
+    assert [view.name for view in await site.core.status.views() if not view.converged] == ["workers"]
 
 
 @simulated
@@ -226,9 +226,9 @@ async def test_a_leader_that_lacks_the_plugin_holds_the_group(site: Site) -> Non
     assert await site.apply(of_plugin(managers(), "instance-cloud")) == [()]
     await site.converged()
     await site.lead("a")
-    await site.core.remove(MANAGERS, "ann", cascade=True)
+    await site.core.commands.delete(MANAGERS, Caller("ann"), cascade=True)
     await site.stays_idle()
-    [view] = await site.core.views()
+    [view] = await site.core.status.views()
     assert "the leader, server a, cannot use plugin instance-cloud" in view.waiting[0]
     assert site.homes() == []
 
@@ -246,8 +246,8 @@ async def test_a_hold_ends_with_a_short_term_of_its_home_and_no_other(site: Site
     async def term(name: str) -> tuple[dict[str, float], list[str]]:
         await site.lead(name)
         await asyncio.sleep(15)
-        events = [one.reason for one in await site.core.events(0, 0) if one.reason in ("NeedsYou", "Resolved")]
-        return {problem.id: problem.since_s for problem in await site.core.problems()}, events
+        events = [one.reason for one in await site.core.status.events(0, 0) if one.reason in ("NeedsYou", "Resolved")]
+        return {problem.id: problem.since_s for problem in await site.core.status.problems()}, events
 
     await swarm_on_a(site)
     held, events = await term("b")
@@ -273,7 +273,10 @@ async def test_only_host_bound_groups_of_a_copied_store_stay(site: Site) -> None
     replicas.commit(replicas.position, head, {path: Versioned(path, value, 1) for path, value in homes.items()})
     await site.lead("b")
     await site.stays_idle()
-    assert {view.name: view.converged for view in await site.core.views()} == {"managers": True, "workers": False}
+    assert {view.name: view.converged for view in await site.core.status.views()} == {
+        "managers": True,
+        "workers": False,
+    }
     assert site.homes() == ["home/group/workers"]
 
 
@@ -283,6 +286,6 @@ async def test_a_single_server_ignores_and_removes_homes(site: Site) -> None:
     for path, value in homes_of_copied_groups(["spec/group/managers"], Host("id-b", "b")).items():
         await site.sim.store.put(path, value)
     async with site.sim.running() as core:
-        assert [change.notes for change in await core.apply(files(managers()), "ann")] == [()]
+        assert [change.notes for change in await core.commands.apply(files(managers()), Caller("ann"))] == [()]
         await site.sim.converged(60)
     assert not await site.sim.store.list("home/")

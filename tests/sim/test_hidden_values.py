@@ -15,16 +15,15 @@ from starlette.types import ASGIApp, Message
 
 from skep.api.access import VIEWER_ROUTES
 from skep.api.app import create_api
-from skep.api.control_plane_api import Info
 from skep.controller.control_plane import ControlPlane
 from skep.docker.decode import TaskAnswer, read_task
 from skep.model.engine import Task
 from skep.model.errors import NotReadyError, RejectedError, SkepError, SpecRefusedError, UnavailableError
-from skep.model.leadership import LeaderView
 from skep.model.logs import LogLine
 from skep.model.machine import MemberHealth
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.state import Health
+from skep.model.views import Caller
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from skep.specs.parse import SourceFile
@@ -187,22 +186,6 @@ class Echo:
 # --- Everything that must be free of markers
 
 
-class Front:
-    """The control plane, and the answers of its process."""
-
-    def __init__(self, core: ControlPlane) -> None:
-        self._core = core
-
-    def info(self) -> Info:
-        return Info("skep", "0", "", "", 0)
-
-    def leader_view(self) -> LeaderView:
-        return LeaderView("one", "leader", "one", "", 1, "")
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._core, name)
-
-
 async def as_viewer(app: ASGIApp, path: str) -> tuple[int, str]:
     """The status and body. A stream is read for two seconds."""
     sent: list[Message] = []
@@ -225,7 +208,7 @@ class Witness:
     """Collects each text by its source. `answered` are the routes that have returned data."""
 
     def __init__(self, sim: Simulation, core: ControlPlane) -> None:
-        self._sim, self._core, self._app = sim, core, create_api(Front(core))
+        self._sim, self._core, self._app = sim, core, create_api(core)
         self.texts: list[tuple[str, str]] = []
         self.answered: set[str] = set()
 
@@ -237,8 +220,8 @@ class Witness:
 
     async def look(self, after_s: float) -> None:
         await self._sim.clock.sleep(after_s)
-        names = {f"{kind}s": [one.key.name for one in await self._core.documents(kind)] for kind in Kind}
-        names["clusters"] = [one.name for one in await self._core.clusters()]
+        names = {f"{kind}s": [one.key.name for one in await self._core.catalog.list(kind)] for kind in Kind}
+        names["clusters"] = [one.name for one in await self._core.status.clusters()]
         for route in ROUTES:
             path = route.removeprefix("GET ")
             for name in names[path.split("/")[2]] if "{" in path else [""]:
@@ -300,11 +283,11 @@ def test_markers_appear_nowhere(
             # The first release fails at its creation, and the third beside the second.
             for revision, calls in enumerate((failing, (), failing), 1):
                 echo.failing = calls
-                await witness.ask(core.plan(files(revision)))
-                await witness.ask(core.apply(files(revision), "ann"))
+                await witness.ask(core.dry_runs.plan(files(revision)))
+                await witness.ask(core.commands.apply(files(revision), Caller("ann")))
                 await (witness.look(45) if calls else sim.clock.sleep(90))
-            await witness.ask(core.rollback(key, None, "ann"))
-            await witness.ask(core.remove(key, "ann", cascade=False))
+            await witness.ask(core.commands.rollback(key, None, Caller("ann")))
+            await witness.ask(core.commands.delete(key, Caller("ann")))
             await witness.look(5)
         return witness
 

@@ -158,7 +158,7 @@ def test_a_listed_image_that_this_host_lacks_is_a_problem_until_it_is_built() ->
         assert sim.core is not None
         await sim.apply(listing(managers(1), "own:1", "later:1"))
         await sim.converged(120)
-        [problem] = await sim.core.problems()
+        [problem] = await sim.core.status.problems()
         assert (problem.reason, problem.error.partition(", which")[0]) == ("ImageMissing", "Images lists later:1")
         sim.world.host_images["later:1"] = "sha256:later"
         await sim.clock.sleep(120)
@@ -234,7 +234,7 @@ def test_a_new_machine_gets_the_build_that_a_service_is_pinned_to() -> None:
 async def pull_advice(sim: Simulation) -> list[str]:
     assert sim.core is not None
     await sim.clock.sleep(40)
-    return [problem.advice for problem in await sim.core.problems() if problem.reason == "ImagePullFailed"]
+    return [problem.advice for problem in await sim.core.status.problems() if problem.reason == "ImagePullFailed"]
 
 
 def test_a_pinned_build_that_this_host_has_lost_points_to_resolve() -> None:

@@ -10,6 +10,7 @@ from collections import Counter
 import pytest
 
 from skep.model.spec import Key
+from skep.model.views import Caller
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.job_run import LONG, QUICK, Slot, job, run_job_crash, run_jobs, runs_of
@@ -63,9 +64,9 @@ def test_w49_w54_a_job_that_is_paused_in_its_second_run_neither_repeats_the_firs
         await farm.sim.converged(60)
         await farm.apply(3, "web:2", Restart="never")
         await farm.clock.sleep(after_s)
-        await farm.sim.core.pause(web, "ann", "to look")
+        await farm.sim.core.commands.pause(web, Caller("ann", "to look"))
         await farm.clock.sleep(90.0)
-        await farm.sim.core.resume(web, "ann")
+        await farm.sim.core.commands.resume(web, Caller("ann"))
         await farm.sim.converged(60)
         assert len(farm.made_s()) == 6
 

@@ -9,6 +9,7 @@ import pytest
 from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
+from skep.model.views import Caller
 from skep.store.memory import MemoryStore
 from tests.fakes.foreign import ForeignInstances
 from tests.sim.controller import Simulation, group, simulation, workers, workload
@@ -68,7 +69,7 @@ def test_workers_are_not_taken_to_another_cluster(way: str, freed: bool) -> None
     async def body(sim: Simulation) -> None:
         assert sim.core is not None
         if freed:
-            await sim.core.free(WORKERS, "sim")
+            await sim.core.commands.free(WORKERS, Caller("sim"))
         await refused(sim, way, f"workers {LEAVES}", on(workers(2), "mb"))
         assert sim.world.running("web") == 4
 
@@ -109,7 +110,7 @@ def test_workers_that_have_left_join_the_other_cluster_and_are_not_rolled_back_w
         await sim.until(lambda views: all(v.converged for v in views if v.kind == "group"), 200)
         assert {len(swarm.nodes) for swarm in sim.world.swarms()} == {1, 3}
         with pytest.raises(RefusedError, match="has machines in cluster mb"):
-            await sim.core.rollback(WORKERS, 1, "sim")
+            await sim.core.commands.rollback(WORKERS, 1, Caller("sim"))
 
     in_two(body)
 
@@ -132,7 +133,7 @@ def test_workers_may_be_told_the_cluster_that_they_are_in(named: dict[str, Any])
 
     async def body(sim: Simulation) -> None:
         assert sim.core is not None
-        await sim.core.free(WORKERS, "sim")
+        await sim.core.commands.free(WORKERS, Caller("sim"))
         await sim.apply(named)
         await sim.until(lambda views: all(v.converged for v in views if v.name == "workers"), 600)
 
@@ -147,7 +148,7 @@ def test_workers_that_named_no_cluster_and_were_freed_are_known_by_what_they_joi
             await sim.converged(120)
             await sim.apply(managers("mb", "10.9.0.20"))
             await sim.converged(120)
-            await core.free(WORKERS, "sim")
+            await core.commands.free(WORKERS, Caller("sim"))
             await refused(sim, "apply", LEAVES, on(workers(2), "mb"))
             await sim.apply(on(workers(2), "ma"))
             await sim.converged(600)
@@ -174,7 +175,7 @@ def test_a_paused_group_of_workers_stays_in_its_swarm_also_while_it_is_empty() -
 
     async def body(sim: Simulation) -> None:
         assert sim.core is not None
-        await sim.core.pause(WORKERS, "sim")
+        await sim.core.commands.pause(WORKERS, Caller("sim"))
         await sim.apply(on(workers(0), "ma"))
         await sim.until(lambda _: not sim.world.group("workers"), 200)
         await refused(sim, "apply", "workers while it is paused", on(workers(2), "mb"))
@@ -208,7 +209,7 @@ async def of_the_settings(sim: Simulation) -> StaticCluster:
     async with sim.running() as core:
         await sim.apply(managers("ma", "10.9.0.10"))
         await sim.converged(60)
-        await core.free(MA, "sim")
+        await core.commands.free(MA, Caller("sim"))
     [manager] = sim.world.group("ma")
     prod = StaticCluster("prod", (f"sim://{manager.id}",))
     sim.store, sim.static = MemoryStore(), (prod,)

@@ -156,7 +156,7 @@ def test_a_plan_tells_that_what_is_there_runs_on() -> None:
         await lost(sim, documents())
         async with sim.running() as core:
             specs = managers(3), workers(3), workload(count=6)
-            plans = await core.plan([SourceFile("sim", texts(specs))])
+            plans = await core.dry_runs.plan([SourceFile("sim", texts(specs))])
             told = [sorted((effect.effect, effect.count) for effect in plan.effects) for plan in plans]
             assert told == [[("keep", 3)], [("create", 1), ("keep", 2)], [("create", 1), ("keep", 5)]]
 

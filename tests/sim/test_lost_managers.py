@@ -6,6 +6,7 @@ import pytest
 
 from skep.model.errors import RefusedError
 from skep.model.state import ConditionType, Life
+from skep.model.views import Caller
 from tests.fakes.instances import Machine
 from tests.fakes.swarm import SimSwarm
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
@@ -101,7 +102,7 @@ def test_a_machine_that_stops_while_managers_hang_is_started(after_s: float) -> 
         first, *others = sim.world.group("managers")
         for machine in others:
             sim.world.sicken(machine)
-        await sim.core.views(fresh=True)
+        await sim.core.status.views(fresh=True)
         await sim.clock.sleep(after_s)
         sim.world.stop(first)
         await sim.clock.sleep(5.0)
@@ -127,12 +128,12 @@ def test_a_swarm_that_lost_its_majority_is_recovered(seed: int, left: int, disks
         survivors = [m.host.address for m in sim.world.group("managers") if m not in lost]
         if left > 1:
             with pytest.raises(RefusedError, match="several managers"):
-                await sim.core.recover("managers", "", "sim", confirmed=True)
+                await sim.core.clusters.recover("managers", "", Caller("sim"), confirmed=True)
         with pytest.raises(RefusedError, match=f"is not a surviving manager .* one of: {min(survivors)}"):
-            await sim.core.recover("managers", "10.9.0.99", "sim", confirmed=True)
-        dry = await sim.core.recover("managers", survivors[0], "sim", confirmed=False)
+            await sim.core.clusters.recover("managers", "10.9.0.99", Caller("sim"), confirmed=True)
+        dry = await sim.core.clusters.recover("managers", survivors[0], Caller("sim"), confirmed=False)
         assert (dry.managers, dry.group, dry.recovered, swarm.has_quorum()) == (count, "group/managers", False, False)
-        done = await sim.core.recover("managers", survivors[0], "sim", "fire", confirmed=True)
+        done = await sim.core.clusters.recover("managers", survivors[0], Caller("sim", "fire"), confirmed=True)
         assert done.recovered
         for machine in lost if disks else ():
             sim.world.sicken(machine, sick=False)
@@ -143,7 +144,7 @@ def test_a_swarm_that_lost_its_majority_is_recovered(seed: int, left: int, disks
         assert len(swarm.raft()) == len(swarm.nodes) == count
         assert [one.id for one in swarm.services.listed()] == [service.id]
         with pytest.raises(RefusedError, match="nothing to recover"):
-            await sim.core.recover("managers", "", "sim", confirmed=True)
+            await sim.core.clusters.recover("managers", "", Caller("sim"), confirmed=True)
 
     with_managers(count, seed, body)
 
@@ -158,7 +159,7 @@ def test_managers_that_a_recovered_swarm_goes_on_without_are_replaced(seed: int)
         for machine in lost:
             sim.world.sicken(machine)
         await sim.clock.sleep(60.0)
-        await sim.core.recover("managers", "", "sim", confirmed=True)
+        await sim.core.clusters.recover("managers", "", Caller("sim"), confirmed=True)
         await sim.clock.sleep(60.0)
         await sim.converged(120)
         assert first in sim.world.group("managers")
@@ -180,7 +181,7 @@ def test_a_machine_that_hangs_is_told_of_at_once(seed: int, group: str) -> None:
         sim.world.sicken(hung)
         await sim.clock.sleep(1.0)
         assert sim.core is not None
-        await sim.core.views(fresh=True)
+        await sim.core.status.views(fresh=True)
         await sim.clock.sleep(3.0)
         [view] = [v for v in await sim.views() if v.name == group]
         assert not view.converged
@@ -197,7 +198,7 @@ def test_a_workload_is_seen_through_the_new_leader_when_the_old_one_hangs(seed: 
         sim.world.sicken(machine_of(sim, swarm, leader=True))
         for _ in range(120):
             assert sim.core is not None
-            [web] = [v for v in await sim.core.views(fresh=True) if v.name == "web"]
+            [web] = [v for v in await sim.core.status.views(fresh=True) if v.name == "web"]
             assert all(c.type is not ConditionType.UNREACHABLE for c in web.conditions), web.conditions
             await sim.clock.sleep(0.5)
 

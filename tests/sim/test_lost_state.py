@@ -7,6 +7,7 @@ from contextlib import suppress
 import pytest
 
 from skep.model.engine import StaticCluster
+from skep.model.views import Caller
 from skep.store.memory import MemoryStore
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
@@ -65,7 +66,7 @@ def test_a_majority_lost_with_the_state_is_told_with_skep_recover() -> None:
         async with sim.running() as core:
             await sim.apply(managers(3), workload())
             await sim.until(lambda views: "skep recover managers" in str(views), 120)
-            await core.recover("managers", "", "sim", confirmed=True)
+            await core.clusters.recover("managers", "", Caller("sim"), confirmed=True)
             await sim.converged(300)
 
     run(main)

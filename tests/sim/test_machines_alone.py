@@ -7,15 +7,15 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from random import Random
 
-from skep.controller.clusters.event_watch import Wakeups
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.loop.wakeups import Wakeups
 from skep.docker.engine import DockerEngines
 from skep.model.errors import RejectedError
 from skep.model.machine import InstanceSpec
 from skep.model.state import Life
-from skep.model.views import KeyView
+from skep.model.views import Caller, KeyView
 from skep.plugins.file import FileInstances
 from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.registry import PluginRegistry
@@ -81,10 +81,10 @@ class Site:
                 "Flavor": {"Plugin": "flavor-vanilla", "Properties": {"Init": list(init)}},
             },
         }
-        await self.core.apply([SourceFile("group", texts([document]))], "ann")
+        await self.core.commands.apply([SourceFile("group", texts([document]))], Caller("ann"))
 
     async def view(self) -> KeyView:
-        [view] = await self.core.views()
+        [view] = await self.core.status.views()
         return view
 
     async def converged(self, within_s: float = 60.0) -> None:
@@ -124,7 +124,7 @@ def test_hundreds_are_made_at_once_and_said_in_one_line(tmp_path: Path) -> None:
     async def body(site: Site) -> None:
         await site.apply("instance-simulator", {"Size": 500}, ProvisionDelay="5s")
         await site.converged(within_s=10.0)
-        made = [e.message for e in await site.core.events(0, 0.0) if e.reason == "Missing"]
+        made = [e.message for e in await site.core.status.events(0, 0.0) if e.reason == "Missing"]
         assert made == ["500 × create a machine: the group is below its desired size"]
 
     simulated(body, tmp_path)
@@ -166,7 +166,7 @@ def test_secrets_of_a_script_are_in_no_event_whatever_the_plugin_says(tmp_path: 
     async def body(site: Site) -> None:
         await site.apply("talkative", {"Size": 1}, "PASSWORD=abc&s3cr3t")
         await site.clock.sleep(20.0)
-        told = repr([await site.core.events(0, 0.0), await site.view()])
+        told = repr([await site.core.status.events(0, 0.0), await site.view()])
         assert "Init failed: sh: 1: [hidden]: not found" in told
         assert "s3cr3t" not in told
 
@@ -196,7 +196,7 @@ def test_a_machine_that_dies_is_started_again_as_the_same_one(tmp_path: Path) ->
         await site.clock.sleep(200.0)
         [still] = await site.simulator.describe({})
         assert (still.id, still.life, site.simulator.inits(ann.id)) == (ann.id, Life.RUNNING, 1)
-        starts = [e for e in await site.core.events(0, 0.0) if e.reason == "Stopped"]
+        starts = [e for e in await site.core.status.events(0, 0.0) if e.reason == "Stopped"]
         assert 7 <= len(starts) <= 10
 
     simulated(body, tmp_path)

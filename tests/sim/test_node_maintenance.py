@@ -13,7 +13,7 @@ from skep.model.engine import StaticCluster, Task
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.model.service_drain import leaving, nodes_left, returned
 from skep.model.spec import Key
-from skep.model.views import NodeView
+from skep.model.views import Caller, NodeView
 from skep.node_drain import UNPLACED_S, Moves
 from tests.fakes.kernel import Observer
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
@@ -32,7 +32,7 @@ def on_a_swarm(body: Body, *more: object) -> None:
         async with sim.running() as core:
             await sim.apply(managers(), workers(1))
             await sim.converged(200)
-            node = (await core.nodes()).nodes[1]
+            node = (await core.nodes.list()).nodes[1]
             await sim.apply(workers(2), workload(count=9), *more)
             await settled(sim, 9, 200)
             sim.world.watch(one_drain_at_a_time(sim))
@@ -68,7 +68,7 @@ def assert_nothing_left(sim: Simulation) -> None:
 
 
 async def current(core: ControlPlane, node: NodeView) -> NodeView:
-    return next(one for one in (await core.nodes()).nodes if one.id == node.id)
+    return next(one for one in (await core.nodes.list()).nodes if one.id == node.id)
 
 
 async def outcome(sim: Simulation, core: ControlPlane, node: NodeView) -> NodeView:
@@ -81,7 +81,7 @@ async def outcome(sim: Simulation, core: ControlPlane, node: NodeView) -> NodeVi
 
 
 async def drain(sim: Simulation, core: ControlPlane, node: NodeView, force: bool = False) -> None:
-    await core.drain(node.name, "", "ada", "new disk", force=force)
+    await core.nodes.drain(node.name, "", Caller("ada", "new disk"), force=force)
     assert (await outcome(sim, core, node)).availability == "drained"
 
 
@@ -100,15 +100,15 @@ def test_a_drain_keeps_to_max_unavailable_across_a_crash(updating: object, least
             await sim.apply({**workload(count=9), "Updating": updating})
             await settled(sim, 9, 200)
             sim.world.watch(keeps(sim.world, "web", least))
-            change = await core.drain("10.9.5.2", "prod", "ada", "new disk")
+            change = await core.nodes.drain("10.9.5.2", "prod", Caller("ada", "new disk"))
             assert [effect.replicas for effect in change.effects] == [3]
             await sim.clock.sleep(killed_after_s)
         async with sim.running() as core:
             node = await outcome(sim, core, change.node)
             assert (node.availability, node.drained_by, node.why, node.detail) == ("drained", "ada", "new disk", "")
             await settled(sim, 9, 60)
-            assert node.id not in {m.node_id for m in (await core.view(Key.parse("workload/web"))).members}
-            assert [e.message for e in await core.events(0, 0, "cluster/prod")] == [
+            assert node.id not in {m.node_id for m in (await core.status.view(Key.parse("workload/web"))).members}
+            assert [e.message for e in await core.status.events(0, 0, "cluster/prod")] == [
                 f"node {node.name} is being drained by ada: new disk",
                 f"node {node.name} was drained by ada: new disk",
             ]
@@ -124,14 +124,14 @@ def test_a_drain_keeps_to_max_unavailable_across_a_crash(updating: object, least
 def test_activating_in_mid_drain_leaves_nothing_behind(after_s: float, with_docker: bool) -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         sim.world.watch(keeps(sim.world, "web", 9))
-        await core.drain(node.name, "", "ada")
+        await core.nodes.drain(node.name, "", Caller("ada"))
         await sim.clock.sleep(after_s)
         assert (await current(core, node)).availability == "draining"
         if with_docker:
             docker_node_update(sim, node, "active")
         else:
             sim.world.watch(unconstrained_before_active(sim))
-            await core.activate(node.name, "", "bob")
+            await core.nodes.activate(node.name, "", Caller("bob"))
         await sim.clock.sleep(60)
         assert await current(core, node) == node
         await settled(sim, 9, 0)
@@ -142,13 +142,13 @@ def test_activating_in_mid_drain_leaves_nothing_behind(after_s: float, with_dock
 def test_drains_queue_and_the_last_node_is_refused() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         sim.world.watch(keeps(sim.world, "web", 9))
-        last, *others = (await core.nodes()).nodes
+        last, *others = (await core.nodes.list()).nodes
         for other in others:
-            assert (await core.drain(other.name, "", "ada")).changed
-        again = await core.drain(node.name, "", "bob")
+            assert (await core.nodes.drain(other.name, "", Caller("ada"))).changed
+        again = await core.nodes.drain(node.name, "", Caller("bob"))
         assert (again.changed, again.node.drained_by) == (False, "ada")
         with pytest.raises(RefusedError, match="web: there is no other active node"):
-            await core.drain(last.name, "", "ada")
+            await core.nodes.drain(last.name, "", Caller("ada"))
         assert [(await outcome(sim, core, other)).availability for other in others] == ["drained"] * 2
 
     on_a_swarm(body)
@@ -158,14 +158,14 @@ def test_drains_queue_and_the_last_node_is_refused() -> None:
 def test_a_drain_and_a_group_rollout_take_turns(rollout_first: bool) -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         sim.world.watch(keeps(sim.world, "web", 9))
-        manager = (await core.nodes()).nodes[0]
+        manager = (await core.nodes.list()).nodes[0]
         if not rollout_first:
-            await core.drain(manager.name, "", "ada")
+            await core.nodes.drain(manager.name, "", Caller("ada"))
         await sim.apply(workers(2, Size="big"))
         await sim.until(lambda _: bool(avoided(sim)), 100)
         if rollout_first:
             with pytest.raises(RefusedError, match="is being removed by its group"):
-                await core.activate(avoided(sim).pop(), "", "ada")
+                await core.nodes.activate(avoided(sim).pop(), "", Caller("ada"))
         await drain(sim, core, manager)
         await settled(sim, 9, 600)
         assert sim.world.acts["remove node"] == 2
@@ -175,7 +175,7 @@ def test_a_drain_and_a_group_rollout_take_turns(rollout_first: bool) -> None:
 
 def test_a_release_waits_for_a_drain() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
-        await core.drain(node.name, "", "ada")
+        await core.nodes.drain(node.name, "", Caller("ada"))
         await sim.apply(workload(count=9, image="web:2"))
         await sim.clock.sleep(3)
         assert "a node is being drained" in str(await waiting(sim))
@@ -189,15 +189,15 @@ def test_a_pinned_service_needs_force() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         await sim.apply({**workload("db", 1), "Constraints": [f"node.hostname=={node.name}"]})
         await sim.converged(100)
-        effects = (await core.drain(node.name, "", "ada", dry_run=True)).effects
+        effects = (await core.nodes.drain(node.name, "", Caller("ada"), dry_run=True)).effects
         assert [(e.service, e.effect, e.needs_force) for e in effects] == [("db", "stop", True), ("web", "move", False)]
         with pytest.raises(RefusedError, match="db: no other active node satisfies"):
-            await core.drain(node.name, "", "ada")
+            await core.nodes.drain(node.name, "", Caller("ada"))
         assert await current(core, node) == node
         sim.world.watch(keeps(sim.world, "web", 9))
         await drain(sim, core, node, force=True)
         assert (await current(core, node)).detail == "db.1 had not started elsewhere when the drain ended"
-        await core.activate(node.name, "", "ada")
+        await core.nodes.activate(node.name, "", Caller("ada"))
         await sim.until(lambda _: sim.world.running("db") == 1, 60)
 
     on_a_swarm(body)
@@ -207,7 +207,7 @@ def test_a_forced_drain_does_not_wait_for_a_pinned_replica() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         await sim.apply(workload(count=0), {**workload("db", 1), "Constraints": [f"node.hostname=={node.name}"]})
         await sim.converged(100)
-        await core.drain(node.name, "", "ada", force=True)
+        await core.nodes.drain(node.name, "", Caller("ada"), force=True)
         for _ in range(int(UNPLACED_S)):
             await sim.clock.sleep(0.4)
             assert "moving" not in (await current(core, node)).detail
@@ -236,10 +236,10 @@ def test_progress_omits_errors_from_before_the_drain(failed_s: float, began_s: f
 def test_a_drain_is_cancelled_if_replicas_cannot_move() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         sim.world.watch(keeps(sim.world, "web", 9))
-        await core.drain(node.name, "", "ada")
+        await core.nodes.drain(node.name, "", Caller("ada"))
         await sim.clock.sleep(2)
         sim.world.watch(unconstrained_before_active(sim))
-        for other in (await core.nodes()).nodes:
+        for other in (await core.nodes.list()).nodes:
             docker_node_update(sim, other, "pause")
         now = await outcome(sim, core, node)
         assert now.availability == "active"
@@ -256,7 +256,7 @@ def test_a_drained_machine_is_not_replaced_until_it_is_activated() -> None:
         await sim.clock.sleep(400)
         now = await current(core, node)
         assert (now.state, now.availability) == ("down", "drained")
-        await core.activate(node.name, "", "ada")
+        await core.nodes.activate(node.name, "", Caller("ada"))
         await sim.until(lambda _: node.machine not in sim.world.machines, 400)
 
     on_a_swarm(body)
@@ -280,7 +280,7 @@ def test_a_global_workload_is_ready_without_the_drained_node() -> None:
         await drain(sim, core, node)
         await sim.converged(60)
         assert sim.world.running("agent") == 2
-        await core.activate(node.name, "", "ada")
+        await core.nodes.activate(node.name, "", Caller("ada"))
         await sim.until(lambda _: sim.world.running("agent") == 3, 60)
 
     on_a_swarm(body, {"Name": "agent", "Image": "web:1", "Mode": "global"})
@@ -292,21 +292,24 @@ def test_a_change_with_docker_is_shown_and_can_be_undone(availability: str, show
         docker_node_update(sim, node, availability)
         await sim.clock.sleep(40)
         assert await current(core, node) == replace(node, availability=shown)
-        assert {m.availability for m in (await core.view(Key.parse("group/workers"))).members} == {"active", shown}
-        assert (await core.activate(node.name, "", "ada")).node == node
+        assert {m.availability for m in (await core.status.view(Key.parse("group/workers"))).members} == {
+            "active",
+            shown,
+        }
+        assert (await core.nodes.activate(node.name, "", Caller("ada"))).node == node
 
     on_a_swarm(body)
 
 
 def test_a_node_is_found_by_each_of_its_names() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
-        manager = (await core.nodes()).nodes[0]
+        manager = (await core.nodes.list()).nodes[0]
         for name in (manager.id, manager.id[:4], manager.name, manager.address, manager.machine, manager.logical_id):
-            assert (await core.activate(name, "", "ada")).node == manager
+            assert (await core.nodes.activate(name, "", Caller("ada"))).node == manager
         with pytest.raises(NotFoundError, match=f"Did you mean {node.name}"):
-            await core.drain(f"{node.name}x", "", "ada")
+            await core.nodes.drain(f"{node.name}x", "", Caller("ada"))
         with pytest.raises(NotFoundError, match="there is no cluster moon; known: managers"):
-            await core.drain(node.name, "moon", "ada")
+            await core.nodes.drain(node.name, "moon", Caller("ada"))
 
     on_a_swarm(body)
 
@@ -318,8 +321,8 @@ def test_an_ambiguous_name_needs_a_cluster() -> None:
         sim.static += (replace(sim.static[0], name="twin"),)
         async with sim.running() as core:
             with pytest.raises(RefusedError, match=r"matches 2 nodes: .* in prod.* in twin.* or --cluster"):
-                await core.drain("10.9.5.1", "", "ada")
-            assert (await core.drain("10.9.5.1", "twin", "ada")).node.cluster == "twin"
+                await core.nodes.drain("10.9.5.1", "", Caller("ada"))
+            assert (await core.nodes.drain("10.9.5.1", "twin", Caller("ada"))).node.cluster == "twin"
 
     run(main)
 
@@ -332,13 +335,13 @@ def test_plain_engines_and_unreachable_clusters_are_explained() -> None:
         sim.static += (StaticCluster("edge", ("sim://e1",)),)
         async with sim.running() as core:
             with pytest.raises(RefusedError, match="Cluster edge is not a Swarm"):
-                await core.drain("e1", "", "ada")
+                await core.nodes.drain("e1", "", Caller("ada"))
         sim.static += (StaticCluster("moon", ("sim://nowhere",)),)
         async with sim.running() as core:
-            listed = await core.nodes()
+            listed = await core.nodes.list()
             assert (len(listed.nodes), len(listed.errors)) == (1, 1)
             with pytest.raises(UnavailableError, match="add --cluster prod"):
-                await core.drain("10.9.5.1", "", "ada")
+                await core.nodes.drain("10.9.5.1", "", Caller("ada"))
 
     run(main)
 
@@ -360,7 +363,7 @@ def on_prod(body: Callable[[Simulation, NodeView], Awaitable[None]], count: int 
         async with sim.running() as core:
             await sim.apply({**workload(count=count), "Updating": updating})
             await settled(sim, count, 300)
-            node = (await core.nodes()).nodes[1]
+            node = (await core.nodes.list()).nodes[1]
         await body(sim, node)
         assert_nothing_left(sim)
         assert not sim.world.violations, sim.world.violations[0]
@@ -374,7 +377,7 @@ def test_a_crashing_replacement_cancels_the_drain(count: int, surge: int, down_s
         async with sim.running() as core:
             sim.world.watch(keeps(sim.world, "web", count - 1))
             sim.world.mark_bad("web:1")
-            await core.drain(node.name, "", "ada")
+            await core.nodes.drain(node.name, "", Caller("ada"))
             await sim.until(lambda _: bool(avoided(sim)), 10)
         await sim.clock.sleep(down_s)
         async with sim.running() as core:
@@ -384,7 +387,7 @@ def test_a_crashing_replacement_cancels_the_drain(count: int, surge: int, down_s
             assert "failed on its new node (task: non-zero exit (1))" in now.detail
             sim.world.swarms()[0].services.bad_images.clear()
             await settled(sim, count, 600)
-            assert "RevisionFailed" not in {event.reason for event in await core.events(0, 0, "workload/web")}
+            assert "RevisionFailed" not in {event.reason for event in await core.status.events(0, 0, "workload/web")}
 
     on_prod(body, count, MaxSurge=surge, MaxUnavailable=1)
 
@@ -393,7 +396,7 @@ def test_a_crashing_replacement_cancels_the_drain(count: int, surge: int, down_s
 def test_force_drains_a_node_although_replacements_crash() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         sim.world.mark_bad("web:1")
-        await core.drain(node.name, "", "ada")
+        await core.nodes.drain(node.name, "", Caller("ada"))
         await sim.until(lambda _: bool(avoided(sim)), 10)
         await drain(sim, core, node, force=True)
 
@@ -429,7 +432,7 @@ def test_a_drain_does_not_wait_for_ever_for_a_group(
 ) -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         monkeypatch.setattr("skep.controller.loop.reconciler.is_awaited", lambda *_: True)
-        await core.drain(node.name, "", "ada", force=force)
+        await core.nodes.drain(node.name, "", Caller("ada"), force=force)
         assert (await outcome(sim, core, node)).availability == availability
 
     on_a_swarm(body)
@@ -459,7 +462,7 @@ def test_a_drain_can_be_continued_after_the_state_is_lost() -> None:
     async def body(sim: Simulation, node: NodeView) -> None:
         sim.world.watch(keeps(sim.world, "web", 9))
         async with sim.running() as core:
-            await core.drain(node.name, "", "ada")
+            await core.nodes.drain(node.name, "", Caller("ada"))
             await sim.clock.sleep(2)
         sim.store = type(sim.store)()
         async with sim.running() as core:
@@ -476,7 +479,7 @@ def test_a_drain_is_cancelled_if_its_constraint_is_removed() -> None:
 
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         sim.world.watch(keeps(sim.world, "web", 9))
-        await core.drain(node.name, "", "ada")
+        await core.nodes.drain(node.name, "", Caller("ada"))
         await sim.clock.sleep(3)
         services = sim.world.swarms()[0].services
         services.update("web", services.named("web").version, returned(services.named("web").spec, [node.id]))
@@ -499,7 +502,7 @@ def test_releases_and_growth_continue_while_a_drained_machine_is_down() -> None:
 
 def test_managers_scale_down_with_their_quorum_while_one_is_drained_and_down() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
-        manager = next(one for one in (await core.nodes()).nodes if one.logical_id == "10.9.0.14")
+        manager = next(one for one in (await core.nodes.list()).nodes if one.logical_id == "10.9.0.14")
         await drain(sim, core, manager)
         sim.world.sicken(sim.world.machines[manager.machine])
         await sim.clock.sleep(40)
@@ -513,7 +516,7 @@ def test_managers_scale_down_with_their_quorum_while_one_is_drained_and_down() -
 def test_a_workload_can_be_scaled_during_a_drain() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         sim.world.watch(keeps(sim.world, "web", 9))
-        await core.drain(node.name, "", "ada")
+        await core.nodes.drain(node.name, "", Caller("ada"))
         await sim.clock.sleep(1)
         await sim.apply(workload(count=10))
         service = sim.world.swarms()[0].services.named("web")
@@ -526,12 +529,12 @@ def test_a_workload_can_be_scaled_during_a_drain() -> None:
 
 def test_a_machine_that_vanishes_during_its_drain_is_replaced() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
-        await core.drain(node.name, "", "ada")
+        await core.nodes.drain(node.name, "", Caller("ada"))
         await sim.clock.sleep(2)
         sim.world.vanish(sim.world.machines[node.machine])
         await sim.apply(workload(count=9, image="web:2"))
         await settled(sim, 9, 300)
-        assert [one.availability for one in (await core.nodes()).nodes] == ["active"] * 3
+        assert [one.availability for one in (await core.nodes.list()).nodes] == ["active"] * 3
 
     on_a_swarm(body)
 
@@ -542,7 +545,7 @@ def test_a_cluster_can_be_deleted_during_a_drain() -> None:
         async with sim.running() as core:
             await sim.apply(*specs)
             await settled(sim, 9, 200)
-            await core.drain("10.9.0.10", "", "ada")
+            await core.nodes.drain("10.9.0.10", "", Caller("ada"))
             await sim.clock.sleep(2)
             await sim.delete(*specs)
             await sim.until(lambda views: not views, 120)

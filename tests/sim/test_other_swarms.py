@@ -5,6 +5,7 @@ import pytest
 from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.overview import Attention
+from skep.model.views import Caller
 from tests.fakes.swarm import SimSwarm
 from tests.sim.controller import Simulation, simulation, workload
 from tests.sim.loop import run
@@ -37,7 +38,7 @@ def test_a_server_that_starts_while_only_a_stray_manager_responds_waits() -> Non
         async with sim.running() as core:
             await sim.apply(workload("api", 1))
             await sim.clock.sleep(300)
-            [problem] = await core.problems()
+            [problem] = await core.status.problems()
             assert (problem.attention, problem.reason) == (Attention.NEEDS_YOU, "OtherSwarm")
             assert problem.command == f"skep cluster accept prod {stray.id}"
             sim.world.alone["e1"] = away
@@ -55,10 +56,10 @@ def test_a_swarm_that_is_replaced_under_a_running_server_gets_nothing_until_it_i
             await sim.converged(120)
             new = rebuild(sim, "e1")
             await sim.clock.sleep(2)
-            await core.views(fresh=True)  # before the next probe
+            await core.status.views(fresh=True)  # before the next probe
             await sim.clock.sleep(300)
             assert services(new) == 0
-            await core.accept_swarm("prod", new.id, "ann")
+            await core.clusters.accept("prod", new.id, Caller("ann"))
             await sim.converged(120)
         async with sim.running():
             await sim.apply(workload("api", 1))
@@ -80,6 +81,6 @@ def test_accepting_is_refused_unless_the_swarm_has_replaced_the_previous_one(nam
             await sim.converged(120)
             ids = {"stray": rebuild(sim, "e2").id, "own": swarm.id, "typo": "x"}
             with pytest.raises(RefusedError, match=error):
-                await core.accept_swarm("prod", ids[named], "ann")
+                await core.clusters.accept("prod", ids[named], Caller("ann"))
 
     run(main)

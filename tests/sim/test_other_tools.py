@@ -49,7 +49,7 @@ class Tool:
         await self.project.settle()
 
     async def problems(self) -> list[tuple[str, Attention, str]]:
-        return [(one.reason, one.attention, one.error) for one in await self.project.core.problems()]
+        return [(one.reason, one.attention, one.error) for one in await self.project.core.status.problems()]
 
 
 async def beside_skep(project: Project, in_stack: bool) -> Tool:

@@ -17,6 +17,7 @@ from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.overview import Attention, Overview, OverviewChange
 from skep.model.spec import Key, Kind
+from skep.model.views import Caller
 from skep.planner.explain.problems import Causes
 from tests.cli.top.overviews import as_json
 from tests.fakes.engine import FakeEngine
@@ -62,7 +63,7 @@ async def until(sim: Simulation, *wanted: str, within_s: float = 60) -> Overview
     assert sim.core is not None
     deadline_s = sim.clock.monotonic_s() + within_s
     while True:
-        overview = await sim.core.overview()
+        overview = await sim.core.status.overview()
         if tuple(" ".join((p.reason, *p.services)) for p in overview.problems) == wanted:
             return overview
         assert sim.clock.monotonic_s() < deadline_s, overview.problems
@@ -71,7 +72,7 @@ async def until(sim: Simulation, *wanted: str, within_s: float = 60) -> Overview
 
 async def problem_events(core: ControlPlane) -> list[str]:
     reasons = ("NeedsYou", "UnderWay", "OnPurpose", "Resolved")
-    return [f"{event.key} {event.reason}" for event in await core.events(0, 0) if event.reason in reasons]
+    return [f"{event.key} {event.reason}" for event in await core.status.events(0, 0) if event.reason in reasons]
 
 
 @pytest.mark.parametrize("kind", ["formed", "settings", "engines"])
@@ -113,7 +114,7 @@ def test_an_unplaceable_workload_is_a_warning_in_the_log(kind: str) -> None:
 def test_a_scale_up_logs_no_warning() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         with capture_logs() as logs:
-            await core.scale(Key(Kind.WORKLOAD, "web"), 12, "ann")
+            await core.commands.scale(Key(Kind.WORKLOAD, "web"), 12, Caller("ann"))
             await sim.clock.sleep(120)
         assert "Unavailable" in [line.get("reason") for line in logs]
         assert {line["level"] for line in logs} <= {"debug", "info"}
@@ -140,7 +141,7 @@ def test_a_lost_machine_is_one_problem_from_loss_to_recovery() -> None:
         assert first.services[0].ready == 4
         for _ in range(80):
             await sim.clock.sleep(0.5)
-            assert {p.id for p in (await core.overview()).problems} <= {first.problems[0].id}
+            assert {p.id for p in (await core.status.overview()).problems} <= {first.problems[0].id}
         await until(sim, within_s=0)
 
     simulated(body)
@@ -148,7 +149,7 @@ def test_a_lost_machine_is_one_problem_from_loss_to_recovery() -> None:
 
 def test_a_killed_replica_shows_at_once_as_a_repair() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
-        await core.overview()
+        await core.status.overview()
         sim.world.kill_task("web")
         overview = await until(sim, "Repairing web", within_s=1.5)
         assert [r.state for r in overview.replicas].count("dead") == 1
@@ -163,8 +164,8 @@ def test_a_machine_that_stops_twice_causes_no_crash_loop() -> None:
                 sim.world.stop(machine)
             for _ in range(30):
                 await sim.clock.sleep(1)
-                assert {p.kind for p in (await core.overview()).problems} <= {"node"}
-        assert max(r.restarts for r in (await core.overview()).replicas) == 2
+                assert {p.kind for p in (await core.status.overview()).problems} <= {"node"}
+        assert max(r.restarts for r in (await core.status.overview()).replicas) == 2
 
     simulated(body)
 
@@ -194,12 +195,12 @@ def test_nothing_is_resolved_while_the_only_manager_is_gone(during_repair: bool)
         for step in range(80):
             if step == 4:
                 sim.world.vanish(sim.world.group("managers")[0])
-            message = await core.overview(version)
+            message = await core.status.overview(version)
             screen, version = screen.updated(as_json(message)), message.version
             assert screen.unresolved() == list(screen.problems.values())
             await sim.clock.sleep(0.5)
         assert "cluster/managers" in screen.problems
-        events = await core.events(0, 0)
+        events = await core.status.events(0, 0)
         assert not [e for e in events if e.reason == "Resolved" or "no service found" in e.message]
 
     simulated(body)
@@ -239,7 +240,7 @@ def test_a_stuck_release_is_rolled_back_at_the_announced_time() -> None:
             "web:1",
         )
         await until(sim, "RollFailed web")
-        [rollback] = [event for event in await core.events(0, 0) if event.reason == "RolledBack"]
+        [rollback] = [event for event in await core.status.events(0, 0) if event.reason == "RolledBack"]
         assert rollback.at_s == pytest.approx(overview.problems[0].then_at_s, abs=2)
 
     simulated(body, "engines")
@@ -265,7 +266,7 @@ def test_polling_ends_with_the_last_watcher(monkeypatch: pytest.MonkeyPatch) -> 
         return await containers(engine, labels)
 
     async def body(sim: Simulation, core: ControlPlane) -> None:
-        await core.overview()
+        await core.status.overview()
         await sim.clock.sleep(20)
         assert calls
         calls.clear()
@@ -288,7 +289,11 @@ def test_under_faults_changes_add_up_and_unready_objects_are_covered(seed: int) 
             if second % 30 == 0:
                 await sim.apply(wishes.of_workers(), wishes.of_workload("web0"))
                 sim.random.choice([sim.world.stop, sim.world.vanish])(sim.random.choice([*sim.world.machines.values()]))
-            views, whole, change = await core.views(), await core.overview(), await core.overview(version)
+            views, whole, change = (
+                await core.status.views(),
+                await core.status.overview(),
+                await core.status.overview(version),
+            )
             version = change.version
             for name, items in known.items():
                 items.update({item.id: item for item in getattr(change, name)})
@@ -319,7 +324,7 @@ def test_a_failure_in_the_overview_stops_nothing_else(part: str, error: Exceptio
     async def body(sim: Simulation, core: ControlPlane) -> None:
         with patch.object(monitor, part, side_effect=error), patch.object(monitor, "log") as log:
             await sim.apply(workload(count=2))
-            await core.problems()
+            await core.status.problems()
             await sim.converged(60)
             await sim.clock.sleep(40)
         assert len(log.method_calls) == 1
@@ -339,12 +344,15 @@ def test_a_restart_keeps_the_ages_of_problems_and_repeats_no_event() -> None:
             sim.world.alone["e1"].cut(400)
             await sim.apply(workload("bad", 1, "none:1"))
             await sim.clock.sleep(120)
-            ages, events = {p.id: p.since_s for p in await core.problems()}, await problem_events(core)
+            ages, events = {p.id: p.since_s for p in await core.status.problems()}, await problem_events(core)
             assert len(ages) == 2
         async with sim.running() as core:
-            await core.problems()
+            await core.status.problems()
             await sim.clock.sleep(120)
-            assert ({p.id: p.since_s for p in await core.problems()}, await problem_events(core)) == (ages, events)
+            assert ({p.id: p.since_s for p in await core.status.problems()}, await problem_events(core)) == (
+                ages,
+                events,
+            )
         await sim.clock.sleep(200)
         async with sim.running() as core:
             await sim.clock.sleep(120)
@@ -359,7 +367,7 @@ def test_a_long_job_causes_work_only_at_resyncs() -> None:
         await sim.clock.sleep(60)
         with patch.object(monitor, "Causes", wraps=Causes) as updates:
             await sim.clock.sleep(120)
-        assert [p.reason for p in await core.problems()] == ["Running"]
+        assert [p.reason for p in await core.status.problems()] == ["Running"]
         assert updates.call_count < 25
 
     simulated(body, "engines")
@@ -369,7 +377,7 @@ def test_a_failed_machine_does_not_speed_up_the_polling_for_watchers() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         sim.world.cut(sim.world.group("workers")[0], 200)
         await sim.clock.sleep(60)
-        [problem] = (await core.overview()).problems
+        [problem] = (await core.status.overview()).problems
         assert problem.next == "replaced if still unhealthy"
         with patch.object(ClusterReader, "_list_nodes", autospec=True, side_effect=ClusterReader._list_nodes) as lists:
             await sim.clock.sleep(10)
@@ -384,7 +392,7 @@ def test_a_change_during_an_outage_shows_in_the_service() -> None:
         await sim.clock.sleep(60)
         await sim.apply(workload(count=8, image="web:2"))
         await sim.clock.sleep(60)
-        assert [(s.ready, s.desired, s.image) for s in (await core.overview()).services] == [(6, 8, "web:2")]
+        assert [(s.ready, s.desired, s.image) for s in (await core.status.overview()).services] == [(6, 8, "web:2")]
 
     simulated(body)
 
@@ -397,11 +405,13 @@ def test_a_failing_workload_shows_no_secret_and_leaves_nothing_after_deletion(ki
         await sim.apply(document)
         await sim.clock.sleep(40)
         assert await problem_events(core) == ["workload/doomed NeedsYou"]
-        assert not re.search("hunter2|SWMTKN", repr((await core.overview(), await core.events(0, 0))))
+        assert not re.search("hunter2|SWMTKN", repr((await core.status.overview(), await core.status.events(0, 0))))
         await sim.delete(document)
         await sim.clock.sleep(90)
-        parts = (core._monitor, core._monitor._events, core._monitor._changes)
-        assert "doomed" not in repr((await core.overview(), *map(vars, parts), await sim.store.list("overview/")))
+        parts = (core.status.monitor, core.status.monitor._events, core.status.monitor._changes)
+        assert "doomed" not in repr(
+            (await core.status.overview(), *map(vars, parts), await sim.store.list("overview/"))
+        )
 
     simulated(body, kind)
 
@@ -419,7 +429,7 @@ async def told(sim: Simulation, seconds: float) -> set[tuple[str, str, str]]:
     assert sim.core is not None
     found = set()
     for _ in range(int(seconds * 4)):
-        found |= {(p.cause, p.error, p.command) for p in await sim.core.problems()}
+        found |= {(p.cause, p.error, p.command) for p in await sim.core.status.problems()}
         await sim.clock.sleep(0.25)
     return found
 
@@ -435,9 +445,9 @@ def test_scaling_is_named_and_repeats_no_error_of_a_recovered_machine() -> None:
         progress, causes = set(), set()
         for _ in range(100):
             await sim.clock.sleep(0.1)
-            view = await core.view(Key(Kind.WORKLOAD, "web"))
+            view = await core.status.view(Key(Kind.WORKLOAD, "web"))
             progress |= {(c.reason, c.message) for c in view.conditions if c.type == "Progressing"}
-            causes |= {(p.cause, p.error) for p in await core.problems() if p.reason == "Updating"}
+            causes |= {(p.cause, p.error) for p in await core.status.problems() if p.reason == "Updating"}
         assert progress - {("Complete", "")} == {("Updating", "")}
         assert causes == {("scaling to 9 replicas", ""), ("scaling to 3 machines", "")}
         await sim.apply(workload(count=4, image="web:2"))
@@ -451,7 +461,7 @@ def test_a_rollback_inherits_no_problem_of_the_failed_release(kind: str) -> None
     async def body(sim: Simulation, core: ControlPlane) -> None:
         await sim.apply(workload(count=6, image="none:1") | {"Updating": {"FailureAction": "continue"}})
         await until(sim, "ImagePullFailed web")
-        await core.rollback(Key(Kind.WORKLOAD, "web"), None, "ann")
+        await core.commands.rollback(Key(Kind.WORKLOAD, "web"), None, Caller("ann"))
         assert {(cause, error) for cause, error, _ in await told(sim, 20)} <= {
             ("generation 3 is not reconciled yet", ""),
             ("rolling out generation 3", ""),
@@ -477,7 +487,7 @@ def test_a_crash_loop_recommends_a_rollback_only_of_its_release(images: list[str
             await sim.converged(120)
             await sim.clock.sleep(quiet_s)
         for _ in range(2):
-            await core.overview()
+            await core.status.overview()
             sim.world.kill_task("web")
             await sim.clock.sleep(10)
         [problem] = (await until(sim, "CrashLooping web")).problems

@@ -10,7 +10,7 @@ from skep.model.engine import StaticCluster
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.overview import Attention
 from skep.model.spec import Key
-from skep.model.views import ApplyOptions
+from skep.model.views import ApplyOptions, Caller
 from skep.specs.parse import SourceFile
 from tests.fakes.kernel import Faults
 from tests.sim.controller import texts, workload
@@ -38,7 +38,7 @@ def effects(*views) -> dict[str, tuple[str, ...]]:
 
 
 async def problems(site: Site) -> list[tuple[str, Attention, str]]:
-    return [(one.reason, one.attention, one.error) for one in await site.sim.core.problems()]
+    return [(one.reason, one.attention, one.error) for one in await site.sim.core.status.problems()]
 
 
 def test_five_hosts_without_docker_become_one_swarm_in_parallel() -> None:
@@ -235,7 +235,7 @@ def test_an_election_puts_no_healthy_host_down() -> None:
         leader = site.swarm.leader.addr
         site.switch(leader, on=False)
         await site.sim.clock.sleep(120)
-        events = [event.message for event in await site.sim.core.events(0, 0) if "host is down" in event.message]
+        events = [event.message for event in await site.sim.core.status.events(0, 0) if "host is down" in event.message]
         assert {message.partition(":")[0] for message in events} == {leader}
 
     on_hosts(body)
@@ -251,7 +251,7 @@ def test_a_dead_host_blocks_no_apply_and_can_be_removed(dead: str) -> None:
         assert [note for change in changes for note in change.notes] == [f"warning: {dead}: No route to host"]
         await settle(site, managers(*({A, B, C} - {dead})), workers(*({D, E} - {dead})))
         assert site.roles().keys() == FIVE.keys() - {dead}
-        assert "HostNotReached" in {event.reason for event in await site.sim.core.events(0, 0)}
+        assert "HostNotReached" in {event.reason for event in await site.sim.core.status.events(0, 0)}
 
     on_hosts(body)
 
@@ -317,7 +317,7 @@ def test_slow_or_failing_logins_leave_healthy_hosts_healthy() -> None:
 
 async def delete(site: Site, *documents: object, **flags: bool) -> dict[str, tuple[str, ...]]:
     files = [SourceFile("hosts.yaml", texts(documents))]
-    changes = await site.sim.core.delete(files, "ann", flags.pop("cascade", False), **flags)
+    changes = await site.sim.core.commands.delete_files(files, Caller("ann"), **flags)
     await site.sim.until(lambda views: not any(view.removed for view in views), 400)
     return {f"{change.key} {name}": members for change in changes for name, members in effects(change).items()}
 
@@ -352,7 +352,7 @@ def test_only_dissolving_lets_the_last_manager_leave() -> None:
             await delete(site, managers(A, B, C), dissolve=True)
         await delete(site, managers(A, B, C), dissolve=True, cascade=True)
         assert {host.engine.swarm_state for host in site.hosts.values()} == {"inactive"}
-        assert await site.sim.core.clusters() == ()
+        assert await site.sim.core.status.clusters() == ()
         site.founded.clear()
         await five(site)
 
@@ -370,23 +370,25 @@ def test_a_running_swarm_is_exported_adopted_and_given_back() -> None:
         async with site.sim.running() as core:
             await settle(site, workload())
             tasks, acts = site.tasks(), dict(site.sim.world.acts)
-            files = [SourceFile("machines.yaml", (await core.export_cluster("prod")).text)]
+            files = [SourceFile("machines.yaml", (await core.clusters.export("prod")).text)]
             with pytest.raises(InvalidError, match="add --adopt"):
-                await core.apply(files, "ann")
+                await core.commands.apply(files, Caller("ann"))
             with pytest.raises(InvalidError, match="set Cluster: prod"):
                 await site.apply(managers(A, B, C), adopt=True)
-            planned = [effects(plan) for plan in await core.plan(files, ApplyOptions(adopt=True))]
-            applied = [effects(change) for change in await core.apply(files, "ann", ApplyOptions(adopt=True))]
+            planned = [effects(plan) for plan in await core.dry_runs.plan(files, ApplyOptions(adopt=True))]
+            applied = [
+                effects(change) for change in await core.commands.apply(files, Caller("ann"), ApplyOptions(adopt=True))
+            ]
             assert planned == applied == [{"adopt": (A, B, C)}, {"adopt": (D, E)}]
             await site.sim.converged(30)
         async with site.sim.running() as core:
             await site.sim.clock.sleep(200)
             await site.sim.converged(30)
             for name in ("prod-workers", "prod-managers"):
-                await core.free(Key.parse(f"group/{name}"), "ann")
+                await core.commands.free(Key.parse(f"group/{name}"), Caller("ann"))
             await site.sim.clock.sleep(100)
             await site.sim.converged(30)
-            assert [(one.name, one.origin) for one in await core.clusters()] == [("prod", "settings")]
+            assert [(one.name, one.origin) for one in await core.status.clusters()] == [("prod", "settings")]
         assert (site.tasks(), site.sim.world.acts) == (tasks, acts)
 
     run(main)

@@ -10,7 +10,7 @@ from skep.infrakit.group_plugin import CommittedGroups
 from skep.model.engine import StaticCluster
 from skep.model.errors import InvalidError, RefusedError, SkepError, UnavailableError
 from skep.model.machine import CommittedGroup
-from skep.model.views import ApplyOptions
+from skep.model.views import ApplyOptions, Caller
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore
 from tests.fakes.engine import FakeEngine
@@ -36,8 +36,8 @@ async def records(site: Site) -> list[str]:
 
 
 async def adopt_export(site: Site) -> None:
-    files = [SourceFile("machines.yaml", (await site.sim.core.export_cluster("prod")).text)]
-    await site.sim.core.apply(files, "ann", ApplyOptions(adopt=True))
+    files = [SourceFile("machines.yaml", (await site.sim.core.clusters.export("prod")).text)]
+    await site.sim.core.commands.apply(files, Caller("ann"), ApplyOptions(adopt=True))
     await site.sim.converged(400)
 
 
@@ -65,7 +65,7 @@ def test_a_second_export_names_the_group_for_a_new_node() -> None:
             await adopt_export(site)
             await site.sim.world.engines.engine(f"sim://{F}").join_swarm(F, f"{A}:2377", site.swarm.tokens().worker)
             await site.sim.clock.sleep(60)
-            text = (await site.sim.core.export_cluster("prod")).text
+            text = (await site.sim.core.clusters.export("prod")).text
         assert "ID:" not in text
         assert f"add {F} to group prod-workers" in text
 
@@ -78,7 +78,7 @@ def test_an_export_keeps_the_labels_of_a_freed_group() -> None:
         await settle(site, managers(A, B, C, Cluster="prod"), workers(D, E, NodeLabels={"zone": "a"}), pinned)
         tasks = site.tasks()
         for key in (WORKERS, MANAGERS):
-            await site.sim.core.free(key, "ann")
+            await site.sim.core.commands.free(key, Caller("ann"))
         await site.sim.clock.sleep(60)
         await adopt_export(site)
         assert ([node.labels.get("zone") for node in site.swarm.nodes.values()].count("a"), site.tasks()) == (2, tasks)
@@ -105,7 +105,7 @@ def test_freeing_the_managers_during_the_set_up_founds_no_second_swarm() -> None
     async def body(site: Site) -> None:
         await site.apply(managers(A, B, C))
         await site.sim.clock.sleep(INSTALL_S / 2)
-        await site.sim.core.free(MANAGERS, "ann")
+        await site.sim.core.commands.free(MANAGERS, Caller("ann"))
         await site.sim.clock.sleep(200)
         assert len(site.founded) <= 1
         assert await records(site) == []
@@ -119,7 +119,7 @@ def test_a_manager_that_was_freed_while_it_joined_can_be_adopted_by_another_grou
         site.build(C, docker=False)
         await site.apply(managers(A, B, C))
         await site.sim.clock.sleep(INSTALL_S / 2)
-        await site.sim.core.free(MANAGERS, "ann")
+        await site.sim.core.commands.free(MANAGERS, Caller("ann"))
         await site.sim.clock.sleep(200)
         await site.apply(managers(A, B, C, Cluster="managers") | {"ID": "bosses"}, adopt=True)
         await site.sim.converged(400)
@@ -133,14 +133,14 @@ def test_a_cluster_ends_with_its_last_object(how: str) -> None:
         await settle(site, managers(A, B, C), workers(D))
         if how == "freed":
             for key in (MANAGERS, WORKERS):
-                await site.sim.core.free(key, "ann")
+                await site.sim.core.commands.free(key, Caller("ann"))
         else:
             await delete(site, managers(A, B, C))
             await delete(site, workers(D))
         await site.sim.clock.sleep(60)
         assert await site.sim.views() == ()
         site.sim.world.kernel.observers.remove(site.watch)
-        clusters = [one.name for one in await site.sim.core.clusters()]
+        clusters = [one.name for one in await site.sim.core.status.clusters()]
         await settle(site, managers(F))
         assert (clusters, F in site.roles()) == ([], False)
 
@@ -164,7 +164,7 @@ def test_dissolving_after_a_deletion_that_hangs_lets_all_hosts_leave() -> None:
         for address in (A, B, C):
             site.build(address, docker=True)
         await site.sim.clock.sleep(100)
-        await site.sim.core.remove(MANAGERS, "ann", True)
+        await site.sim.core.commands.delete(MANAGERS, Caller("ann"), cascade=True)
         await site.sim.clock.sleep(100)
         await delete(site, managers(A, B, C), dissolve=True, cascade=True)
         assert {host.engine.swarm_state for host in site.hosts.values()} == {"inactive"}
@@ -194,7 +194,7 @@ def test_a_paused_group_reaches_a_new_host_by_its_name() -> None:
         await five(site)
         site.hosts["w3"] = site.hosts.pop(F)
         site.sim.world.alone["w3"] = site.sim.world.alone[F]
-        await site.sim.core.pause(WORKERS, "ann")
+        await site.sim.core.commands.pause(WORKERS, Caller("ann"))
         changes = await site.apply(workers(D, E, F, instance={"Hosts": {F: "w3"}}))
         await site.sim.clock.sleep(200)
         assert (effects(*changes), F in site.roles()) == ({"join": (F,)}, True), await problems(site)
@@ -208,7 +208,7 @@ def test_a_rollback_keeps_the_name_of_a_host_that_stays() -> None:
         site.hosts["w3"] = site.hosts.pop(F)
         site.sim.world.alone["w3"] = site.sim.world.alone[F]
         await settle(site, workers(D, E, F, instance={"Hosts": {F: "w3"}}))
-        await site.sim.core.rollback(WORKERS, None, "ann")
+        await site.sim.core.commands.rollback(WORKERS, None, Caller("ann"))
         await site.sim.clock.sleep(200)
         assert await problems(site) == []
 
@@ -222,7 +222,7 @@ def test_a_host_that_waits_for_its_promotion_stays_when_the_managers_are_freed()
         await site.sim.clock.sleep(60)
         await site.apply(managers(A, B, C, D), workers(E))
         await site.sim.clock.sleep(60)
-        await site.sim.core.free(MANAGERS, "ann")
+        await site.sim.core.commands.free(MANAGERS, Caller("ann"))
         await site.sim.clock.sleep(300)
         assert site.roles() == FIVE
 

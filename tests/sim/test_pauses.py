@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 
 from skep.model.spec import Key
 from skep.model.state import ConditionType
-from skep.model.views import KeyView
+from skep.model.views import Caller, KeyView
 from tests.sim.controller import Simulation, group
 from tests.sim.test_controller import quickstart, simulated
 
@@ -17,7 +17,7 @@ def _new(count: int) -> dict[str, object]:
 
 async def _workers(sim: Simulation) -> KeyView:
     assert sim.core is not None
-    return await sim.core.view(WORKERS)
+    return await sim.core.status.view(WORKERS)
 
 
 def _progress(view: KeyView) -> tuple[bool, str]:
@@ -49,12 +49,12 @@ def _paused(body: Callable[[Simulation], Awaitable[None]]) -> None:
     async def whole(sim: Simulation) -> None:
         assert sim.core is not None
         await _rolling(sim)
-        await sim.core.pause(WORKERS, "ann", "to look")
+        await sim.core.commands.pause(WORKERS, Caller("ann", "to look"))
         view = await _seen(sim, lambda view: _progress(view) == (False, "Paused"))
         assert (view.converged, view.paused) == (False, "by ann: to look")
         await body(sim)
         assert sim.core is not None
-        await sim.core.resume(WORKERS, "ann")
+        await sim.core.commands.resume(WORKERS, Caller("ann"))
         view = await _seen(sim, lambda view: view.converged)
         assert (view.outdated, view.paused, _progress(view)) == (0, "", (True, "Complete"))
 

@@ -4,6 +4,7 @@ import pytest
 
 from skep.model.errors import RefusedError
 from skep.model.json import list_at
+from skep.model.views import Caller
 from skep.model.volumes import constraint_of
 from tests.sim.database import VOLUME, Database, with_database
 
@@ -14,7 +15,7 @@ def constraints(shop: Database, service: str = "shop_db") -> set[object]:
 
 async def drained(shop: Database, name: str, within_s: float) -> None:
     deadline_s = shop.sim.clock.monotonic_s() + within_s
-    while {one.name: one.availability for one in (await shop.core.nodes("")).nodes}[name] != "drained":
+    while {one.name: one.availability for one in (await shop.core.nodes.list("")).nodes}[name] != "drained":
         assert shop.sim.clock.monotonic_s() < deadline_s
         await shop.sim.clock.sleep(1)
 
@@ -23,7 +24,7 @@ async def drained(shop: Database, name: str, within_s: float) -> None:
 async def test_a_refusal_says_that_a_pinned_service_would_wait(shop):
     await shop.deploy()
     with pytest.raises(RefusedError, match=f"safely: shop_db: it would stop, and wait for volume {VOLUME} until"):
-        await shop.core.drain(shop.node().id, "", "ann")
+        await shop.core.nodes.drain(shop.node().id, "", Caller("ann"))
 
 
 @with_database
@@ -31,7 +32,7 @@ async def test_a_refusal_says_that_a_service_without_its_constraint_would_start_
     await shop.deploy_with_docker()
     await shop.deploy(adopt=True)
     with pytest.raises(RefusedError, match=rf"safely: shop_db: it would start empty elsewhere, .* \({VOLUME}\)"):
-        await shop.core.drain(shop.node().id, "", "ann")
+        await shop.core.nodes.drain(shop.node().id, "", Caller("ann"))
 
 
 @with_database
@@ -45,11 +46,11 @@ async def test_a_forced_drain_completes_and_activation_brings_the_service_back(s
     [home], names = shop.runs_on(), ("shop_db", "shop_reader", "shop_web")
     before = [constraints(shop, name) for name in names]
     versions = [shop.swarm.services.named(name).version for name in names[:2]]
-    await shop.core.drain(home, "", "ann", force=True)
+    await shop.core.nodes.drain(home, "", Caller("ann"), force=True)
     await drained(shop, home, 40)
     assert (shop.runs_on(), shop.labelled(), len(shop.runs_on("shop_web"))) == ([], [home], 3)
     assert f"skep activate {home}" in (await shop.problems())["WaitingForVolume"].advice
-    await shop.core.activate(home, "", "ann")
+    await shop.core.nodes.activate(home, "", Caller("ann"))
     assert await shop.problems() == {}
     assert shop.runs_on() == shop.runs_on("shop_reader") == shop.copies() == [home]
     assert [constraints(shop, name) for name in names] == before
@@ -60,12 +61,12 @@ async def test_a_forced_drain_completes_and_activation_brings_the_service_back(s
 async def test_a_release_on_a_drained_node_keeps_the_pin(shop):
     await shop.deploy()
     [home] = shop.runs_on()
-    await shop.core.drain(home, "", "ann", force=True)
+    await shop.core.nodes.drain(home, "", Caller("ann"), force=True)
     shop.db["image"] = "web:2"
     await shop.send()
     await drained(shop, home, 60)
     await shop.sim.clock.sleep(60)
-    await shop.core.activate(home, "", "ann")
+    await shop.core.nodes.activate(home, "", Caller("ann"))
     await shop.settle()
     assert shop.runs_on() == shop.copies() == [home]
     assert constraints(shop) == {"node.role==worker", constraint_of(VOLUME)}

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from skep.model.views import PLAIN, ApplyOptions, ChangeView, PlanView
+from skep.model.views import PLAIN, ApplyOptions, Caller, ChangeView, PlanView
 from skep.specs.parse import SourceFile
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import Behaviour
@@ -27,8 +27,8 @@ def _told(one: PlanView | ChangeView) -> str:
 async def _planned_and_applied(sim: Simulation, document: object, options: ApplyOptions = PLAIN) -> str:
     """What the plan told; the apply after it tells the same, and the machines that it names are gone in the end."""
     assert sim.core is not None
-    (plan,) = await sim.core.plan(_files(document), options)
-    (change,) = await sim.core.apply(_files(document), "sim", options)
+    (plan,) = await sim.core.dry_runs.plan(_files(document), options)
+    (change,) = await sim.core.commands.apply(_files(document), Caller("sim"), options)
     assert (plan.change, plan.changed, plan.fields) == (change.change, change.changed, change.fields)
     assert plan.effects == change.effects
     await sim.converged(900)
@@ -112,7 +112,7 @@ def test_another_mode_is_told_to_cost_all_containers_of_the_service() -> None:
 
     async def body(sim: Simulation) -> None:
         assert sim.core is not None
-        (plan,) = await sim.core.plan(_files(everywhere))
+        (plan,) = await sim.core.dry_runs.plan(_files(everywhere))
         assert any("the service is removed and created again" in note for note in plan.notes)
         assert await _planned_and_applied(sim, everywhere) == "remove 4 container"
         assert await _planned_and_applied(sim, WEB) == "replace 4 container"
@@ -124,7 +124,7 @@ def test_another_mode_is_told_to_cost_all_containers_of_the_service() -> None:
 def test_a_plan_tells_at_which_pace_a_swarm_replaces_containers(fields: dict[str, Any]) -> None:
     async def body(sim: Simulation) -> None:
         assert sim.core is not None
-        (plan,) = await sim.core.plan(_files({**WEB, **fields}))
+        (plan,) = await sim.core.dry_runs.plan(_files({**WEB, **fields}))
         assert any("replaced at a time" in note for note in plan.notes)
 
     _with_a_swarm(body)
@@ -133,7 +133,7 @@ def test_a_plan_tells_at_which_pace_a_swarm_replaces_containers(fields: dict[str
 def test_a_removal_tells_what_goes_with_it() -> None:
     async def body(sim: Simulation) -> None:
         assert sim.core is not None
-        changes = await sim.core.delete(_files(WORKERS, WEB), "sim", False)
+        changes = await sim.core.commands.delete_files(_files(WORKERS, WEB), Caller("sim"))
         assert [_told(change) for change in changes] == ["remove 4 container", "remove 3 machine"]
 
     _with_a_swarm(body)
@@ -180,7 +180,7 @@ def test_a_plan_on_plain_engines_says_that_replicas_stop_first(count: int) -> No
     async def body(farm: Farm) -> None:
         await farm.up(count, Mounts=mounts)
         await farm.clock.sleep(10)
-        (plan,) = await farm.sim.core.plan(_files(workload("web", count, "web:2") | {"Mounts": mounts}))
+        (plan,) = await farm.sim.core.dry_runs.plan(_files(workload("web", count, "web:2") | {"Mounts": mounts}))
         assert any("stopped before its successor starts" in note for note in plan.notes)
 
     farmed(body)

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.json import object_at
-from skep.model.views import ApplyOptions
+from skep.model.views import ApplyOptions, Caller
 from skep.planner.render.service_spec import FIRST_FORMAT, FORMAT
 from skep.specs.parse import SourceFile
 from tests.sim.container_farm import HOUR_S
@@ -53,16 +53,16 @@ def test_a_failed_canary_stops_no_replica(old: Spec, new: Spec, release: Spec) -
         assert sim.core is not None
         before = running_tasks(sim)
         for attempt in range(5):
-            await (sim.core.retry(WEB, "sim") if attempt % 2 else sim.apply({**new, **release}))
+            await (sim.core.commands.retry(WEB, Caller("sim")) if attempt % 2 else sim.apply({**new, **release}))
             await sim.clock.sleep(20)
             assert await is_told(sim)
             assert (running_tasks(sim), services(sim)) == (before, ["web"])
         assert of_web(await sim.views()).desired == len(before)
-        [back] = await sim.core.plan([SourceFile("sim", texts([old]))])
+        [back] = await sim.core.dry_runs.plan([SourceFile("sim", texts([old]))])
         assert not any("Mode" in note or "tests the release" in note for note in back.notes)
-        [forward] = await sim.core.plan([SourceFile("sim", texts([{**new, **FIXED}]))])
+        [forward] = await sim.core.dry_runs.plan([SourceFile("sim", texts([{**new, **FIXED}]))])
         assert "one extra replica tests the release for 5 s first" in forward.notes
-        await sim.core.rollback(WEB, None, "sim")
+        await sim.core.commands.rollback(WEB, None, Caller("sim"))
         await sim.converged(30)
         assert running_tasks(sim) == before
         await sim.apply({**new, **FIXED})
@@ -133,7 +133,7 @@ def test_a_failed_release_from_zero_replicas_is_undone(release: Spec, attempts: 
         await sim.clock.sleep(60)
         assert await is_told(sim)
         before = running_tasks(sim)
-        await sim.core.rollback(WEB, None, "sim")
+        await sim.core.commands.rollback(WEB, None, Caller("sim"))
         await sim.converged(30)
         assert (served(sim), running_tasks(sim)) == ({"web:1": 5}, before)
 
@@ -232,7 +232,7 @@ def test_a_canary_that_never_starts_fails_the_release() -> None:
         before = running_tasks(sim)
         start_tasks_in(sim, 3000)
         await start_canary(sim, {**FIXED, "Updating": {"MaxUnavailable": 0, "ProgressDeadline": 10}})
-        await sim.core.scale(WEB, 8, "sim")
+        await sim.core.commands.scale(WEB, 8, Caller("sim"))
         for _ in range(30):
             await sim.clock.sleep(1)
             assert "8 outdated" not in await messages(sim)
@@ -254,19 +254,21 @@ def test_pause_during_the_canary_withholds_the_release(release: str) -> None:
                 await sim.converged(90)
                 before = running_tasks(sim)
                 sim.world.registry["web:1"] = digest
-                await sim.core.apply([SourceFile("sim", texts([STRICT]))], "sim", ApplyOptions(resolve=True))
+                await sim.core.commands.apply(
+                    [SourceFile("sim", texts([STRICT]))], Caller("sim"), ApplyOptions(resolve=True)
+                )
         elif release == "retry":
             await sim.apply({**STRICT, "Image": BAD})
             await sim.clock.sleep(20)
             sim.world.swarms()[0].services.bad_images.clear()
-            await sim.core.retry(WEB, "sim")
+            await sim.core.commands.retry(WEB, Caller("sim"))
         else:
             await sim.apply({**STRICT, **FIXED})
         await sim.until(lambda _: len(services(sim)) == 2, 30)
-        await sim.core.pause(WEB, "sim")
+        await sim.core.commands.pause(WEB, Caller("sim"))
         await sim.clock.sleep(20)
         assert (running_tasks(sim), services(sim)) == (before, ["web"])
-        await sim.core.resume(WEB, "sim")
+        await sim.core.commands.resume(WEB, Caller("sim"))
         await sim.until(lambda _: len(services(sim)) == 2, 30)
         await sim.converged(90)
         assert not running_tasks(sim) & before
@@ -280,7 +282,7 @@ def test_an_abandoned_canary_is_removed(then: str) -> None:
         assert sim.core is not None
         await start_canary(sim)
         if then == "free":
-            await sim.core.free(WEB, "sim")
+            await sim.core.commands.free(WEB, Caller("sim"))
         elif then == "hold":
             await sim.apply({**STRICT, "Networks": ["nope"]})
         else:

@@ -8,6 +8,7 @@ from skep.cli.tables import state_of
 from skep.model.errors import SpecRefusedError
 from skep.model.json import JsonObject
 from skep.model.spec import Key, Kind
+from skep.model.views import Caller
 from tests.api.bodies import as_json
 from tests.fakes import services
 from tests.fakes.services import Orchestrator
@@ -70,7 +71,7 @@ def test_what_the_swarm_refuses_is_tried_once_until_people_ask_again(monkeypatch
             assert all("something in it is not allowed" in state.detail for state in found.values())
             monkeypatch.undo()
             for name in found:
-                await core.retry(Key(Kind.WORKLOAD, name), "sim")
+                await core.commands.retry(Key(Kind.WORKLOAD, name), Caller("sim"))
             await sim.converged(60)
 
     run(main)

@@ -7,7 +7,7 @@ import pytest
 from skep.controller.repository.image_digests import pin
 from skep.model.engine import Image
 from skep.model.state import Record
-from skep.model.views import ApplyOptions
+from skep.model.views import ApplyOptions, Caller
 from skep.specs.parse import SourceFile
 from tests.controller.lab import WEB as WEB_OF
 from tests.controller.lab import document_of
@@ -25,7 +25,7 @@ OLD, NEW = f"{TAG}@sha256:old", f"{TAG}@sha256:new"
 async def asked_again(sim: Simulation, count: int, why: str = "", **more: object) -> None:
     assert sim.core is not None
     text = json.dumps(workload("web", count, TAG) | more)
-    await sim.core.apply([SourceFile("sim", text)], "ann", ApplyOptions(resolve=True, why=why))
+    await sim.core.commands.apply([SourceFile("sim", text)], Caller("ann", why), ApplyOptions(resolve=True))
 
 
 def images(farm: Farm) -> set[str]:
@@ -168,7 +168,7 @@ def test_what_skep_paused_is_looked_at_again_when_it_is_resumed() -> None:
         await farm.clock.sleep(60)
         assert old in images(farm), "what ends is made as it was"
         built_anew(farm, "sha256:mended")
-        await farm.sim.core.resume(WEB, "ann")
+        await farm.sim.core.commands.resume(WEB, Caller("ann"))
         await farm.clock.sleep(60)
         await farm.sim.converged(300)
         assert images(farm) == {"sha256:mended"}
@@ -181,12 +181,12 @@ def test_while_it_is_paused_the_request_waits() -> None:
         assert farm.sim.core is not None
         from_registry(farm)
         await farm.up(3)
-        await farm.sim.core.pause(WEB, "ann")
+        await farm.sim.core.commands.pause(WEB, Caller("ann"))
         farm.world.registry[TAG] = "sha256:new"
         await asked_again(farm.sim, 3)
         await farm.clock.sleep(60)
         assert images(farm) == {OLD}
-        await farm.sim.core.resume(WEB, "ann")
+        await farm.sim.core.commands.resume(WEB, Caller("ann"))
         await farm.clock.sleep(60)
         assert images(farm) == {NEW}
 

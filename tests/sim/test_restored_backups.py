@@ -8,6 +8,7 @@ import pytest
 from skep.controller.repository.records import RESTORED_PATH
 from skep.model.engine import StaticCluster
 from skep.model.spec import Key
+from skep.model.views import Caller
 from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument, decode, encode
 from skep.store.memory import MemoryStore
@@ -126,7 +127,7 @@ def test_retry_goes_back_to_what_the_backup_says(is_confirmed: bool, take: Copy)
             [web] = [view for view in await sim.views() if view.name == "web"]
             assert "with `skep workload retry web`" in " ".join(web.waiting)
             if is_confirmed:
-                await core.retry(Key.parse("workload/web"), "sim")
+                await core.commands.retry(Key.parse("workload/web"), Caller("sim"))
                 await sim.clock.sleep(30)
                 await sim.converged(120)
             assert sim.world.running("web") == (5 if is_confirmed else 7)
@@ -188,7 +189,7 @@ def test_applying_either_file_ends_the_hold_as_planned(image, effect, take):
         before, sim.store = there(sim), copy
         async with sim.running() as core:
             await sim.clock.sleep(30)
-            [plan] = await core.plan([SourceFile("sim", texts([workload(count=5, image=image)]))])
+            [plan] = await core.dry_runs.plan([SourceFile("sim", texts([workload(count=5, image=image)]))])
             assert [(one.effect, one.count) for one in plan.effects] == [(effect, 5)]
             await sim.apply(workload(count=5, image=image))
             await sim.converged(300)
@@ -228,7 +229,7 @@ def test_an_update_that_a_snapshot_has_in_flight_is_not_resumed() -> None:
             await sim.converged(120)
             await sim.apply(workload(count=2))
             copy = await snapshot(sim)
-            while not (await core.standing(Key.parse("workload/web"))).record.ledger.entries:
+            while not (await core.observations.standing(Key.parse("workload/web"))).record.ledger.entries:
                 await sim.clock.sleep(0.001)
                 copy = await snapshot(sim)
             await sim.converged(120)
@@ -282,7 +283,7 @@ def test_newer_members_that_match_the_snapshot_stop_counting_as_newer() -> None:
         sim.store = copy
         async with sim.running() as core:
             await sim.converged(120)
-            document = await core.document(Key.parse("group/workers"))
+            document = await core.catalog.get(Key.parse("group/workers"))
         assert newest is not None
         assert document is not None
         assert (document.generation, document.spec_ms) == (1, decode(SpecDocument, newest.value).spec_ms)

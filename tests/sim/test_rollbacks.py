@@ -14,7 +14,7 @@ import pytest
 
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType
-from skep.model.views import KeyView, RevisionView
+from skep.model.views import Caller, KeyView, RevisionView
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.container_run import farm
@@ -49,7 +49,7 @@ async def progressing(farm: Farm) -> tuple[bool, str]:
 
 async def history(farm: Farm) -> tuple[RevisionView, ...]:
     assert farm.sim.core is not None
-    return await farm.sim.core.history(WEB)
+    return await farm.sim.core.status.history(WEB)
 
 
 async def paused_by_skep(farm: Farm, within_s: float) -> None:
@@ -177,11 +177,11 @@ def test_w47_what_skep_paused_is_tried_again_when_somebody_asks(how: str) -> Non
         await farm.up(2, Updating=STILL)
         await farm.apply(2, "web:ends", Updating=STILL)
         await paused_by_skep(farm, 60)
-        await getattr(farm.sim.core, how)(WEB, "ann")
+        await getattr(farm.sim.core.commands, how)(WEB, Caller("ann"))
         await farm.sim.until(lambda views: views[0].generation == 3 and not views[0].paused, 1)
         await paused_by_skep(farm, 60)
         farm.world.behaviours["web:ends"] = Behaviour()
-        await getattr(farm.sim.core, how)(WEB, "ann")
+        await getattr(farm.sim.core.commands, how)(WEB, Caller("ann"))
         await farm.right(60)
 
     badly("web:ends", body)
@@ -193,11 +193,11 @@ def test_w47_a_pause_of_people_is_not_ended_by_a_newer_spec_and_takes_over_that_
         await farm.up(2, Updating=STILL)
         await farm.apply(2, "web:ends", Updating=STILL)
         await paused_by_skep(farm, 60)
-        await farm.sim.core.pause(WEB, "ann", "to look")
+        await farm.sim.core.commands.pause(WEB, Caller("ann", "to look"))
         await farm.apply(2, "web:2", Updating=STILL)
         await farm.clock.sleep(60)
         assert (await viewed(farm)).paused == "by ann: to look"
-        await farm.sim.core.resume(WEB, "ann")
+        await farm.sim.core.commands.resume(WEB, Caller("ann"))
         await farm.right(60)
 
     badly("web:ends", body)

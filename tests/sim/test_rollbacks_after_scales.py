@@ -2,6 +2,7 @@
 
 import pytest
 
+from skep.model.views import Caller
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.test_rollbacks import BACK, WEB, history, viewed
@@ -16,7 +17,7 @@ async def scale(farm: Farm, times: int = SCALES) -> int:
     count = 4
     for n in range(times):
         count = 5 - n % 2
-        await farm.sim.core.scale(WEB, count, "hpa")
+        await farm.sim.core.commands.scale(WEB, count, Caller("hpa"))
         farm.watch.asked("web", count, None)
         await farm.clock.sleep(5)
     return count
@@ -34,7 +35,7 @@ def test_w48_a_template_is_gone_back_to_however_often_it_was_scaled_since_then(t
         await farm.up(4)
         await farm.up(4, "web:2")
         count = await scale(farm)
-        change = await farm.sim.core.rollback(WEB, to, "ann")
+        change = await farm.sim.core.commands.rollback(WEB, to, Caller("ann"))
         assert (change.generation, change.changed) == (3 + SCALES, ("Image web:2 -> web:1",))
         farm.wanted["web"] = count, "web:1"
         await farm.right(120)
@@ -73,7 +74,7 @@ def test_w49_a_pause_in_mid_roll_heals_with_what_served_whatever_the_count_was_m
         await farm.apply(4, "web:2")
         await farm.clock.sleep(10)
         await scale(farm, scales)
-        await farm.sim.core.pause(WEB, "ann", "to look at it")
+        await farm.sim.core.commands.pause(WEB, Caller("ann", "to look at it"))
         await farm.clock.sleep(20)
         new = shown(farm)["web:2"]
         for host, container in farm.containers():

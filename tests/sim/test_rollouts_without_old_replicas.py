@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from skep.model.views import Caller
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.container_run import farm
@@ -29,16 +30,16 @@ async def ask_again(farm: Farm, how: str) -> int:
     core = farm.sim.core
     assert core is not None
     if how == "pause":
-        await core.pause(WEB, "ann", "to look")
+        await core.commands.pause(WEB, Caller("ann", "to look"))
         await farm.clock.sleep(5)
-        await core.resume(WEB, "ann")
+        await core.commands.resume(WEB, Caller("ann"))
     elif how == "retry":
-        await core.retry(WEB, "ann")
+        await core.commands.retry(WEB, Caller("ann"))
     elif how == "pace":
         await farm.apply(4, "web:2", surge=1, Updating={**ALL_AT_ONCE, "MaxUnavailable": 3})
     elif how != "nothing":
         farm.watch.asked("web", int(how), 1)
-        await core.scale(WEB, int(how), "ann")
+        await core.commands.scale(WEB, int(how), Caller("ann"))
         return int(how)
     return 4
 
@@ -108,16 +109,16 @@ def test_w47_a_settled_workload_that_is_scaled_never_goes_back_nor_does_what_was
         await farm.apply(2, "web:2", Updating=ALL_AT_ONCE, surge=1)
         await farm.clock.sleep(200)
         farm.watch.asked("web", 4, 1)
-        await core.scale(WEB, 4, "ann")
+        await core.commands.scale(WEB, 4, Caller("ann"))
         await farm.clock.sleep(200)
-        await core.retry(WEB, "ann")
+        await core.commands.retry(WEB, Caller("ann"))
         await farm.clock.sleep(200)
         assert ((await viewed(farm)).generation, (await viewed(farm)).paused) == (3, "")
         await farm.up(4, surge=1, Updating=ALL_AT_ONCE)
         farm.world.behaviours["web:1"] = Behaviour(exits_after_s=0.2)
         farm.kill(4)
         farm.watch.asked("web", 6, 1)
-        await core.scale(WEB, 6, "ann")
+        await core.commands.scale(WEB, 6, Caller("ann"))
         await farm.clock.sleep(600)
         assert ((await viewed(farm)).generation, (await viewed(farm)).paused) == (5, "")
 
@@ -150,7 +151,7 @@ def asked_again(seed: int) -> None:
                 wanted = rng.randint(1, 6) if how == "scale" else count
                 if how == "scale":
                     new.watch.asked("web", wanted, 0)
-                    await core.scale(WEB, wanted, "ann")
+                    await core.commands.scale(WEB, wanted, Caller("ann"))
                 else:
                     await ask_again(new, how)
             else:

@@ -9,6 +9,7 @@ from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
 from skep.model.state import ConditionType, Record
+from skep.model.views import Caller
 from skep.store.documents import decode, encode_record, record_path
 from tests.sim.controller import Simulation, group, managers, simulation, workers, workload
 from tests.sim.loop import run
@@ -72,7 +73,7 @@ def test_managers_that_others_need_can_t_be_removed_all_the_same(origin: str) ->
                 await sim.delete(managers(1))
             assert sim.core is not None
             sim.ending |= {"managers", "workers"}
-            gone = await sim.core.remove(MANAGERS, "sim", True)
+            gone = await sim.core.commands.delete(MANAGERS, Caller("sim"), cascade=True)
             assert {c.key for c in gone} == {"group/managers", "group/workers", "workload/web"}
             await sim.until(lambda views: all(v.name == "second" for v in views), 120)
             assert not sim.world.group("workers")
@@ -105,12 +106,12 @@ def test_workers_of_whom_nobody_knows_where_they_are_are_left_alone_until_it_is_
             for cascade in (False, True):
                 with pytest.raises(RefusedError, match=r"cannot tell whether .* used by group/workers\. Set Cluster"):
                     assert sim.core is not None
-                    await sim.core.remove(MANAGERS, "sim", cascade)
+                    await sim.core.commands.delete(MANAGERS, Caller("sim"), cascade=cascade)
         sim.static = ()
         async with sim.running():
             if origin == "group":
                 assert sim.core is not None
-                await sim.core.free(Key.parse("group/workers"), "sim")
+                await sim.core.commands.free(Key.parse("group/workers"), Caller("sim"))
                 await sim.delete(SECOND)
                 await sim.until(lambda views: all(v.name != "second" for v in views), 120)
                 await sim.apply(workers(2))
@@ -126,7 +127,7 @@ async def workers_of_the_settings(sim: Simulation, count: int = 2) -> StaticClus
         await sim.apply(managers(1))
         await sim.converged(60)
         assert sim.core is not None
-        await sim.core.free(MANAGERS, "sim")
+        await sim.core.commands.free(MANAGERS, Caller("sim"))
     [manager] = sim.world.group("managers")
     prod = StaticCluster("prod", (f"sim://{manager.id}",))
     await sim.store.delete("cluster/managers")
@@ -173,7 +174,7 @@ def test_workers_stay_when_they_are_freed_and_applied_again_to_a_cluster_that_ha
             told = [c.message for c in view.conditions if c.type is ConditionType.PROGRESSING]
             assert "only renamed, free the group and apply it again" in told[0]
             assert sim.core is not None
-            await sim.core.free(Key.parse("group/workers"), "sim")
+            await sim.core.commands.free(Key.parse("group/workers"), Caller("sim"))
             await sim.apply(workers(2))
             await sim.converged(120)
         assert {m.id for m in sim.world.group("workers")} == before
@@ -262,7 +263,7 @@ def test_what_is_applied_elsewhere_waits_while_nobody_knows_whether_the_old_is_g
             assert not view.converged
             if way == "free":
                 assert sim.core is not None
-                await sim.core.free(Key.parse("workload/web"), "sim")
+                await sim.core.commands.free(Key.parse("workload/web"), Caller("sim"))
                 await sim.clock.sleep(1)
                 await sim.apply(on("second"))
                 await sim.until(lambda _: sim.world.running("web") == 6, 60)

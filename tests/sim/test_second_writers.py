@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.spec import Key, Kind
+from skep.model.views import Caller
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.controller import Simulation
 from tests.sim.database import VOLUME, Database, with_database
@@ -23,7 +24,7 @@ def stop_slowly(sim: Simulation) -> None:
 async def starts_after_the_stop(shop: Database, name: str, old: str) -> None:
     await shop.sim.clock.sleep(10)
     assert shop.swarm.services.stopping
-    assert old in " ".join((await shop.core.view(Key(Kind.WORKLOAD, name))).waiting)
+    assert old in " ".join((await shop.core.status.view(Key(Kind.WORKLOAD, name))).waiting)
     while shop.swarm.services.stopping:
         assert shop.swarm.services.find(name) is None
         await shop.sim.clock.sleep(0.5)
@@ -38,7 +39,7 @@ def test_a_workload_waits_for_a_deleted_one_to_stop(after_s, crashes):
         await shop.sim.apply(stored_in("notes"))
         await shop.settle()
         stop_slowly(shop.sim)
-        await shop.core.remove(NOTES, "ann", False)
+        await shop.core.commands.delete(NOTES, Caller("ann"))
         await shop.sim.clock.sleep(after_s)
         await shop.sim.apply(stored_in("memos"))
         await shop.sim.clock.sleep(2)
@@ -53,7 +54,7 @@ def test_a_workload_waits_for_a_deleted_one_to_stop(after_s, crashes):
 async def test_a_stack_waits_for_a_deleted_one_to_stop(shop):
     await shop.deploy()
     stop_slowly(shop.sim)
-    await shop.core.remove(SHOP, "ann", False)
+    await shop.core.commands.delete(SHOP, Caller("ann"))
     await shop.sim.clock.sleep(5)
     shop.name, shop.file["volumes"] = "store", {"data": {"external": True, "name": VOLUME}}
     await shop.send()
@@ -65,18 +66,21 @@ async def test_a_deletion_delays_neither_its_sharers_nor_other_volumes(shop):
     await shop.sim.apply(stored_in("notes"), stored_in("memos"))
     await shop.settle()
     stop_slowly(shop.sim)
-    await shop.core.remove(NOTES, "ann", False)
+    await shop.core.commands.delete(NOTES, Caller("ann"))
     await shop.sim.apply(stored_in("memos", Env={"A": "1"}), stored_in("todos", Mounts=["todos:/data"]))
     await shop.sim.clock.sleep(STOP_S - 10)
     assert shop.swarm.services.stopping
-    assert [(await shop.core.view(Key(Kind.WORKLOAD, name))).converged for name in ("memos", "todos")] == [True, True]
+    assert [(await shop.core.status.view(Key(Kind.WORKLOAD, name))).converged for name in ("memos", "todos")] == [
+        True,
+        True,
+    ]
 
 
 def test_a_container_waits_for_a_deleted_one_to_stop():
     async def body(farm: Farm) -> None:
         await farm.up(1, name="notes", Mounts=["notes:/data"], StopGrace=60)
         stop_slowly(farm.sim)
-        await farm.sim.core.remove(NOTES, "ann", False)
+        await farm.sim.core.commands.delete(NOTES, Caller("ann"))
         await farm.clock.sleep(1)
         assert farm.containers("notes")
         await farm.apply(1, name="memos", Mounts=["notes:/data"])

@@ -83,7 +83,7 @@ def test_a_lost_node_is_not_blamed_on_a_release_whose_page_is_read_later(monkeyp
         monkeypatch.setattr(swarm, "earlier_specs", lambda service: asyncio.sleep(0, {}), raising=False)
         swarm._emit(EngineEvent("node", "update", "n0", {}))
         await asyncio.sleep(5)
-        assert "RevisionFailed" not in [event.reason for event in await core.events(0, 0)]
+        assert "RevisionFailed" not in [event.reason for event in await core.status.events(0, 0)]
 
     assert played(lose_node, 4, swarm=True).calls["update_service"] == 1, "the interrupted update is resumed"
 

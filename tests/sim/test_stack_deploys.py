@@ -13,7 +13,7 @@ from skep.model.images import unaliased
 from skep.model.json import list_at, value_at
 from skep.model.spec import Key, Kind
 from skep.model.stack import Dependency, StackService
-from skep.model.views import ApplyOptions, KeyView
+from skep.model.views import ApplyOptions, Caller, KeyView
 from skep.planner.render.service_spec import image_of
 from skep.specs.parse import SourceFile
 from tests.fakes.kernel import Faults
@@ -55,7 +55,9 @@ class Shop:
         await self.start()
 
     async def send(self, *services: StackService, adopt: bool = False, **options: Any) -> str:
-        [change] = await self.core.apply(request(shop(*services, **options)), "ann", ApplyOptions(adopt=adopt))
+        [change] = await self.core.commands.apply(
+            request(shop(*services, **options)), Caller("ann"), ApplyOptions(adopt=adopt)
+        )
         return change.change
 
     async def deploy(self, *services: StackService, **options: Any) -> str:
@@ -64,7 +66,7 @@ class Shop:
         return change
 
     async def view(self) -> KeyView:
-        return await self.core.view(SHOP)
+        return await self.core.status.view(SHOP)
 
     async def message(self, reason: str) -> str:
         """Wait until the stack has a condition with this reason, and return its message."""
@@ -78,7 +80,7 @@ class Shop:
 
     async def problems(self) -> list[tuple[str, str]]:
         await self.sim.clock.sleep(2)
-        return sorted((problem.name, problem.reason) for problem in await self.core.problems())
+        return sorted((problem.name, problem.reason) for problem in await self.core.status.problems())
 
     def images(self) -> dict[str, str]:
         return {one.name.removeprefix("shop_"): unaliased(image_of(one.spec)) for one in self.swarm.services.listed()}
@@ -125,13 +127,15 @@ async def test_services_are_deployed_in_the_order_of_their_dependencies(it: Shop
     it.swarm.services.end("shop_migrate", 1, 0)
     await it.sim.converged(60)
     assert [row.life for row in (await it.view()).members] == ["ready", "completed", "ready"]
-    events = [(e.reason, e.message) for e in await it.core.events(0, 0, str(SHOP)) if e.reason.startswith("Deploy")]
+    events = [
+        (e.reason, e.message) for e in await it.core.status.events(0, 0, str(SHOP)) if e.reason.startswith("Deploy")
+    ]
     assert events == [
         *(("Deploying", f"generation 1: {name}") for name in ("db", "migrate", "web")),
         ("Deployed", "generation 1: all services are ready"),
     ]
     assert await it.problems() == []
-    assert {(one.stack, one.ready) for one in (await it.core.overview()).services} == {("shop", 1)}
+    assert {(one.stack, one.ready) for one in (await it.core.status.overview()).services} == {("shop", 1)}
 
 
 @scenario
@@ -159,7 +163,7 @@ async def test_skipped_services_become_the_stack_s_problem_once_the_cause_is_gon
     it.sim.world.group("managers")[0].host.images[MISSING] = "sha256:3"
     await it.sim.clock.sleep(60)
     assert await it.problems() == [("shop", "DeployFailed")]
-    await it.core.retry(SHOP, "ann")
+    await it.core.commands.retry(SHOP, Caller("ann"))
     await it.sim.converged(60)
 
 
@@ -169,11 +173,11 @@ async def test_a_failed_service_is_one_problem_whose_command_names_the_stack(it:
     await it.send(service("web", MISSING))
     assert "No such image" in await it.message("DeployFailed")
     assert await it.problems() == [("shop_web", "RevisionFailed")]
-    assert (await it.core.problems())[0].command == "skep stack rollback shop"
-    for shown in (await it.core.view(WEB), await it.core.events(0, 0)):
+    assert (await it.core.status.problems())[0].command == "skep stack rollback shop"
+    for shown in (await it.core.status.view(WEB), await it.core.status.events(0, 0)):
         assert "skep stack rollback" in str(shown)
         assert "skep workload rollback" not in str(shown)
-    await it.core.rollback(SHOP, None, "ann")
+    await it.core.commands.rollback(SHOP, None, Caller("ann"))
     await it.sim.converged(120)
     assert it.images() == {"web": "web:1"}
 
@@ -183,7 +187,7 @@ async def test_an_unchanged_file_deploys_again_only_after_scaling_or_a_moved_tag
     it.sim.world.registry["web:1"] = "sha256:a"
     await it.deploy(service("web"))
     assert await it.deploy(service("web")) == "unchanged"
-    await it.core.scale(WEB, 3, "ann")
+    await it.core.commands.scale(WEB, 3, Caller("ann"))
     await it.sim.clock.sleep(70)
     assert it.sim.world.running("shop_web") == 3
     assert await it.deploy(service("web")) == "configured"
@@ -191,8 +195,8 @@ async def test_an_unchanged_file_deploys_again_only_after_scaling_or_a_moved_tag
     it.sim.world.registry["web:1"] = "sha256:b"
     assert await it.deploy(service("web")) == "configured"
     assert it.images() == {"web": "web:1@sha256:b"}
-    assert (await it.core.history(SHOP))[0].changed == ("web.Image sha256:a -> sha256:b",)
-    await it.core.rollback(SHOP, None, "ann")
+    assert (await it.core.status.history(SHOP))[0].changed == ("web.Image sha256:a -> sha256:b",)
+    await it.core.commands.rollback(SHOP, None, Caller("ann"))
     await it.sim.converged(120)
     assert it.images() == {"web": "web:1@sha256:a"}
 
@@ -221,14 +225,14 @@ async def test_an_orphan_stays_removed_and_a_declared_service_returns(it: Shop) 
     await it.sim.converged(60)
     await it.restart()
     assert await it.problems() == [("shop", "RemovedElsewhere")]
-    assert "skep stack rm shop" in (await it.core.problems())[0].advice
+    assert "skep stack rm shop" in (await it.core.status.problems())[0].advice
     await it.deploy(service("web"))
     await it.sim.clock.sleep(60)
     assert await it.problems() == [("shop", "Orphaned")]
     it.swarm.services.remove("shop_db")
     await it.sim.clock.sleep(60)
     assert (set(it.images()), await it.problems()) == ({"web"}, [])
-    assert await it.core.document(Key(Kind.WORKLOAD, "shop_db")) is None
+    assert await it.core.catalog.get(Key(Kind.WORKLOAD, "shop_db")) is None
 
 
 def remove_with_docker(it: Shop, name: str) -> None:
@@ -256,7 +260,7 @@ def test_a_stack_that_docker_removed_waits_for_the_user(pause_s: float, answer: 
         if answer == "deploy":
             await it.deploy(*services, site=b"one")
         else:
-            await it.core.remove(SHOP, "ann", False)
+            await it.core.commands.delete(SHOP, Caller("ann"))
             await it.sim.until(lambda views: len(views) == 1, 60)
         assert (len(it.images()), await it.problems()) == (4 if answer == "deploy" else 0, [])
 
@@ -275,7 +279,7 @@ async def test_services_that_vanish_together_return_if_another_one_stays(it: Sho
 @scenario
 async def test_a_stack_returns_on_a_swarm_that_skep_has_formed_again(it: Shop) -> None:
     await it.deploy(service("db"), service("web"))
-    await it.core.free(Key(Kind.GROUP, "managers"), "ann")
+    await it.core.commands.free(Key(Kind.GROUP, "managers"), Caller("ann"))
     for machine in it.sim.world.group("managers"):
         it.sim.world.vanish(machine)
     await it.sim.store.delete("cluster/managers")
@@ -294,8 +298,8 @@ async def test_a_rollback_restores_digests_and_configs_and_removes_only_newer_se
     await it.deploy(with_config("web", "web:2"), service("new"), site=b"three")
     assert it.site() == b"three"
     await it.restart()
-    await it.core.rollback(SHOP, 2, "ann")
-    await it.core.retry(SHOP, "ann")
+    await it.core.commands.rollback(SHOP, 2, Caller("ann"))
+    await it.core.commands.retry(SHOP, Caller("ann"))
     await it.sim.converged(120)
     assert (it.images(), it.site()) == ({"old": "web:2", "web": "web:1@sha256:a"}, b"one")
 
@@ -318,8 +322,8 @@ def test_a_rollback_adopts_nothing(owner: str) -> None:
     async def steps(it: Shop) -> None:
         await it.deploy(service("db", "web:2"), service("web"))
         await it.deploy(service("web"), prune=True, adopt=True)
-        await it.core.pause(SHOP, "ann")
-        await it.core.rollback(SHOP, None, "ann")  # admitted before the name is taken
+        await it.core.commands.pause(SHOP, Caller("ann"))
+        await it.core.commands.rollback(SHOP, None, Caller("ann"))  # admitted before the name is taken
         if owner == "workload":
             await it.sim.apply(workload("shop_db", 1))
         else:
@@ -327,8 +331,8 @@ def test_a_rollback_adopts_nothing(owner: str) -> None:
         await it.sim.clock.sleep(30)
         tasks = it.tasks()
         with pytest.raises(RefusedError, match=r"shop_db.*--adopt"):
-            await it.core.rollback(SHOP, 1, "ann")
-        await it.core.resume(SHOP, "ann")
+            await it.core.commands.rollback(SHOP, 1, Caller("ann"))
+        await it.core.commands.resume(SHOP, Caller("ann"))
         assert (await it.message("DeployFailed")).startswith("service db: ")
         assert it.tasks() == tasks
 
@@ -339,7 +343,7 @@ def test_a_rollback_adopts_nothing(owner: str) -> None:
 async def test_a_retry_does_not_repeat_a_finished_prune(it: Shop) -> None:
     await it.deploy(service("web"), prune=True)
     it.swarm.services.create(service("later").body)
-    await it.core.retry(SHOP, "ann")
+    await it.core.commands.retry(SHOP, Caller("ann"))
     await it.sim.converged(60)
     assert set(it.images()) == {"later", "web"}
 
@@ -351,9 +355,9 @@ async def test_scaling_does_not_undo_the_deploy_of_another_tool(it: Shop) -> Non
     it.swarm.services.update(live.name, live.version, service("web", "web:2").body)
     await it.message("DeployedElsewhere")
     with pytest.raises(RefusedError, match="another tool has deployed it"):
-        await it.core.scale(WEB, 3, "ann")
+        await it.core.commands.scale(WEB, 3, Caller("ann"))
     await it.deploy(service("web"))
-    assert (await it.core.scale(WEB, 3, "ann")).change == "configured"
+    assert (await it.core.commands.scale(WEB, 3, Caller("ann"))).change == "configured"
 
 
 @scenario
@@ -365,12 +369,12 @@ async def test_a_failed_first_deploy_says_why_it_is_not_rolled_back(it: Shop) ->
 @scenario
 async def test_a_deletion_removes_an_unmanaged_service_that_it_first_missed(it: Shop) -> None:
     await it.deploy(with_config("web"), site=b"one")
-    await it.core.remove(SHOP, "ann", False)
+    await it.core.commands.delete(SHOP, Caller("ann"))
     while it.images():
         await it.sim.clock.sleep(0.001)
     it.swarm.services.create(service("late").body)
     await it.sim.clock.sleep(60)
-    assert (it.images(), it.swarm.objects.all, await it.core.document(SHOP)) == ({}, {}, None)
+    assert (it.images(), it.swarm.objects.all, await it.core.catalog.get(SHOP)) == ({}, {}, None)
 
 
 @scenario
@@ -403,11 +407,11 @@ async def test_deploying_again_takes_back_the_services_of_another_tool(it: Shop)
 async def test_a_paused_stack_deploys_nothing_until_it_is_resumed(it: Shop) -> None:
     await it.send(service("db"), service("web", "web:1", HEALTHY_DB))
     await it.sim.until(lambda _: bool(it.images()), 30)
-    await it.core.pause(SHOP, "ann", "lunch")
+    await it.core.commands.pause(SHOP, Caller("ann", "lunch"))
     await it.sim.clock.sleep(30)
     assert await it.message("Paused") == "generation 1 is paused by ann: lunch"
     assert set(it.images()) == {"db"}
-    await it.core.resume(SHOP, "ann")
+    await it.core.commands.resume(SHOP, Caller("ann"))
     await it.sim.converged(60)
     assert not any(view.paused for view in await it.sim.views())
 
@@ -417,20 +421,20 @@ async def test_a_stack_s_workload_refuses_direct_changes(it: Shop) -> None:
     await it.deploy(service("web"))
     files = [SourceFile("web.yml", texts([workload("shop_web")]))]
     commands: list[tuple[Awaitable[object], str]] = [
-        (it.core.apply(files, "ann"), "skep stack deploy -c FILE shop"),
-        (it.core.plan(files), "skep stack deploy -c FILE shop"),
-        (it.core.delete(files, "ann", False), "--prune"),
-        (it.core.remove(WEB, "ann", False), "skep stack rm shop"),
-        (it.core.rollback(WEB, None, "ann"), "skep stack rollback shop"),
-        (it.core.free(WEB, "ann"), "skep stack free shop"),
-        (it.core.scale(SHOP, 2, "ann"), "skep workload scale shop_SERVICE"),
-        (it.core.rollback(SHOP, None, "ann"), "no earlier successful deploy"),
+        (it.core.commands.apply(files, Caller("ann")), "skep stack deploy -c FILE shop"),
+        (it.core.dry_runs.plan(files), "skep stack deploy -c FILE shop"),
+        (it.core.commands.delete_files(files, Caller("ann")), "--prune"),
+        (it.core.commands.delete(WEB, Caller("ann")), "skep stack rm shop"),
+        (it.core.commands.rollback(WEB, None, Caller("ann")), "skep stack rollback shop"),
+        (it.core.commands.free(WEB, Caller("ann")), "skep stack free shop"),
+        (it.core.commands.scale(SHOP, 2, Caller("ann")), "skep workload scale shop_SERVICE"),
+        (it.core.commands.rollback(SHOP, None, Caller("ann")), "no earlier successful deploy"),
     ]
     for command, advice in commands:
         with pytest.raises(RefusedError, match=advice):
             await command
     with pytest.raises(InvalidError, match="Count"):
-        await it.core.scale(WEB, 10**6, "ann")
+        await it.core.commands.scale(WEB, 10**6, Caller("ann"))
 
 
 @scenario
@@ -438,21 +442,21 @@ async def test_deleting_a_cluster_needs_cascade_and_takes_its_stacks_along(it: S
     await it.deploy(with_config("web"), site=b"one")
     group = Key(Kind.GROUP, "managers")
     with pytest.raises(RefusedError, match=r"still used by stack/shop\. "):
-        await it.core.remove(group, "ann", False)
+        await it.core.commands.delete(group, Caller("ann"))
     it.sim.ending.add("managers")
-    await it.core.remove(group, "ann", True)
+    await it.core.commands.delete(group, Caller("ann"), cascade=True)
     await it.sim.until(lambda views: not views, 120)
 
 
 @scenario
 async def test_a_stack_can_be_deployed_again_while_it_is_being_deleted(it: Shop) -> None:
     await it.deploy(service("db"), with_config("web"), site=b"one")
-    await it.core.remove(SHOP, "ann", False)
+    await it.core.commands.delete(SHOP, Caller("ann"))
     await it.sim.clock.sleep(0.3)
     assert await it.deploy(with_config("web"), site=b"two") == "created"
     assert (set(it.images()), it.site()) == ({"web"}, b"two")
     with pytest.raises(RefusedError, match="no earlier successful deploy"):
-        await it.core.rollback(SHOP, None, "ann")
+        await it.core.commands.rollback(SHOP, None, Caller("ann"))
 
 
 @pytest.mark.parametrize("during_deploy", [False, True])
@@ -502,7 +506,7 @@ async def assert_rolled_back_once(it: Shop) -> None:
     assert "generation 2 failed: service " in await it.message("RollFailed")
     await it.sim.converged(600)
     assert (it.images(), it.site()) == (dict.fromkeys(("db", "old", "web"), "web:1"), b"one")
-    assert [revision.automatic for revision in await it.core.history(SHOP)] == [True, False, False]
+    assert [revision.automatic for revision in await it.core.status.history(SHOP)] == [True, False, False]
 
 
 @pytest.mark.parametrize("act", acts(130, 4, 45, 65))
@@ -521,7 +525,7 @@ def test_a_deletion_removes_services_and_objects_despite_a_crash(act: int) -> No
     async def steps(it: Shop) -> None:
         await it.deploy(*GOOD, site=b"one")
         it.swarm.services.create(service("stray").body)
-        await until_crash(it, act, it.core.remove(SHOP, "ann", False))
+        await until_crash(it, act, it.core.commands.delete(SHOP, Caller("ann")))
         await it.sim.until(lambda views: len(views) == 1, 120)
         assert (it.images(), it.swarm.objects.all) == ({}, {})
         assert [one.key for one in await it.sim.store.list("") if "shop" in one.key] == []
@@ -535,7 +539,7 @@ def test_a_freed_stack_keeps_running_and_can_be_deployed_again_despite_a_crash(a
         await it.deploy(*GOOD, site=b"one")
         await it.sim.clock.sleep(5)
         tasks = it.tasks()
-        await until_crash(it, act, it.core.free(SHOP, "ann"))
+        await until_crash(it, act, it.core.commands.free(SHOP, Caller("ann")))
         assert [view.key for view in await it.sim.views()] == ["group/managers"]
         await it.deploy(*GOOD, site=b"one")
         assert it.tasks() == tasks
@@ -551,10 +555,10 @@ def test_a_stack_converges_after_faults_and_restarts(seed: int) -> None:
         commands: list[Callable[[], Awaitable[object]]] = [
             lambda: it.send(*BROKEN, site=b"two", prune=True, rollback_on_failure=True),
             lambda: it.send(*GOOD, site=b"three"),
-            lambda: it.core.rollback(SHOP, None, "ann"),
-            lambda: it.core.scale(WEB, 2, "ann"),
-            lambda: it.core.remove(SHOP, "ann", False),
-            lambda: it.core.free(SHOP, "ann"),
+            lambda: it.core.commands.rollback(SHOP, None, Caller("ann")),
+            lambda: it.core.commands.scale(WEB, 2, Caller("ann")),
+            lambda: it.core.commands.delete(SHOP, Caller("ann")),
+            lambda: it.core.commands.free(SHOP, Caller("ann")),
             it.restart,
         ]
         for _ in range(8):

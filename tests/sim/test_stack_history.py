@@ -5,13 +5,13 @@ import pytest
 from skep.controller.control_plane import Options
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.images import unaliased
-from skep.model.views import DryRun
+from skep.model.views import Caller, DryRun
 from tests.sim.stack_files import SHOP
 from tests.sim.stack_project import Project, changes, simulated
 
 
 async def history(p: Project) -> list[tuple[str, ...]]:
-    return [(one.result, *one.changed) for one in reversed(await p.core.history(SHOP))]
+    return [(one.result, *one.changed) for one in reversed(await p.core.status.history(SHOP))]
 
 
 @simulated
@@ -51,15 +51,15 @@ async def test_a_rollback_does_what_its_plan_says(p: Project) -> None:
     await p.deploy()
     p.file["services"]["cache"], p.sim.world.registry["web:1"] = {"image": "web:2"}, "sha256:b"
     await p.deploy()
-    tasks, plan = p.tasks(), (await p.core.dry_run(SHOP, DryRun("rollback")))[0].stack
+    tasks, plan = p.tasks(), (await p.core.dry_runs.of_command(SHOP, DryRun("rollback")))[0].stack
     assert plan is not None
     assert (plan.restores, plan.notes, len(await history(p))) == (1, (), 2)
     assert changes(plan) == {"shop_web": "configured", "shop_cache": "removed"}
-    assert (await p.core.rollback(SHOP, None, "ann")).stack == plan
+    assert (await p.core.commands.rollback(SHOP, None, Caller("ann"))).stack == plan
     await p.settle()
     assert len(tasks - p.tasks()) == plan.totals.restarts + 1 == 4
     with pytest.raises(NotFoundError, match="no generation 9; its history has 3, 2, 1"):
-        await p.core.dry_run(SHOP, DryRun("rollback", to=9))
+        await p.core.dry_runs.of_command(SHOP, DryRun("rollback", to=9))
 
 
 @simulated
@@ -70,7 +70,10 @@ async def test_a_rollback_is_refused_if_its_objects_are_missing(p: Project) -> N
     p.contents["key"], p.web["configs"] = b"second", []
     await p.deploy()
     del p.swarm.objects.all["secret", "shop_key"], p.swarm.objects.all["config", "site"]
-    for command in (p.core.dry_run(SHOP, DryRun("rollback", to=1)), p.core.rollback(SHOP, 1, "ann")):
+    for command in (
+        p.core.dry_runs.of_command(SHOP, DryRun("rollback", to=1)),
+        p.core.commands.rollback(SHOP, 1, Caller("ann")),
+    ):
         with pytest.raises(RefusedError, match=r"external config site .* does not exist.*\n.*shop_key is missing"):
             await command
     assert len(await history(p)) == 2
@@ -82,7 +85,7 @@ async def test_a_rollback_can_take_the_port_of_a_service_that_it_removes(p: Proj
     await p.deploy()
     p.file["services"]["www"] = p.file["services"].pop("web")
     await p.deploy(prune=True)
-    await p.core.rollback(SHOP, None, "ann")
+    await p.core.commands.rollback(SHOP, None, Caller("ann"))
     await p.settle()
     assert {one.name for one in p.swarm.services.listed()} == {"shop_db", "shop_web"}
 
@@ -110,7 +113,7 @@ def test_a_failed_deploy_returns_to_the_deploy_of_another_tool(broken: str) -> N
         _, outside, _, rollback = await history(p)
         assert outside[:2] == ("succeeded", "web.Image web:1 -> web:2")
         assert rollback == ("succeeded", "rollback to generation 2")
-        await p.core.remove(SHOP, "ann", False)
+        await p.core.commands.delete(SHOP, Caller("ann"))
         await p.sim.clock.sleep(60)
         assert p.swarm.objects.all == {}
 
@@ -121,10 +124,14 @@ def test_a_failed_deploy_returns_to_the_deploy_of_another_tool(broken: str) -> N
 def test_the_deploy_of_another_tool_can_be_undone_and_restored(command: str) -> None:
     async def steps(p: Project) -> None:
         await release_with_docker(p)
-        await (p.core.retry(SHOP, "ann") if command == "retry" else p.core.rollback(SHOP, None, "ann"))
+        await (
+            p.core.commands.retry(SHOP, Caller("ann"))
+            if command == "retry"
+            else p.core.commands.rollback(SHOP, None, Caller("ann"))
+        )
         await p.settle()
         assert unaliased(p.swarm.services.named("shop_web").image) == "web:1"
-        await p.core.rollback(SHOP, None, "ann")
+        await p.core.commands.rollback(SHOP, None, Caller("ann"))
         await p.settle()
         assert p.swarm.services.named("shop_web").image == "web:2"
 
@@ -136,7 +143,7 @@ async def test_a_rollback_skips_a_deploy_that_was_taken_back_unchanged(p: Projec
     p.sim.world.registry["web:2"] = "sha256:b"
     await release_with_docker(p)
     assert (await p.deploy(resolve_image="changed")).totals.restarts == 0
-    await p.core.rollback(SHOP, None, "ann")
+    await p.core.commands.rollback(SHOP, None, Caller("ann"))
     await p.settle()
     assert (await history(p))[3:] == [("succeeded", "rollback to generation 1")]
 
@@ -189,5 +196,5 @@ async def test_free_reports_the_names_of_rotated_objects(p: Project) -> None:
     await p.deploy()
     p.contents["site"] = b"second"
     await p.deploy()
-    [rotated] = (await p.core.free(SHOP, "ann")).rotated
+    [rotated] = (await p.core.commands.free(SHOP, Caller("ann"))).rotated
     assert (rotated.name, rotated.deployed_as) == ("shop_site", p.mounted("shop_web", "Config")[0])

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from skep.model.spec import StackSpec
+from skep.model.views import Caller
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from skep.specs.parse import SourceFile
@@ -35,7 +36,7 @@ def test_the_user_of_a_network_waits_for_its_maker(is_formed: bool, seed: int) -
                 await project.form_swarm()
             else:
                 files += [SourceFile("group.json", json.dumps(group)) for group in (managers(), workers(1))]
-            await project.core.apply(files, "ann")
+            await project.core.commands.apply(files, Caller("ann"))
             seen = set()
             for _ in range(1200):
                 await project.sim.clock.sleep(0.1)

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from skep.model.errors import SkepError
-from skep.model.views import FieldView
+from skep.model.views import Caller, FieldView
 from skep.store.memory import MemoryStore
 from tests.fakes.kernel import Faults
 from tests.sim.stack_files import SHOP, request
@@ -19,13 +19,13 @@ from tests.sim.stack_project import SECRET, Project, changes, simulated
 
 
 async def remove(p: Project) -> None:
-    await p.core.remove(SHOP, "ann", False)
+    await p.core.commands.delete(SHOP, Caller("ann"))
     await p.sim.clock.sleep(90)
 
 
 async def status(p: Project) -> str:
     await p.sim.clock.sleep(90)
-    return str((await p.core.view(SHOP)).conditions)
+    return str((await p.core.status.view(SHOP)).conditions)
 
 
 @simulated
@@ -76,12 +76,12 @@ async def test_a_version_stays_for_kept_revisions_and_previous_specs(p: Project)
     for release in range(12):
         p.contents["key"] = b"%d" % release
         await p.deploy()
-    assert len(p.names("secret")) == len(await p.core.history(SHOP)) == 10
+    assert len(p.names("secret")) == len(await p.core.status.history(SHOP)) == 10
     assert "shop_site" in p.names("config")
     p.web["image"] = "web:2"
     assert changes(await p.deploy())["shop_site"] == "removed"
     await p.restart()
-    await p.core.rollback(SHOP, 5, "ann")
+    await p.core.commands.rollback(SHOP, 5, Caller("ann"))
     await p.settle()
     assert p.mounted("shop_db", "Secret")[2] == b"3"
 
@@ -148,7 +148,7 @@ async def test_objects_in_no_file_go_only_with_prune(p: Project) -> None:
     del p.file["services"]["db"], p.file["networks"], p.file["secrets"]
     assert changes(await p.deploy()) == dict.fromkeys(("shop_db", "shop_back", "shop_key"), "orphaned")
     assert changes(await p.deploy(prune=True)) == {"shop_db": "removed", "shop_back": "removed", "shop_key": "orphaned"}
-    await p.core.rollback(SHOP, 1, "ann")
+    await p.core.commands.rollback(SHOP, 1, Caller("ann"))
     await p.settle()
     assert p.mounted("shop_db", "Secret")[2] == SECRET
 
@@ -205,7 +205,7 @@ async def rotate_during_an_outage(p: Project) -> None:
     await p.deploy()
     p.sim.world.cut(p.sim.world.group("managers")[0], 200)
     p.contents["key"] = SECRET * 2
-    [done] = await p.core.apply(request(p.spec()), "ann")
+    [done] = await p.core.commands.apply(request(p.spec()), Caller("ann"))
     assert done.stack is not None
     assert "the deploy waits" in done.stack.notes[0]
     assert changes(done.stack) == {"shop_db": "configured", "shop_key": "rotated"}
@@ -214,7 +214,7 @@ async def rotate_during_an_outage(p: Project) -> None:
 @simulated
 async def test_content_waits_in_memory_for_an_unreachable_cluster(p: Project) -> None:
     await rotate_during_an_outage(p)
-    stored = b"".join(one.value for one in await p.sim.store.list("")) + str(await p.core.history(SHOP)).encode()
+    stored = b"".join(one.value for one in await p.sim.store.list("")) + str(await p.core.status.history(SHOP)).encode()
     assert SECRET not in stored
     assert b64encode(SECRET) not in stored
     await p.settle()
@@ -236,11 +236,11 @@ async def test_content_lost_in_a_restart_asks_for_another_deploy(p: Project) -> 
 async def test_collection_waits_for_a_deploy_in_flight(p: Project) -> None:
     await p.deploy()
     p.contents |= {"site": b"second", "key": b"second"}
-    deploy = asyncio.create_task(p.core.apply(request(p.spec()), "ann"))
+    deploy = asyncio.create_task(p.core.commands.apply(request(p.spec()), Caller("ann")))
     while len(p.names("config")) == 1 and not deploy.done():
         await p.sim.clock.sleep(0.001)
     assert not deploy.done()
-    await p.core._stack_objects.collect(SHOP, "managers", prune=False)
+    await p.core.stacks.objects.collect(SHOP, "managers", prune=False)
     await deploy
     assert len(p.names("config")) == 2
 
@@ -253,12 +253,12 @@ def test_the_last_deploy_wins_despite_faults_and_crashes(seed: int) -> None:
         for _ in range(14):
             p.contents[rng.choice(["site", "key"])] = b"%d" % rng.randrange(5)
             with suppress(SkepError):
-                await p.core.apply(request(p.spec()), "ann")
+                await p.core.commands.apply(request(p.spec()), Caller("ann"))
             await p.sim.clock.sleep(rng.choice([0, 1, 30]))
             if rng.random() < 0.2:
                 await p.restart()
         p.sim.world.calm()
-        await p.core.apply(request(p.spec()), "ann")
+        await p.core.commands.apply(request(p.spec()), Caller("ann"))
         await p.settle()
         assert p.mounted("shop_web", "Config")[2] == p.contents["site"]
         assert p.mounted("shop_db", "Secret")[2] == p.contents["key"]

@@ -1,5 +1,6 @@
 """The problems of a stack name the right generation, and recommend a rollback only if it helps."""
 
+from skep.model.views import Caller
 from tests.sim.stack_files import SHOP, service
 from tests.sim.test_stack_deploys import MISSING, Shop, scenario
 
@@ -9,9 +10,9 @@ async def test_a_rollback_inherits_no_problem_of_the_failed_deploy(it: Shop) -> 
     await it.deploy(service("web"))
     await it.send(service("web", MISSING))
     await it.message("DeployFailed")
-    await it.core.rollback(SHOP, None, "ann")
+    await it.core.commands.rollback(SHOP, None, Caller("ann"))
     for _ in range(100):
-        for problem in await it.core.problems():
+        for problem in await it.core.status.problems():
             assert problem.kind == "workload"
             assert "generation 3" not in problem.cause or (problem.attention, problem.error) == ("under-way", "")
         await it.sim.clock.sleep(0.1)
@@ -25,10 +26,10 @@ async def test_a_crash_loop_recommends_a_rollback_that_would_undo_its_release(it
     await it.deploy(service("api", "web:2"), service("web", "web:2"))
     for _ in range(2):
         await it.sim.clock.sleep(10)
-        await it.core.overview()
+        await it.core.status.overview()
         assert all(it.sim.world.kill_task(name) for name in ("shop_api", "shop_web"))
     await it.sim.clock.sleep(10)
-    assert {(one.reason, one.command) for one in await it.core.problems()} == {
+    assert {(one.reason, one.command) for one in await it.core.status.problems()} == {
         ("CrashLooping", "skep workload logs shop_api"),
         ("CrashLooping", "skep stack rollback shop"),
     }

@@ -12,7 +12,7 @@ from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.survey import Surveyor
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RefusedError
 from skep.model.spec import Key, Kind, StackSpec
-from skep.model.views import ApplyOptions, FieldView, StackTotalsView, UnmanagedStackView
+from skep.model.views import ApplyOptions, Caller, FieldView, StackTotalsView, UnmanagedStackView
 from skep.specs.parse import SourceFile
 from tests.sim.controller import group, texts, workload
 from tests.sim.stack_files import SHOP, request
@@ -23,9 +23,9 @@ async def refusal(p: Project, spec: StackSpec | None = None, **options: Any) -> 
     """The faults that plan and apply both report. Nothing may change."""
     files, before = request(spec or p.spec()), (dict(p.swarm.objects.all), await p.sim.store.list("spec/"))
     with pytest.raises(InvalidError) as planned:
-        await p.core.plan(files, ApplyOptions(**options))
+        await p.core.dry_runs.plan(files, ApplyOptions(**options))
     with pytest.raises(InvalidError) as applied:
-        await p.core.apply(files, "ann", ApplyOptions(**options))
+        await p.core.commands.apply(files, Caller("ann"), ApplyOptions(**options))
     assert planned.value.faults == applied.value.faults
     assert (p.swarm.objects.all, await p.sim.store.list("spec/")) == before
     return [str(replace(fault, file="")).partition(". ")[0] for fault in applied.value.faults]
@@ -68,7 +68,7 @@ async def test_values_that_a_manager_rejects_are_explained(p: Project) -> None:
 @simulated
 async def test_an_unknown_stack_suggests_adopt(p: Project) -> None:
     with pytest.raises(NotFoundError, match="deploy -c FILE shop --adopt"):
-        await p.core.view(SHOP)
+        await p.core.status.view(SHOP)
 
 
 @simulated
@@ -76,13 +76,13 @@ async def test_running_services_need_adopt_and_do_not_restart(p: Project) -> Non
     p.web["ports"] = ["80:80"]
     await p.deploy_with_docker()
     assert await refusal(p) == ["these services already run, and this skep does not manage them: shop_db, shop_web"]
-    assert await p.core.check(request(p.spec())) == ("stack/shop",)
+    assert await p.core.dry_runs.check(request(p.spec())) == ("stack/shop",)
     p.db["deploy"] = {"mode": "global"}
     assert await refusal(p, adopt=True) == ["services.db: shop_db runs in another mode"]
     del p.db["deploy"]
-    assert await p.core.unmanaged_stacks() == (UnmanagedStackView("shop", "managers", 2),)
+    assert await p.core.stacks.unmanaged() == (UnmanagedStackView("shop", "managers", 2),)
     assert (await p.deploy(adopt=True)).totals == StackTotalsView(adopted=2)
-    assert await p.core.unmanaged_stacks() == ()
+    assert await p.core.stacks.unmanaged() == ()
 
 
 @simulated
@@ -90,7 +90,9 @@ async def test_only_one_of_two_concurrent_stacks_gets_a_name(p: Project) -> None
     p.file = {"services": {"a_b": {"image": "web:1"}}}
     first = p.spec()
     p.name, p.file = "shop_a", {"services": {"b": {"image": "web:1"}}}
-    both = await asyncio.gather(*(p.core.apply(request(s), "ann") for s in (first, p.spec())), return_exceptions=True)
+    both = await asyncio.gather(
+        *(p.core.commands.apply(request(s), Caller("ann")) for s in (first, p.spec())), return_exceptions=True
+    )
     assert [isinstance(one, InvalidError) for one in both] == [False, True]
     await p.settle()
     assert await refusal(p, adopt=True) == ["services.b: shop_a_b is a service of stack shop"]
@@ -125,7 +127,7 @@ async def test_services_cannot_wait_for_each_others_ports(p: Project) -> None:
 async def test_a_swarm_takes_shared_host_ports_and_engine_only_fields(p: Project) -> None:
     for service in (p.web, p.db):
         service |= {"ports": [{"target": 80, "published": 80, "mode": "host"}], "privileged": True}
-    assert await p.core.check(request(p.spec())) == ("stack/shop",)
+    assert await p.core.dry_runs.check(request(p.spec())) == ("stack/shop",)
 
 
 @simulated
@@ -133,24 +135,28 @@ async def test_a_rejected_object_undoes_the_others(p: Project) -> None:
     spec = p.spec()
     networks = (*spec.contents.networks, {**spec.contents.networks[0], "Name": "not a name"})
     with pytest.raises(RefusedError, match="invalid name"):
-        await p.core.apply(request(replace(spec, contents=replace(spec.contents, networks=networks))), "ann")
-    assert (p.swarm.objects.all, await p.core.document(SHOP)) == ({}, None)
+        await p.core.commands.apply(
+            request(replace(spec, contents=replace(spec.contents, networks=networks))), Caller("ann")
+        )
+    assert (p.swarm.objects.all, await p.core.catalog.get(SHOP)) == ({}, None)
 
 
 @simulated
 async def test_a_request_without_content_must_name_a_known_version(p: Project) -> None:
     await p.deploy()
-    stored = await p.core.spec(SHOP)
-    assert [one.change for one in await p.core.apply([SourceFile("spec", stored)], "ann")] == ["unchanged"]
+    stored = await p.core.status.spec(SHOP)
+    assert [one.change for one in await p.core.commands.apply([SourceFile("spec", stored)], Caller("ann"))] == [
+        "unchanged"
+    ]
     with pytest.raises(InvalidError, match="neither in the request nor on the cluster"):
-        await p.core.apply([SourceFile("spec", stored.replace('"Digest":"', '"Digest":"0'))], "ann")
+        await p.core.commands.apply([SourceFile("spec", stored.replace('"Digest":"', '"Digest":"0'))], Caller("ann"))
 
 
 @simulated
 async def test_a_stack_can_be_applied_with_its_cluster_but_cannot_move(p: Project) -> None:
     assert await refusal(p, p.spec(cluster="east")) == ["there is no cluster east; known: managers"]
     east = SourceFile("east", texts([group("east", {"LogicalIDs": ["10.9.0.50"]}, "manager")]))
-    await p.core.apply([*request(p.spec(cluster="east")), east], "ann")
+    await p.core.commands.apply([*request(p.spec(cluster="east")), east], Caller("ann"))
     await p.settle()
     assert any(SECRET in swarm.objects.contents.values() for swarm in p.sim.world.swarms())
     assert await refusal(p, p.spec(cluster="managers")) == ["cannot move stack shop from cluster east to managers"]
@@ -159,19 +165,19 @@ async def test_a_stack_can_be_applied_with_its_cluster_but_cannot_move(p: Projec
 @simulated
 async def test_another_generation_creates_nothing(p: Project) -> None:
     with pytest.raises(ConflictError, match="generation 3 was expected"):
-        await p.core.apply(request(p.spec()), "ann", ApplyOptions(if_generation=3))
+        await p.core.commands.apply(request(p.spec()), Caller("ann", if_generation=3))
     assert not p.sim.world.acts["create secret"]
 
 
 @simulated
 async def test_logins_come_only_from_accepted_deploys_of_this_stack(p: Project) -> None:
     db = workloads_of(p.spec(), "")[0]
-    await p.core.apply(request(p.spec()), "ann", ApplyOptions(logins={"shop": {"web:1": "accepted"}}))
+    await p.core.commands.apply(request(p.spec()), Caller("ann"), ApplyOptions(logins={"shop": {"web:1": "accepted"}}))
     await refusal(p, p.spec(cluster="east"), logins={"shop": {"web:1": "refused"}})
-    await p.core.apply(request(p.spec()), "ann")
+    await p.core.commands.apply(request(p.spec()), Caller("ann"))
     assert p.core.client_logins.of(db) == "accepted"
-    await p.core.remove(SHOP, "ann", False)
-    await p.core.apply(request(p.spec()), "bob")
+    await p.core.commands.delete(SHOP, Caller("ann"))
+    await p.core.commands.apply(request(p.spec()), Caller("bob"))
     assert p.core.client_logins.of(db) is None
 
 
@@ -180,7 +186,7 @@ async def test_text_that_is_not_unicode_is_a_fault(p: Project) -> None:
     [file] = request(p.spec())
     for old, new in (('"web:1"', r'"\ud800"'), ('"Content"', r'"Digest":"\ud800","Content"')):
         with pytest.raises(InvalidError, match="unpaired surrogate"):
-            await p.core.apply([SourceFile(file.name, file.text.replace(old, new))], "ann")
+            await p.core.commands.apply([SourceFile(file.name, file.text.replace(old, new))], Caller("ann"))
 
 
 # --- Plans
@@ -189,7 +195,7 @@ async def test_text_that_is_not_unicode_is_a_fault(p: Project) -> None:
 @simulated
 async def test_a_plan_surveys_the_cluster_once(p: Project) -> None:
     with patch.object(Surveyor, "survey", autospec=True, side_effect=Surveyor.survey) as survey:
-        await p.core.plan(request(p.spec()))
+        await p.core.dry_runs.plan(request(p.spec()))
     assert survey.call_count == 1
 
 
@@ -197,7 +203,7 @@ async def test_a_plan_surveys_the_cluster_once(p: Project) -> None:
 async def test_a_plan_names_the_constraints_that_no_node_meets(p: Project) -> None:
     async def note(*constraints: str, replicas: int = 1) -> str:
         p.web["deploy"] = {"replicas": replicas, "placement": {"constraints": constraints}}
-        [plan] = await p.core.plan(request(p.spec()), ApplyOptions())
+        [plan] = await p.core.dry_runs.plan(request(p.spec()), ApplyOptions())
         assert plan.stack is not None
         return plan.stack.services[1].note
 
@@ -214,7 +220,7 @@ async def test_a_repeated_deploy_is_unchanged_and_sends_nothing(p: Project) -> N
     acts = p.sim.world.acts.copy()
     for options in ({}, {"prune": True}, {"adopt": True}):
         assert (changes(await p.deploy(**options)), p.change) == ({}, "unchanged")
-    assert (p.sim.world.acts, (await p.core.view(SHOP)).generation) == (acts, 1)
+    assert (p.sim.world.acts, (await p.core.status.view(SHOP)).generation) == (acts, 1)
 
 
 @simulated
@@ -269,7 +275,10 @@ async def test_replicas_that_a_failed_rollout_spared_do_not_restart(p: Project) 
     p.web["image"] = "web:2"
     await p.send()
     await p.sim.clock.sleep(120)
-    assert {one.image for one in (await p.core.view(Key(Kind.WORKLOAD, "shop_web"))).members} == {"web:1", "web:2"}
+    assert {one.image for one in (await p.core.status.view(Key(Kind.WORKLOAD, "shop_web"))).members} == {
+        "web:1",
+        "web:2",
+    }
     p.web["image"] = "web:1"
     assert 0 < (await p.deploy()).totals.restarts < 3
 
@@ -277,7 +286,7 @@ async def test_replicas_that_a_failed_rollout_spared_do_not_restart(p: Project) 
 @simulated
 async def test_the_plan_compares_with_the_live_service(p: Project) -> None:
     await p.deploy()
-    await p.core.scale(Key(Kind.WORKLOAD, "shop_web"), 1, "ann")
+    await p.core.commands.scale(Key(Kind.WORKLOAD, "shop_web"), 1, Caller("ann"))
     await p.settle()
     assert (await p.deploy()).services[1].fields == (
         FieldView("Replicas", "changed", "1", "3", file_key="deploy.replicas"),
@@ -300,5 +309,5 @@ async def test_a_moved_tag_restarts_a_service_unless_it_is_being_adopted(p: Proj
 async def test_a_plan_shows_a_new_dependency(p: Project) -> None:
     await p.deploy()
     p.web["depends_on"] = ["db"]
-    [plan] = await p.core.plan(request(p.spec()))
+    [plan] = await p.core.dry_runs.plan(request(p.spec()))
     assert [one.field for one in plan.fields] == ["web.DependsOn.db.Condition", "web.DependsOn.db.Required"]

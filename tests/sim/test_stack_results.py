@@ -10,6 +10,7 @@ import pytest
 from skep.cli.wait import Goal, Line, judge
 from skep.model.images import unaliased
 from skep.model.spec import Key, Kind
+from skep.model.views import Caller
 from tests.api.bodies import as_json
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import Behaviour
@@ -49,7 +50,7 @@ async def waited(sim: Simulation, key: Key, generation: int, within_s: float) ->
     assert sim.core is not None
     began_s = sim.clock.monotonic_s()
     while True:
-        [view] = [one for one in await sim.core.views(fresh=True) if one.key == str(key)]
+        [view] = [one for one in await sim.core.status.views(fresh=True) if one.key == str(key)]
         line = judge(Goal(str(key), generation), as_json(view), sim.clock.monotonic_s() - began_s)
         if line.done or line.failed:
             return line
@@ -58,7 +59,7 @@ async def waited(sim: Simulation, key: Key, generation: int, within_s: float) ->
 
 
 async def results(it: Shop, key: Key) -> list[str]:
-    return [one.result for one in reversed(await it.core.history(key))]
+    return [one.result for one in reversed(await it.core.status.history(key))]
 
 
 @pytest.mark.parametrize(("replicas", "restart_s"), [(2, 5.0), (3, 0.0)])
@@ -118,7 +119,7 @@ def test_a_slow_crash_loop_on_a_plain_engine_does_not_end_a_wait() -> None:
 @scenario
 async def test_a_paused_stack_counts_the_services_that_still_run(it: Shop) -> None:
     await it.deploy(API, WORKER)
-    await it.core.pause(SHOP, "ann")
+    await it.core.commands.pause(SHOP, Caller("ann"))
     await it.send(service("api", replicas=3, Env=["A=1"]), WORKER)
     await it.message("Paused")
     assert await it.message("ServicesReady") == "2 of 2 services"
@@ -128,7 +129,7 @@ async def test_a_paused_stack_counts_the_services_that_still_run(it: Shop) -> No
         ("ready", ""),
     ]
     assert (view.ready, view.outdated, view.converged) == (2, 1, False)
-    await it.core.resume(SHOP, "ann")
+    await it.core.commands.resume(SHOP, Caller("ann"))
     assert (await waited(it.sim, SHOP, 2, 60)).done
 
 
@@ -140,11 +141,11 @@ def test_a_failed_release_stays_failed_in_the_history_of_its_service(action: str
         await it.send(API, replace(worker, body={**worker.body, "UpdateConfig": {"FailureAction": action}}))
         await it.message("DeployFailed")
         assert await results(it, SHOP) == await results(it, SHOP_WORKER) == ["succeeded", "failed"]
-        await it.core.rollback(SHOP, None, "ann")
+        await it.core.commands.rollback(SHOP, None, Caller("ann"))
         await it.sim.converged(120)
         assert await results(it, SHOP) == await results(it, SHOP_WORKER) == ["succeeded", "failed", "succeeded"]
         assert await results(it, Key(Kind.WORKLOAD, "shop_api")) == ["succeeded"] * 3
-        rollback = (await it.core.history(SHOP))[0]
+        rollback = (await it.core.status.history(SHOP))[0]
         assert (rollback.changed, rollback.why) == (("rollback to generation 1",), "")
 
     play(steps)

@@ -6,6 +6,7 @@ import pytest
 
 from skep.cli.stack_tables import plan_lines
 from skep.model.images import unaliased
+from skep.model.views import Caller
 from tests.api.bodies import as_json
 from tests.sim.stack_files import SHOP, request
 from tests.sim.stack_project import Project, simulated
@@ -30,7 +31,7 @@ async def fail_and_roll_back(p: Project, **options: Any) -> None:
     await p.send(rollback_on_failure=True, **options)
     await p.sim.clock.sleep(200)
     await p.settle()
-    assert (await p.core.history(SHOP))[0].automatic
+    assert (await p.core.status.history(SHOP))[0].automatic
 
 
 @simulated
@@ -45,7 +46,7 @@ async def test_a_service_of_an_earlier_file_gets_back_its_spec(p: Project) -> No
     assert (image(p, "web"), p.mounted("shop_web", "Config")[2]) == ("web:1", b"first")
     assert {one.name for one in p.swarm.services.listed()} == {"shop_web", "shop_db", "shop_other"}
     assert len(p.tasks()) == 5
-    assert (await p.core.rollback(SHOP, None, "ann")).stack.restores == 1  # type: ignore[union-attr]
+    assert (await p.core.commands.rollback(SHOP, None, Caller("ann"))).stack.restores == 1  # type: ignore[union-attr]
 
 
 @simulated
@@ -69,7 +70,7 @@ def test_a_rollback_names_the_jobs_that_it_runs_again_unless_they_are_kept(rollb
         p.web["image"] = "web:2"
         await p.send()
         await p.settle()
-        plan = (await p.core.rollback(SHOP, None, "ann")).stack
+        plan = (await p.core.commands.rollback(SHOP, None, Caller("ann"))).stack
         await p.settle()
         assert plan is not None
         named = any("runs these jobs again: migrate" in note for note in plan.notes)
@@ -86,18 +87,18 @@ async def test_a_rollback_neither_retries_nor_removes_a_kept_job_that_failed(p: 
     p.file["services"]["migrate"], p.web["image"] = migrate, "web:2"
     await p.send(rollback_on_failure=True)
     await p.sim.clock.sleep(300)
-    assert (runs(p), image(p, "web"), (await p.core.view(SHOP)).converged) == (1, "web:1", False)
+    assert (runs(p), image(p, "web"), (await p.core.status.view(SHOP)).converged) == (1, "web:1", False)
 
 
 @simulated
 async def test_a_migration_that_fails_after_the_deploy_shows_in_the_history(p: Project) -> None:
     p.file["services"]["migrate"] = {"image": "web:1", "deploy": ONCE}
     await p.deploy()
-    assert (await p.core.history(SHOP))[0].result == "succeeded"
+    assert (await p.core.status.history(SHOP))[0].result == "succeeded"
     p.swarm.services.end("shop_migrate", 1, 1)
     await p.sim.clock.sleep(90)
     await p.deploy()
-    again, failed = await p.core.history(SHOP)
+    again, failed = await p.core.status.history(SHOP)
     assert (again.result, failed.result, failed.changed[0]) == (
         "succeeded",
         "failed",
@@ -118,15 +119,15 @@ def test_a_rollback_during_an_outage_is_checked_when_the_cluster_responds(is_por
             p.swarm.services.create({"Name": "proxy", "TaskTemplate": template, "EndpointSpec": ports})
         p.sim.world.cut(p.sim.world.group("managers")[0], 200)
         await p.sim.clock.sleep(70)
-        lines = plan_lines(as_json((await p.core.rollback(SHOP, None, "ann")).stack))
+        lines = plan_lines(as_json((await p.core.commands.rollback(SHOP, None, Caller("ann"))).stack))
         assert lines[-1].endswith("restarts unknown")
         assert "no restart" not in "".join(lines)
         await p.sim.clock.sleep(400)
-        messages = "".join(one.message for one in (await p.core.view(SHOP)).conditions)
+        messages = "".join(one.message for one in (await p.core.status.view(SHOP)).conditions)
         assert (image(p, "web"), "8080" in messages) == (("web:2", True) if is_port_taken else ("web:1", False))
         if is_port_taken:
             p.swarm.services.remove("proxy")
-            await p.core.retry(SHOP, "ann")
+            await p.core.commands.retry(SHOP, Caller("ann"))
             await p.settle()
             assert image(p, "web") == "web:1"
 
@@ -139,10 +140,10 @@ async def test_a_secret_that_waits_in_memory_is_named_and_its_loss_asks_for_the_
     await p.deploy()
     p.sim.world.cut(p.sim.world.group("managers")[0], 200)
     p.contents["key"] = b"other"
-    [done] = await p.core.apply(request(p.spec()), "ann")
+    [done] = await p.core.commands.apply(request(p.spec()), Caller("ann"))
     assert done.stack is not None
     assert done.stack.notes[1].startswith("the content of secret shop_key waits only in this server's memory")
     await p.restart()
     await p.sim.clock.sleep(300)
-    [problem] = [one for one in await p.core.problems() if one.kind == "stack"]
+    [problem] = [one for one in await p.core.status.problems() if one.kind == "stack"]
     assert (problem.command, "corrected" in problem.advice) == ("skep stack deploy -c FILE shop", False)

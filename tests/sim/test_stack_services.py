@@ -9,7 +9,7 @@ import pytest
 from skep.model.engine import PinnedImage
 from skep.model.images import unaliased
 from skep.model.stack import StackService
-from skep.model.views import ApplyOptions, KeyView
+from skep.model.views import ApplyOptions, Caller, KeyView
 from skep.planner.render.stack_service import desired_spec
 from skep.specs.stack_service import workload_of
 from skep.store.memory import MemoryStore
@@ -53,7 +53,7 @@ class Shop:
 
     async def deploy(self, one: StackService, *, adopt: bool = False, **options: Any) -> KeyView:
         assert self.sim.core is not None
-        await self.sim.core.apply(request(shop(one, **options)), "sim", ApplyOptions(adopt=adopt))
+        await self.sim.core.commands.apply(request(shop(one, **options)), Caller("sim"), ApplyOptions(adopt=adopt))
         return await self.settled()
 
     async def deploy_with_docker(self, one: StackService, image: str = "web:1") -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.errors import InvalidError
 from skep.model.spec import StackSpec
-from skep.model.views import KeyView, StackPlanView
+from skep.model.views import Caller, KeyView, StackPlanView
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from tests.sim.container_farm import Farm, farmed
@@ -27,7 +27,7 @@ async def deploy(farm: Farm, text: str, name: str = "shop", replicas: int = 1, *
         ["stack.yml"], name, Host(lambda path: b"" if ".env" in path else text.encode(), {}, "/")
     ).contents
     farm.watch.asked("shop_web", replicas, None)
-    [change] = await farm.sim.core.apply(request(StackSpec(name, contents, **options)), "ann")
+    [change] = await farm.sim.core.commands.apply(request(StackSpec(name, contents, **options)), Caller("ann"))
     await farm.clock.sleep(120)
     assert change.stack is not None
     return change.stack
@@ -120,7 +120,7 @@ def test_the_plan_counts_the_containers_that_are_replaced() -> None:
         assert [await outcome(content) for content in "aab"] == [("created", 0), ("unchanged", 0), ("configured", 1)]
         assert farm.sim.core is not None
         for content, restarts in (("b", 0), ("c", 1)):
-            await farm.sim.core.free(SHOP, "ann")
+            await farm.sim.core.commands.free(SHOP, Caller("ann"))
             assert await outcome(content) == ("adopted", restarts)
 
     farmed(body)

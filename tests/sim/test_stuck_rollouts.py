@@ -217,12 +217,12 @@ def test_what_is_made_as_before_is_told_with_the_reason() -> None:
         await farm.clock.sleep(2)
         why = "from the previous template: no new replica is available yet"
         assert farm.sim.core is not None
-        events = [one.message for one in await farm.sim.core.events(0, 0.0)]
+        events = [one.message for one in await farm.sim.core.status.events(0, 0.0)]
         assert any(told.endswith(f"on e1: required by the spec, but missing ({why})") for told in events)
         [(host, again)] = [(h, c) for h, c in old(farm) if slot_of(c) == slot_of(container)]
         host.end(again)
         await farm.clock.sleep(2)
-        view = await farm.sim.core.view(Key.parse("workload/web"))
+        view = await farm.sim.core.status.view(Key.parse("workload/web"))
         assert f"replaced ({why})" in [m.next for m in view.members], [(m.slot, m.life, m.next) for m in view.members]
 
     farmed(body, engines=1)

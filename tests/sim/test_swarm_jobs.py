@@ -6,7 +6,7 @@ import pytest
 
 from skep.cli.tables import state_of
 from skep.model.state import ConditionType
-from skep.model.views import KeyView
+from skep.model.views import Caller, KeyView
 from tests.api.bodies import as_json
 from tests.fakes.services import Orchestrator
 from tests.fakes.swarm import SimNode, SimSwarm
@@ -97,7 +97,7 @@ def test_w54_who_waits_for_what_a_swarm_can_t_do_is_told_at_once_for_no_time_hea
             state = state_of(as_json(of_web(await sim.views())))
             assert (state.word, state.final) == ("Refused", True)
             assert "Restart.MaxAttempts: Swarm mode does not tell when it gives up a job" in state.detail
-            assert [e.reason for e in await core.events(0, 0.0, "workload/web")].count("RollRefused") == 1
+            assert [e.reason for e in await core.status.events(0, 0.0, "workload/web")].count("RollRefused") == 1
             await sim.apply(JOB)
             await sim.until(lambda _: sim.world.running("web") == 3, 60)
 
@@ -122,7 +122,7 @@ def test_w54_what_others_changed_of_a_failed_job_is_mended_and_nothing_is_run_fo
             assert [task.id for task in service.tasks] == tasks
             assert has_failed(await sim.views())
             assert sim.core is not None
-            await sim.core.retry(WEB, "ann")
+            await sim.core.commands.retry(WEB, Caller("ann"))
             await sim.until(lambda _: sim.world.running("web") == 3, 10)
 
     run(main, HOUR_S)
@@ -170,7 +170,7 @@ def test_w38_a_job_of_which_a_part_was_stopped_has_failed_and_a_retry_runs_it_ag
             await sim.clock.sleep(60)
             assert has_failed(await sim.views())
             assert sim.core is not None
-            await sim.core.retry(WEB, "ann")
+            await sim.core.commands.retry(WEB, Caller("ann"))
             await sim.until(lambda _: sim.world.running("web") == 3, 60)
             for slot in (1, 2, 3):
                 services.end("web", slot, 0)
@@ -189,7 +189,7 @@ def test_w38_a_job_of_every_node_is_run_again_without_one_that_was_drained() -> 
             services.end("web", 0, 0)
             await sim.until(has_failed, 10)
             assert sim.core is not None
-            await sim.core.retry(WEB, "ann")
+            await sim.core.commands.retry(WEB, Caller("ann"))
             await sim.until(lambda _: sim.world.running("web") == 2, 60)
             services.end("web", 0, 0)
             await sim.until(lambda views: of_web(views).converged, 30)

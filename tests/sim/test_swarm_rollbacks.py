@@ -27,7 +27,7 @@ async def swarm_of(sim: Simulation, image: str, updating: object) -> None:
 
 async def swarm_history(sim: Simulation) -> list[tuple[int, str, bool]]:
     assert sim.core is not None
-    return [(r.generation, r.who, r.automatic) for r in await sim.core.history(WEB)]
+    return [(r.generation, r.who, r.automatic) for r in await sim.core.status.history(WEB)]
 
 
 def of_web(views: tuple[KeyView, ...]) -> KeyView:
@@ -69,7 +69,7 @@ def test_w47_what_a_swarm_has_rolled_back_becomes_a_revision_with_the_count_of_t
             views = await sim.views()
             assert stated(views, ConditionType.ROLLED_BACK) == (True, "RollFailed")
             assert sim.core is not None
-            assert "non-zero exit" in (await sim.core.history(WEB))[0].why
+            assert "non-zero exit" in (await sim.core.status.history(WEB))[0].why
             acts = sim.world.acts.copy()
             await sim.clock.sleep(600)
             assert sim.world.acts == acts

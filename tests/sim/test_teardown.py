@@ -7,6 +7,7 @@ from skep.controller.stacks.cluster import remove_all_objects
 from skep.controller.workloads.running_owners import refuse_running_owners
 from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError, UnavailableError
+from skep.model.views import Caller
 from skep.server.daemon import remove_workloads
 from tests.sim.controller import Simulation, simulation, workload
 from tests.sim.loop import run
@@ -77,7 +78,7 @@ def test_the_objects_of_stacks_go_unless_another_service_uses_them() -> None:
     async def main() -> None:
         sim = await farmed()
         async with sim.running() as core:
-            await core.apply(request(shop(with_config("web"), site=b"one", cluster="prod")), "ann")
+            await core.commands.apply(request(shop(with_config("web"), site=b"one", cluster="prod")), Caller("ann"))
             await sim.converged(60)
         [swarm], engines = sim.world.swarms(), sim.world.engines
         swarm.services.create(service("other").body)

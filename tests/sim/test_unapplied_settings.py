@@ -23,15 +23,15 @@ def test_an_engine_keeps_the_old_options_until_the_volume_is_removed() -> None:
     async def body(farm: Farm) -> None:
         assert farm.sim.core is not None
         assert differing(await deploy(farm, file("/old"))) == {}
-        assert unapplied(await farm.sim.core.view(SHOP)) == ""
+        assert unapplied(await farm.sim.core.status.view(SHOP)) == ""
         for _ in range(2):
             plan = await deploy(farm, file("/password"))
             assert differing(plan) == {"shop_data": ["driver_opts.device"]}
             assert "password" not in repr(plan.objects)
-            assert "volume shop_data" in unapplied(await farm.sim.core.view(SHOP))
+            assert "volume shop_data" in unapplied(await farm.sim.core.status.view(SHOP))
         del farm.hosts[0].volumes["shop_data"]
         await farm.clock.sleep(120)
-        assert unapplied(await farm.sim.core.view(SHOP)) == ""
+        assert unapplied(await farm.sim.core.status.view(SHOP)) == ""
 
     farmed(body)
 
@@ -43,10 +43,10 @@ def test_a_network_differs_until_the_file_has_its_settings_again() -> None:
         assert differing(await project.deploy()) == {"shop_default": ["Internal"]}
         await project.restart()
         await project.settle()
-        assert "network shop_default" in unapplied(await project.core.view(SHOP))
+        assert "network shop_default" in unapplied(await project.core.status.view(SHOP))
         del project.file["networks"]
         await project.deploy()
-        assert unapplied(await project.core.view(SHOP)) == ""
+        assert unapplied(await project.core.status.view(SHOP)) == ""
 
     simulated(body)()
 
@@ -62,7 +62,7 @@ def test_the_copy_on_a_worker_is_reported_after_its_revision_has_left_the_histor
         for release in range(13):
             project.web["environment"] = {"RELEASE": str(release)}
             assert differing(await project.deploy()) == {"shop_data": ["driver_opts.device"]}
-        assert "volume shop_data" in unapplied(await project.core.view(SHOP))
+        assert "volume shop_data" in unapplied(await project.core.status.view(SHOP))
 
         worker.cut_until_s = float("inf")
         [volume] = [one for one in (await project.send()).objects if one.kind == "volume"]
@@ -70,6 +70,6 @@ def test_the_copy_on_a_worker_is_reported_after_its_revision_has_left_the_histor
         project.file["volumes"]["data"]["driver_opts"]["device"] = "old"
         worker.cut_until_s = 0.0
         await project.deploy()
-        assert unapplied(await project.core.view(SHOP)) == ""
+        assert unapplied(await project.core.status.view(SHOP)) == ""
 
     simulated(body)()

@@ -8,6 +8,7 @@ import pytest
 from skep.cli.tables import state_of
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
+from skep.model.views import Caller
 from tests.api.bodies import as_json
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
@@ -65,12 +66,12 @@ def test_the_others_go_on_and_the_way_out_is_open(path: str, to: Callable[[bytes
             await sim.apply(workload("api", 3))
             await sim.until(lambda views: all(v.converged for v in views if v.key != str(WEB)), 100.0)
             await sim.clock.sleep(5.0)
-            (web,) = [v for v in await core.views() if v.key == str(WEB)]
+            (web,) = [v for v in await core.status.views() if v.key == str(WEB)]
             assert web.converged is not bool(why)
             assert why in " ".join(web.waiting)
             await sim.apply(workload("web", 3))
             await sim.converged(100.0)
-            assert [v.ready for v in await core.views(Kind.WORKLOAD)] == [3, 3]
+            assert [v.ready for v in await core.status.views(Kind.WORKLOAD)] == [3, 3]
 
     run(main)
 
@@ -81,10 +82,10 @@ def test_a_workload_that_can_not_be_read_is_deleted() -> None:
         await change(sim, "spec/workload/web", lambda value: BROKEN)
         async with sim.running() as core:
             with pytest.raises(RefusedError, match="apply a corrected spec"):
-                await core.retry(WEB, "sim")
-            await core.remove(WEB, "sim", cascade=False)
+                await core.commands.retry(WEB, Caller("sim"))
+            await core.commands.delete(WEB, Caller("sim"))
             await sim.until(lambda views: str(WEB) not in {v.key for v in views}, 100.0)
-            assert [v.converged for v in await core.views()] == [True, True, True]
+            assert [v.converged for v in await core.status.views()] == [True, True, True]
 
     run(main)
 
@@ -99,7 +100,7 @@ def test_a_group_that_can_not_be_read_keeps_its_machines(name: str) -> None:
         await change(sim, f"spec/group/{name}", lambda value: BROKEN)
         async with sim.running() as core:
             with pytest.raises(RefusedError, match="the plugins of its machines are unknown"):
-                await core.remove(Key(Kind.GROUP, name), "sim", cascade=True)
+                await core.commands.delete(Key(Kind.GROUP, name), Caller("sim"), cascade=True)
             await sim.apply(workload("api", 3))
             await sim.until(lambda views: all(v.converged for v in views if v.name != name), 100.0)
             await sim.apply(managers(), workers(1))
@@ -115,7 +116,7 @@ def test_managers_stay_while_workers_may_need_them() -> None:
         await change(sim, "spec/group/workers", lambda value: BROKEN)
         async with sim.running() as core:
             with pytest.raises(RefusedError, match="group/workers"):
-                await core.remove(Key(Kind.GROUP, "managers"), "sim", cascade=False)
+                await core.commands.delete(Key(Kind.GROUP, "managers"), Caller("sim"))
 
     run(main)
 
@@ -136,8 +137,8 @@ def test_an_unreadable_older_revision_stops_nothing():
         async with sim.running() as core:
             await sim.converged(100.0)
             with pytest.raises(RefusedError, match="revision 2 of workload/web can't be read"):
-                await core.rollback(WEB, 2, "sim")
-            assert "Env.RELEASE removed" in (await core.rollback(WEB, None, "sim")).changed
+                await core.commands.rollback(WEB, 2, Caller("sim"))
+            assert "Env.RELEASE removed" in (await core.commands.rollback(WEB, None, Caller("sim"))).changed
 
     run(main)
 
@@ -148,7 +149,7 @@ def test_status_gives_the_reason_of_an_unreadable_record():
         await change(sim, "record/workload/web", lambda value: BROKEN)
         async with sim.running() as core:
             await sim.clock.sleep(5.0)
-            [web] = [view for view in await core.views() if view.name == "web"]
+            [web] = [view for view in await core.status.views() if view.name == "web"]
             assert "truncated" in state_of(as_json(web)).detail
 
     run(main)

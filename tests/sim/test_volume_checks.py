@@ -7,7 +7,7 @@ import pytest
 from skep.model.engine import Volume
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.spec import Key, Kind
-from skep.model.views import DryRun
+from skep.model.views import Caller, DryRun
 from skep.specs.parse import SourceFile
 from tests.sim.controller import texts, workload
 from tests.sim.database import VOLUME, with_database
@@ -70,7 +70,7 @@ async def test_services_may_share_a_volume_in_one_file_and_go_on_sharing_it(shop
 @with_database
 async def test_a_stopped_orphan_is_no_obstacle(shop):
     await shop.deploy()
-    await shop.core.scale(Key(Kind.WORKLOAD, "shop_db"), 0, "ann")
+    await shop.core.commands.scale(Key(Kind.WORKLOAD, "shop_db"), 0, Caller("ann"))
     await shop.settle()
     shop.file["services"] = {"postgres": shop.db}
     await shop.deploy()
@@ -79,7 +79,7 @@ async def test_a_stopped_orphan_is_no_obstacle(shop):
 
 async def renamed_while_stopped(shop) -> None:
     await shop.deploy()
-    await shop.core.scale(Key(Kind.WORKLOAD, "shop_db"), 0, "ann")
+    await shop.core.commands.scale(Key(Kind.WORKLOAD, "shop_db"), 0, Caller("ann"))
     await shop.settle()
     never_two(shop, "shop_db", "shop_postgres")
     shop.file["services"] = {"postgres": shop.db}
@@ -90,9 +90,9 @@ async def renamed_while_stopped(shop) -> None:
 async def test_a_stopped_orphan_is_not_scaled_up_beside_its_successor(shop):
     await renamed_while_stopped(shop)
     with pytest.raises(RefusedError, match=f"shop_db would write to volume {VOLUME} while shop_postgres still does"):
-        await shop.core.scale(Key(Kind.WORKLOAD, "shop_db"), 1, "ann")
+        await shop.core.commands.scale(Key(Kind.WORKLOAD, "shop_db"), 1, Caller("ann"))
     for name, count in (("shop_postgres", 0), ("shop_db", 1)):
-        await shop.core.scale(Key(Kind.WORKLOAD, name), count, "ann")
+        await shop.core.commands.scale(Key(Kind.WORKLOAD, name), count, Caller("ann"))
         await shop.settle()
     assert shop.runs_on() == shop.copies()
 
@@ -102,7 +102,7 @@ async def test_sharers_of_one_file_scale_down_and_up(shop):
     shop.file["services"]["twin"] = shop.db
     await shop.deploy()
     for count in (0, 1):
-        await shop.core.scale(Key(Kind.WORKLOAD, "shop_db"), count, "ann")
+        await shop.core.commands.scale(Key(Kind.WORKLOAD, "shop_db"), count, Caller("ann"))
         await shop.settle()
     assert shop.runs_on() == shop.runs_on("shop_twin")
 
@@ -111,9 +111,12 @@ async def test_sharers_of_one_file_scale_down_and_up(shop):
 async def test_a_rollback_starts_no_second_writer(shop):
     await renamed_while_stopped(shop)
     key = shop.spec().key
-    await shop.core.rollback(key, 1, "ann")
+    await shop.core.commands.rollback(key, 1, Caller("ann"))
     await shop.settle()
-    for request in (shop.core.dry_run(key, DryRun("rollback", to=2)), shop.core.rollback(key, 2, "ann")):
+    for request in (
+        shop.core.dry_runs.of_command(key, DryRun("rollback", to=2)),
+        shop.core.commands.rollback(key, 2, Caller("ann")),
+    ):
         with pytest.raises(RefusedError, match=f"shop_postgres would write to volume {VOLUME} while shop_db still"):
             await request
 
@@ -210,7 +213,7 @@ async def test_the_plan_names_the_node_of_an_existing_volume(shop):
     host = shop.workers[-1].host
     host.volumes[VOLUME] = Volume(VOLUME, {}, 0.0)
     assert (await shop.deploy()).notes == (f"volume {VOLUME} exists on {host.name}",)
-    [plan] = await shop.core.plan(
+    [plan] = await shop.core.dry_runs.plan(
         [SourceFile("a.yaml", texts([workload("dump", 1) | {"Mounts": [f"{VOLUME}:/d"], "Command": ["dump"]}]))]
     )
     assert f"volume {VOLUME} is on node {host.name}" in plan.notes
@@ -220,10 +223,10 @@ async def test_the_plan_names_the_node_of_an_existing_volume(shop):
 async def test_scaling_a_pinned_service_warns(shop):
     await shop.deploy()
     key, warning = Key(Kind.WORKLOAD, "shop_db"), f"write to volume {VOLUME} at the same time"
-    [plan] = await shop.core.dry_run(key, DryRun("scale", count=2))
+    [plan] = await shop.core.dry_runs.of_command(key, DryRun("scale", count=2))
     assert warning in "".join(plan.notes)
-    assert warning in "".join((await shop.core.scale(key, 2, "ann")).notes)
-    assert (await shop.core.scale(key, 3, "ann")).notes == ()
+    assert warning in "".join((await shop.core.commands.scale(key, 2, Caller("ann"))).notes)
+    assert (await shop.core.commands.scale(key, 3, Caller("ann"))).notes == ()
 
 
 @with_database
@@ -252,4 +255,4 @@ async def test_a_drain_is_refused_while_the_pinned_service_is_restarting(shop):
     shop.sim.world.kill_task("shop_db")
     await shop.sim.clock.sleep(15)
     with pytest.raises(RefusedError, match=f"wait for volume {VOLUME}"):
-        await shop.core.drain(node.host.name, "", "ann")
+        await shop.core.nodes.drain(node.host.name, "", Caller("ann"))

@@ -7,6 +7,7 @@ import pytest
 from skep.model.engine import Volume
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.model.spec import Key
+from skep.model.views import Caller
 from skep.model.volume_views import VolumeChangeView, VolumeRequest
 from tests.fakes.swarm import SimNode
 from tests.sim.database import VOLUME, Database, with_database
@@ -43,7 +44,7 @@ async def stop(shop: Database, node: SimNode) -> None:
     """Stop a worker that no group restarts or replaces. skep still reaches the others."""
     shop.sim.node_endpoints["managers"] = "sim://{hostname}"
     [group] = [view for view in await shop.sim.views() if view.role == "worker"]
-    await shop.core.free(Key.parse(group.key), "ann")
+    await shop.core.commands.free(Key.parse(group.key), Caller("ann"))
     shop.sim.world.stop(machine(shop, node))
     await shop.sim.clock.sleep(60)
 
@@ -55,7 +56,7 @@ async def adopted(shop: Database) -> SimNode:
 
 
 async def remove_stack(shop: Database) -> None:
-    await shop.core.remove(shop.spec().key, "ann", False)
+    await shop.core.commands.delete(shop.spec().key, Caller("ann"))
     await shop.settle()
 
 
@@ -96,7 +97,7 @@ async def test_a_pin_adds_the_constraint_without_a_restart(shop):
     tasks = shop.tasks()
     assert (await pin(shop)).steps == ("add the constraint to service shop_db, which may restart",)
     assert (shop.pins(), shop.tasks(), await shop.problems()) == ((VOLUME,), tasks, {})
-    [event] = [one for one in await shop.core.events(0, 0, "cluster/managers") if one.reason == "Pinned"]
+    [event] = [one for one in await shop.core.status.events(0, 0, "cluster/managers") if one.reason == "Pinned"]
     assert event.message.endswith("by ann: a test")
     assert (await pin(shop)).steps == ()
 
@@ -213,7 +214,9 @@ async def test_leaving_data_behind_needs_force_and_moves_the_linked_volumes(shop
     await shop.deploy()
     old, new = shop.node().host.name, other(shop, shop.node())
     first = f"shop_db will run on an empty volume {VOLUME} on node {new.host.name}, without the data on {old}"
-    with pytest.raises(RefusedError, match=f"^{first}. Its group may then destroy that machine.*; .*shop_logs.*--force"):
+    with pytest.raises(
+        RefusedError, match=f"^{first}. Its group may then destroy that machine.*; .*shop_logs.*--force"
+    ):
         await shop.core.volumes.pin(ASKED, new.host.name)
     assert f"pin volume shop_logs to node {new.host.name} instead of {old}" in (await pin(shop, FORCED, new)).steps
     assert shop.runs_on() == shop.labelled() == shop.labelled("shop_logs") == [new.host.name]
@@ -272,7 +275,7 @@ def test_either_copy_of_a_service_that_has_strayed_can_be_chosen(returns):
         await shop.sim.clock.sleep(40)
         shop.set_node(old, availability="active")
         assert "DataLeftBehind" in await shop.problems()
-        [member] = (await shop.core.view(shop.spec().key)).members
+        [member] = (await shop.core.status.view(shop.spec().key)).members
         assert (member.life, "without the data" in member.detail) == ("degraded", True)
         chosen = old if returns else shop.node()
         for node in ("", chosen.host.name):

@@ -8,6 +8,7 @@ from skep.model.engine import Volume
 from skep.model.errors import UnavailableError
 from skep.model.overview import Attention
 from skep.model.spec import Key
+from skep.model.views import Caller
 from skep.store.memory import MemoryStore
 from tests.sim.controller import managers, workers, workload
 from tests.sim.database import VOLUME, Database, with_database
@@ -19,7 +20,7 @@ DB = Key.parse("workload/shop_db")
 async def unmanaged_machines(shop: Database) -> None:
     """Leave the workers to the test, so that no group restarts or replaces them."""
     [group] = [view for view in await shop.sim.views() if view.role == "worker"]
-    await shop.core.free(Key.parse(group.key), "ann")
+    await shop.core.commands.free(Key.parse(group.key), Caller("ann"))
 
 
 def machine(shop: Database, name: str):
@@ -140,7 +141,7 @@ async def test_the_pin_outlives_the_stack_and_the_state(shop):
     await shop.sim.converged(300)
     await shop.deploy(adopt=True)
     assert (shop.tasks(), shop.pins()) == (tasks, (VOLUME,))
-    await shop.core.remove(shop.spec().key, "ann", False)
+    await shop.core.commands.delete(shop.spec().key, Caller("ann"))
     await shop.settle()
     await shop.deploy()
     assert shop.runs_on() == shop.copies() == home
@@ -348,7 +349,7 @@ async def test_a_sharer_that_has_strayed_is_named(shop):
     shop.sim.world.kill_task("shop_dump")
     await shop.sim.clock.sleep(90)
     assert shop.runs_on("shop_dump") != shop.runs_on()
-    causes = {one.cause for one in await shop.core.problems() if one.reason == "DataLeftBehind"}
+    causes = {one.cause for one in await shop.core.status.problems() if one.reason == "DataLeftBehind"}
     assert {cause.partition(" on node ")[0] for cause in causes} == {"started", "shop_dump started"}
 
 
@@ -390,10 +391,10 @@ def test_replicas_with_their_own_copies_scale_down_and_up_without_a_user(count):
     async def test(shop):
         shop.db["deploy"]["replicas"] = 3
         await shop.deploy()
-        await shop.core.scale(DB, count, "ann")
+        await shop.core.commands.scale(DB, count, Caller("ann"))
         assert list(await shop.problems()) == ["NotPinned"] * count
         assert len(shop.runs_on()) == len(await shop.core.pins.stored("managers")) == count
-        await shop.core.scale(DB, 3, "ann")
+        await shop.core.commands.scale(DB, 3, Caller("ann"))
         assert (await shop.problems(), len(set(shop.runs_on()))) == ({}, 2)
 
     with_database(test)()
@@ -409,7 +410,7 @@ async def test_an_adopted_service_without_replicas_is_not_pinned_blindly(shop):
     shop.swarm.services.named("shop_db").tasks.clear()  # Swarm deletes the tasks of removed replicas
     await shop.deploy(adopt=True)
     assert (shop.labelled(), await shop.problems()) == ([], {})
-    await shop.core.scale(DB, 1, "ann")
+    await shop.core.commands.scale(DB, 1, Caller("ann"))
     assert f"the node of volume {VOLUME} is unknown" in (await shop.problems())["WaitingForVolume"].cause
     assert (shop.runs_on(), shop.copies()) == ([], home)
 

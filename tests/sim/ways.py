@@ -27,7 +27,7 @@ async def asked(sim: Simulation, way: str, *documents: dict[str, Any]) -> None:
     if way == "apply":
         return await sim.apply(*documents)
     if way == "plan":
-        await sim.core.plan([SourceFile("sim", texts(documents))])
+        await sim.core.dry_runs.plan([SourceFile("sim", texts(documents))])
         return None
     for document in documents:
         properties = RawJson(json.dumps({k: v for k, v in document["Properties"].items() if k != "Images"}).encode())

@@ -9,11 +9,10 @@ from typing import Any
 
 from playwright.sync_api import Page
 
-from skep.api.control_plane_api import Info
 from skep.controller.status.overview.feed import LISTS, Feed
 from skep.model.overview import Overview
 from skep.model.state import Event
-from tests.api.front_double import FrontDouble
+from tests.api.front_double import INFO, FrontDouble
 from tests.api.web_running import WebRunning, web_running
 from tests.cli.top.overviews import EVENTS, NOW_S
 from tests.web.browser import TIMEOUT_S
@@ -33,10 +32,6 @@ class _Front(FrontDouble):
     def __init__(self) -> None:
         super().__init__()
         self.log, self._offset_s = list(EVENTS), NOW_S - time.monotonic()
-        self.version = super().info().version
-
-    def info(self) -> Info:
-        return replace(super().info(), version=self.version)
 
     async def overview(self, since: str = "", wait_s: float = 0.0) -> Overview:
         return replace(await super().overview(since, wait_s), at_s=time.monotonic() + self._offset_s)
@@ -66,7 +61,8 @@ class ScriptedSite:
         new.publish()
 
         async def switch() -> None:
-            self._front.feed, self._front.log, self._front.version = new, events, "99.0"
+            self._front.feed, self._front.log = new, events
+            self._front.server = replace(self._front.server, info=replace(INFO, version="99.0"))
             old.stage("nodes", (), overview.nodes)
             old.publish()  # wakes its watchers
 

@@ -24,7 +24,7 @@ from skep.api.listeners.web_server import WebServer
 from skep.controller.control_plane import ControlPlane
 from skep.model.overview import NodeSummary, Overview
 from skep.model.spec import Key, Kind, StackSpec
-from skep.model.views import KeyView, RevisionView
+from skep.model.views import Caller, KeyView, RevisionView
 from tests.api.whole import WholeFront
 from tests.fakes.kernel import Timings
 from tests.sim import stack_files
@@ -117,14 +117,14 @@ class Site:
         return asyncio.run_coroutine_threadsafe(run(), self._loop).result(TIMEOUT_S)
 
     def overview(self) -> Overview:
-        return self.call(self.core.overview)
+        return self.call(self.core.status.overview)
 
     def view(self, key: str) -> KeyView:
         """The status of an object such as `workload/web`."""
-        return self.call(self.core.view, _key(key))
+        return self.call(self.core.status.view, _key(key))
 
     def history(self, key: str) -> tuple[RevisionView, ...]:
-        return self.call(self.core.history, _key(key))
+        return self.call(self.core.status.history, _key(key))
 
     def node_of(self, replica: str) -> NodeSummary:
         overview = self.overview()
@@ -135,7 +135,7 @@ class Site:
         self.call(self.sim.apply, *documents)
 
     def deploy(self, stack: StackSpec) -> None:
-        self.call(self.core.apply, stack_files.request(stack), "ann")
+        self.call(self.core.commands.apply, stack_files.request(stack), Caller("ann"))
 
     def settle(self) -> None:
         """Fast-forward until every object has converged."""

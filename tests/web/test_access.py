@@ -71,7 +71,7 @@ def listening(site: Site, server: ApiServer | TlsServer) -> Iterator[None]:
 
 def authors(site: Site) -> list[tuple[int, str]]:
     """The generations of `web` with their authors, newest first."""
-    return [(one.generation, one.who) for one in site.call(site.core.history, Key(Kind.WORKLOAD, "web"))]
+    return [(one.generation, one.who) for one in site.call(site.core.status.history, Key(Kind.WORKLOAD, "web"))]
 
 
 def assert_other_site_can_only_link(page: Page, site: Site, other_site: str, origin: str, key: str = "") -> None:

@@ -8,6 +8,7 @@ from playwright.sync_api import Locator, Page, expect
 
 from skep.api.access import Role
 from skep.model.spec import Key, Kind
+from skep.model.views import Caller
 from tests.web.browser import ConsoleErrors
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import WEB, Site
@@ -177,5 +178,5 @@ def test_a_confirmed_command_continues_when_the_user_leaves(page: Page, site: Si
     site.open(page)
     confirm_and_leave("Pause")
     expect(page.locator("section.on-purpose")).to_contain_text("shop")
-    confirm_and_leave("Resume", lambda: site.call(site.core.resume, Key(Kind.STACK, "shop"), "ann"))
+    confirm_and_leave("Resume", lambda: site.call(site.core.commands.resume, Key(Kind.STACK, "shop"), Caller("ann")))
     expect(page.get_by_role("alertdialog", name="Resume shop")).to_contain_text("nothing was changed")

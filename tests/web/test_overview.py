@@ -10,6 +10,7 @@ from playwright.sync_api import Browser, Locator, Page, expect
 
 from skep.model.overview import Attention, NodeState, Overview, ReplicaState
 from skep.model.spec import Key, Kind
+from skep.model.views import Caller
 from tests.cli.top.overviews import EMPTY, EVENTS, PROBLEMS, healthy, node, troubled
 from tests.web.browser import PHONE, ConsoleErrors, assert_accessible, checked_page, visit
 from tests.web.looks import assert_usable_in_all_looks
@@ -243,5 +244,5 @@ def test_two_tabs_follow_the_controller_through_a_restart(
         expect(tab.locator(".problem", has_text="search")).to_contain_text("No node fits search.1")
         expect(tab.locator(".recent-events")).to_contain_text("search")
     second.close()
-    site.call(site.core.scale, Key(Kind.WORKLOAD, "web"), 4, "ann")
+    site.call(site.core.commands.scale, Key(Kind.WORKLOAD, "web"), 4, Caller("ann"))
     expect(row(page, "web")).to_contain_text("4/4")

@@ -45,8 +45,8 @@ async def _serving(folder: Path, origins: list[str]) -> AsyncIterator[list[Serve
         for server, origin in zip(servers, origins, strict=True):
             server.follow(servers[0])
             for name in LISTS:
-                server.plane.feed.stage(name, (), getattr(healthy(2), name))
-            server.plane.feed.publish()
+                server.front.feed.stage(name, (), getattr(healthy(2), name))
+            server.front.feed.publish()
             tls = TlsServer(origin[8:], server.app, Certificates(files), web_servers=",".join(origins))
             stack.push_async_callback(asyncio.wait, [asyncio.create_task(tls.serve(server.stop))])
             stack.callback(server.stop.set)

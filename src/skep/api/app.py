@@ -1,62 +1,105 @@
-"""The routes of the HTTP API. Each route calls the control plane through `ControlPlaneApi`."""
+"""Builds the HTTP API from the routers in `routes/`. Each router gets the parts of the control plane that it uses."""
 
-# Most routers are imported on first use, which shortens the server's start.
-# ruff: noqa: PLC0415
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Any
 
 from fastapi import APIRouter, Depends, FastAPI, Request, Response
-from fastapi.responses import PlainTextResponse
 from fastapi.routing import APIRoute
-from pydantic import BaseModel, ConfigDict
-from pydantic.alias_generators import to_pascal
+from starlette.requests import ClientDisconnect
+from starlette.types import Message, Receive, Scope, Send
 
-from skep.api.application import Application
-from skep.api.control_plane_api import ControlPlaneApi, ImageName, Info, who
-from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT, JsonLine, install, json_line, problems
+from skep.api.errors import JsonLine, install, problem_schemas
 from skep.api.file_parser import FileParser
 from skep.api.leadership import Leadership
 from skep.api.limits import BodyLimit
 from skep.api.listeners.web_server import WebServer
-from skep.api.listing import Listing, Texts, only, reference_body, reference_text
+from skep.api.listing import Listing
 from skep.api.revocations import Revocations
-from skep.api.schemas import answer, json_array
-from skep.model.errors import Fault, InvalidError, NotReadyError, UnavailableError
-from skep.model.overview import ProblemView
+from skep.api.routes.clusters import clusters_router, nodes_router
+from skep.api.routes.dry_runs import dry_run_router
+from skep.api.routes.events import events_router
+from skep.api.routes.exec import exec_router
+from skep.api.routes.files import files_router
+from skep.api.routes.health import health_router
+from skep.api.routes.leader import leader_router
+from skep.api.routes.logs import logs_router
+from skep.api.routes.metrics import metrics_router
+from skep.api.routes.objects import changing_router, reading_router
+from skep.api.routes.overview import overview_router
+from skep.api.routes.revocations import revocations_router
+from skep.api.routes.session import session_router
+from skep.api.routes.stacks import deploy_router, services_router, unmanaged_router
+from skep.api.routes.state_manager import reference_status_router, submit_router
+from skep.api.routes.status import images_router, status_router
+from skep.api.routes.volumes import volumes_router
+from skep.controller.control_plane import ControlPlane
+from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Kind
-from skep.model.user_text import decode
-from skep.model.views import ApplyOptions, ChangeView, KeyView
-from skep.specs.short_forms import IMAGE_MAX, NAME_MAX
-from skep.specs.validation import COUNT_MAX
-
-# --- Health
 
 
-def health_router(front: ControlPlaneApi, leadership: Leadership | None, store_failure: Callable[[], str]) -> APIRouter:
-    """GET /healthz and /readyz."""
-    router = APIRouter(tags=["health"], default_response_class=PlainTextResponse)
+def create_api(
+    plane: ControlPlane,
+    web: WebServer | None = None,
+    leadership: Leadership | None = None,
+    revocations: Revocations | None = None,
+    store_failure: Callable[[], str] = str,
+) -> FastAPI:
+    """Build the application. The listener must put the client's identity into the scope's state as `peer`."""
+    app = _Application(
+        title="skep",
+        version=plane.server.info.version,
+        description="Declarative, self-healing Docker Swarms. The page docs/api.md explains it with examples.",
+        openapi_url=None,
+        redirect_slashes=False,  # an empty name must return 404, not redirect to the list
+        default_response_class=JsonLine,
+        dependencies=[Depends(reject_unknown_query)],
+    )
+    app.add_middleware(BodyLimit)
+    install(app)
+    app.include_router(health_router(plane, leadership, store_failure))
+    for prefix, router in _routers(plane, web, leadership, revocations):
+        app.include_router(router, prefix=prefix)
 
-    @router.get("/healthz", operation_id="healthz", responses={**COMMON_ERRORS, 200: {"content": PLAIN_TEXT}})
-    async def healthz() -> str:
-        """Returns 200 while the server is running."""
-        return "ok\n"
+    @app.get("/v1/openapi.json", include_in_schema=False)
+    async def document() -> Response:
+        """Replaces FastAPI's own route, which accepts unknown query parameters."""
+        return JsonLine(app.openapi())
 
-    @router.get("/readyz", operation_id="readyz", responses={**COMMON_ERRORS, 200: {"content": PLAIN_TEXT}})
-    async def readyz() -> str:
-        """Returns 200 if this server is the active controller and can write to its store, otherwise 503."""
-        if leadership and (view := leadership.view()).role != "leader":
-            raise NotReadyError(f"this server is a follower, and {view.leader or 'no server'} leads")
-        if not front.is_ready():
-            raise NotReadyError("this server is not the active controller: it is starting, stopping or was replaced")
-        if failure := store_failure():
-            raise NotReadyError(failure)
-        return "ready\n"
-
-    return router
+    return app
 
 
-# --- Query parameters
+def _routers(
+    plane: ControlPlane, web: WebServer | None, leadership: Leadership | None, revocations: Revocations | None
+) -> Iterator[tuple[str, APIRouter]]:
+    """Each router with its prefix. A request tries them in this order, so the most used come first."""
+    commands, dry_runs, status = plane.commands, plane.dry_runs, plane.status
+    parser, listing = FileParser(), Listing()
+    yield "/status", reference_status_router(plane, is_new_term=leadership is not None)
+    yield "/submit", submit_router(commands, parser)
+    yield "/v1/status", status_router(plane, listing)
+    yield "/v1", files_router(commands, dry_runs, parser)
+    yield "/v1/events", events_router(status)
+    yield "/v1/overview", overview_router(status)
+    yield "/v1/leader", leader_router(plane, leadership)
+    yield "/v1", session_router(plane, web, leadership, revocations)
+    yield "/metrics", metrics_router(plane, leadership)
+    for kind in Kind:
+        yield f"/v1/{kind}s", reading_router(status, plane.volumes, kind, listing)
+    for kind in Kind:
+        yield f"/v1/{kind}s", changing_router(commands, kind)
+        yield f"/v1/{kind}s", dry_run_router(dry_runs, kind)
+    yield "/v1/workloads", logs_router(plane.logs)
+    yield "/v1/workloads", exec_router(plane.exec)
+    yield "/v1/stacks", deploy_router(commands, dry_runs, parser.turn)
+    yield "/v1/stacks", services_router(plane.stacks, status, plane.logs)
+    yield "/v1/unmanaged-stacks", unmanaged_router(plane.stacks)
+    yield "/v1/clusters", clusters_router(plane.clusters, status)
+    yield "/v1/nodes", nodes_router(plane.nodes)
+    yield "/v1/volumes", volumes_router(plane.volumes)
+    yield "/v1/revocations", revocations_router(plane.event_log, revocations)
+    yield "/v1/images", images_router(plane.server)
+
 
 OPEN = frozenset({"/healthz", "/readyz", "/metrics", "/status"})
 """Read-only paths that ignore their query. Load balancers, scrapers and old clients add parameters such as `?_=1`, and
@@ -79,273 +122,32 @@ async def reject_unknown_query(request: Request) -> None:
         raise InvalidError([Fault(words, name or "''") for name in unknown])
 
 
-# --- The state manager's routes, which never change (semantics.md W53)
-
-FILE = "body.json"
-"""The file name of a submitted body in errors. The suffix makes it parse as JSON."""
-
-_SPEC: dict[str, Any] = {
-    "type": "object",
-    "title": "ClusterStateObject",
-    "description": "A workload. The state manager defines Name, Image and Count. See docs/specs.md for more fields.",
-    "required": ["Name", "Image"],
-    "properties": {
-        "Name": {"type": "string", "minLength": 1, "maxLength": NAME_MAX},
-        "Image": {"type": "string", "minLength": 1, "maxLength": IMAGE_MAX},
-        "Count": {"type": "integer", "minimum": 0, "maximum": COUNT_MAX},
-    },
-    "example": {"Name": "nginx", "Image": "nginx:1.9.6", "Count": 5},
-}
-
-_BODY: dict[str, Any] = {"requestBody": {"required": True, "content": {"application/json": {"schema": _SPEC}}}}
-
-
-class StatusBody(BaseModel):
-    """A workload in the state manager's format. CurrentCount is the number of running containers."""
-
-    model_config = ConfigDict(alias_generator=to_pascal, populate_by_name=True, frozen=True, defer_build=True)
-
-    name: str
-    image: str
-    desired_count: int
-    current_count: int
-
-
-def _submit_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
-    router = APIRouter(tags=["reference"])
-
-    @router.post(
-        "",
-        operation_id="submit",
-        response_model=answer(ChangeView),
-        responses={**COMMON_ERRORS, **problems(409, 502), 201: {"model": answer(ChangeView), "description": "Created"}},
-        openapi_extra=_BODY,
-    )
-    async def submit(request: Request, response: Response, resolve: bool = False) -> ChangeView:
-        """Create or update a workload. The Content-Type is ignored, so plain `curl -d` works.
-
-        resolve: resolve the image tag again, even if the spec is unchanged.
-        """
-        files = await reading.read([(FILE, await _text(request))])
-        if files[0].documents > 1:
-            raise InvalidError([Fault("the body contains more than one workload: submit one at a time")])
-        (change,) = await front.apply(files, who(request), ApplyOptions(Kind.WORKLOAD, resolve=resolve))
-        response.status_code = 201 if change.change == "created" else 200
-        return change
-
-    return router
-
-
-def _reference_status_router(front: ControlPlaneApi, *, is_new_term: bool) -> APIRouter:
-    """Requests that have waited for a new leader arrive before its first observations, so they wait for those too."""
-    router, texts = APIRouter(tags=["reference"]), Texts(reference_text)
-
-    @router.get("", operation_id="reference_status", response_model=list[StatusBody], responses=COMMON_ERRORS)
-    async def status() -> Response:
-        """List all workloads as indented JSON, in the state manager's format."""
-        nonlocal is_new_term
-        listed = await front.listed(Kind.WORKLOAD)
-        if is_new_term and min(listed.ages_s, default=0) < 0:
-            listed = await front.listed(Kind.WORKLOAD, fresh=True)
-        if min(listed.ages_s, default=0) < 0 and not front.is_ready():  # this format cannot say "unknown"
-            raise UnavailableError("this server reaches no leader, and has not counted the containers")
-        is_new_term = False
-        return Response(reference_body(await texts.of(listed.views)), media_type="application/json")
-
-    return router
-
-
-async def _text(request: Request) -> str:
-    try:
-        return decode(await request.body())
-    except UnicodeDecodeError as error:
-        raise InvalidError([Fault("the body is not UTF-8 text")]) from error
-
-
-# --- The application and its /v1 routes
-
-
-@dataclass(frozen=True, slots=True)
-class Status:
-    """The server's identity, and a snapshot of all objects and problems."""
-
-    server: Info
-    groups: tuple[KeyView, ...]
-    workloads: tuple[KeyView, ...]
-    stacks: tuple[KeyView, ...]
-    problems: tuple[ProblemView, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class Image:
-    """The name of the built image on the engine."""
-
-    image: str
-
-
-def create_api(
-    front: ControlPlaneApi,
-    web: WebServer | None = None,
-    leadership: Leadership | None = None,
-    revocations: Revocations | None = None,
-    store_failure: Callable[[], str] = str,
-) -> FastAPI:
-    """Build the application. The listener must put the client's identity into the scope's state as `peer`."""
-    app = Application(
-        title="skep",
-        version=front.info().version,
-        description="Declarative, self-healing Docker Swarms. The page docs/api.md explains it with examples.",
-        openapi_url=None,
-        redirect_slashes=False,  # an empty name must return 404, not redirect to the list
-        default_response_class=JsonLine,
-        dependencies=[Depends(reject_unknown_query)],
-    )
-    app.add_middleware(BodyLimit)
-    install(app)
-    routers = _Routers(app, front, web, leadership, revocations)
-    app.include_lazily("", lambda: [health_router(front, leadership, store_failure)])
-    app.include_lazily("/submit", lambda: [_submit_router(front, routers.parser)])
-    app.include_lazily("/status", lambda: [_reference_status_router(front, is_new_term=leadership is not None)])
-    app.include_lazily("/metrics", routers.metrics)
-    app.include_lazily("/v1", routers.others)
-    app.include_lazily("/v1/status", lambda: [_status_router(front, routers.listing)])
-    app.include_lazily("/v1/images", lambda: [_images_router(front)])
-    app.include_lazily("/v1/leader", routers.leader)
-    app.include_lazily("/v1/revocations", routers.revocations)
-    app.include_lazily("/v1/overview", routers.overview)
-    app.include_lazily("/v1/events", routers.events)
-    app.include_lazily("/v1/clusters", routers.clusters)
-    app.include_lazily("/v1/nodes", routers.nodes)
-    app.include_lazily("/v1/volumes", routers.volumes)
-    app.include_lazily("/v1/groups", lambda: routers.of_kind(Kind.GROUP))
-    app.include_lazily("/v1/workloads", routers.workloads)
-    app.include_lazily("/v1/stacks", routers.stacks)
-    app.include_lazily("/v1/unmanaged-stacks", routers.unmanaged_stacks)
-    return app
-
-
-class _Routers:
-    """Imports and builds the routers of each prefix."""
-
-    def __init__(
-        self,
-        app: FastAPI,
-        front: ControlPlaneApi,
-        web: WebServer | None,
-        leadership: Leadership | None,
-        revocations: Revocations | None,
-    ) -> None:
-        self._app, self._front, self._web, self._leadership = app, front, web, leadership
-        self._revocations = revocations
-        self.parser, self.listing = FileParser(), Listing()
-
-    def others(self) -> list[APIRouter]:
-        from skep.api.routes.files import files_router
-        from skep.api.routes.session import session_router
-
-        front = self._front
-        return [
-            files_router(front, self.parser),
-            session_router(self._front, self._web, self._leadership, self._revocations),
-            _document_router(self._app),
-        ]
-
-    def metrics(self) -> list[APIRouter]:
-        from skep.api.routes.metrics import metrics_router
-
-        return [metrics_router(self._front, self._leadership)]
-
-    def leader(self) -> list[APIRouter]:
-        from skep.api.routes.leader import leader_router
-
-        return [leader_router(self._front, self._leadership)]
-
-    def revocations(self) -> list[APIRouter]:
-        from skep.api.routes.revocations import revocations_router
-
-        return [revocations_router(self._front, self._revocations)]
-
-    def overview(self) -> list[APIRouter]:
-        from skep.api.routes.overview import overview_router
-
-        return [overview_router(self._front)]
-
-    def events(self) -> list[APIRouter]:
-        from skep.api.routes.events import events_router
-
-        return [events_router(self._front)]
-
-    def clusters(self) -> list[APIRouter]:
-        from skep.api.routes.clusters import clusters_router
-
-        return [clusters_router(self._front)]
-
-    def nodes(self) -> list[APIRouter]:
-        from skep.api.routes.clusters import nodes_router
-
-        return [nodes_router(self._front)]
-
-    def volumes(self) -> list[APIRouter]:
-        from skep.api.routes.volumes import volumes_router
-
-        return [volumes_router(self._front)]
-
-    def unmanaged_stacks(self) -> list[APIRouter]:
-        from skep.api.routes.stacks import unmanaged_router
-
-        return [unmanaged_router(self._front)]
-
-    def of_kind(self, kind: Kind) -> list[APIRouter]:
-        from skep.api.routes.dry_runs import dry_run_router
-        from skep.api.routes.objects import changing_router, reading_router
-
-        front = self._front
-        return [reading_router(front, kind, self.listing), changing_router(front, kind), dry_run_router(front, kind)]
-
-    def workloads(self) -> list[APIRouter]:
-        from skep.api.routes.exec import exec_router
-        from skep.api.routes.logs import logs_router
-
-        return [*self.of_kind(Kind.WORKLOAD), logs_router(self._front), exec_router(self._front)]
-
-    def stacks(self) -> list[APIRouter]:
-        from skep.api.routes.stacks import deploy_router, services_router
-
-        return [*self.of_kind(Kind.STACK), deploy_router(self._front, self.parser.turn), services_router(self._front)]
-
-
-def _document_router(app: FastAPI) -> APIRouter:
-    """Replaces FastAPI's own OpenAPI route, which accepts unknown query parameters."""
-    router = APIRouter()
-
-    @router.get("/openapi.json", include_in_schema=False)
-    async def document() -> Response:
-        return JsonLine(app.openapi())
-
-    return router
-
-
-def _status_router(front: ControlPlaneApi, listing: Listing) -> APIRouter:
-    router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
-
-    @router.get("", response_model=answer(Status), operation_id="status")
-    async def status(fresh: bool = False) -> Response:
-        listed = await front.listed(None, fresh)
-        groups, workloads, stacks = [await listing.parts(kind, only(kind, listed)) for kind in Kind]
-        server = answer(Info).model_validate(front.info()).model_dump_json(by_alias=True).encode()
-        last = b',"problems":%b}' % await json_array(await front.problems())
-        return json_line(
-            b'{"server":', server, b',"groups":', *groups, b',"workloads":', *workloads, b',"stacks":', *stacks, last
-        )
-
-    return router
-
-
-def _images_router(front: ControlPlaneApi) -> APIRouter:
-    router = APIRouter(tags=["status"], responses=COMMON_ERRORS | problems(404, 409, 502))
-
-    @router.post("/{which}", response_model=answer(Image), operation_id="build_image")
-    async def build_image(which: ImageName) -> Image:
-        return Image(await front.build_image(which))
-
-    return router
+class _Application(FastAPI):
+    """Answers HEAD wherever it answers GET."""
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope.get("method") == "HEAD":
+            await self._head(scope, receive, send)
+        else:
+            await super().__call__(scope, receive, send)
+
+    async def _head(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Run the GET route until its headers are sent. A stream would never end by itself."""
+
+        async def send_headers(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                await send(message)
+                await send({"type": "http.response.body"})
+            elif message.get("more_body"):
+                raise ClientDisconnect
+
+        with suppress(ClientDisconnect):
+            await super().__call__({**scope, "method": "GET"}, receive, send_headers)
+
+    def openapi(self) -> dict[str, Any]:
+        """The document, with sorted paths and the schemas of errors."""
+        if self.openapi_schema is None:
+            document = super().openapi()
+            document["paths"] = dict(sorted(document["paths"].items()))
+            document["components"]["schemas"] |= problem_schemas()
+        return super().openapi()

@@ -10,6 +10,7 @@ from fastapi.routing import APIRoute
 from pydantic import BeforeValidator, Field
 
 from skep.api.schemas import Body
+from skep.model.errors import Fault, InvalidError
 from skep.specs.validation import COUNT_MAX
 
 FILES_MAX = 1_000
@@ -255,3 +256,9 @@ def _is_json(content_type: str) -> bool:
     message["content-type"] = content_type
     kind, _, name = message.get_content_type().partition("/")
     return kind == "application" and (name == "json" or name.endswith("+json"))
+
+
+def check_orphan(orphan: bool, *, cascade: bool, dissolve: bool) -> None:
+    """A deletion with `orphan` only frees its objects (semantics.md W23), so it can take nothing else with it."""
+    if orphan and (cascade or dissolve):
+        raise InvalidError([Fault(f"cannot be combined with {'cascade' if cascade else 'dissolve'}", "orphan")])

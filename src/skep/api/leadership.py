@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from skep.api.control_plane_api import ControlPlaneApi
+from skep.controller.control_plane import ControlPlane
 from skep.model.leadership import LeaderView
 
 
@@ -11,7 +11,7 @@ class Leadership(Protocol):
 
     def view(self) -> LeaderView: ...
 
-    def front(self) -> ControlPlaneApi:
+    def plane(self) -> ControlPlane:
         """This server's control plane. It is a new object in each term, and `is_ready` while it acts.
 
         At other times it serves reads from the local copy of the store, and its writes raise StaleTermError. A former

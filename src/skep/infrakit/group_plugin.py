@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from skep.controller.clusters.machine_identity import GROUP_TAG, fingerprint, made_of
 from skep.controller.control_plane import ControlPlane
-from skep.controller.workloads.swarm.group_readiness import KeyState
+from skep.controller.loop.observations import KeyState
 from skep.infrakit.codec import allocation_to_wire
 from skep.infrakit.group_size import check_size
 from skep.model.errors import (
@@ -27,6 +27,7 @@ from skep.model.machine import CommittedGroup, GroupDescription, InstanceDescrip
 from skep.model.plan import REMOVALS
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Updating
 from skep.model.state import EVERYTHING, Life, Phase
+from skep.model.views import Caller
 from skep.planner.data_holds import explain_hold
 from skep.ports import Clock, DrainRequest, Plugins
 from skep.specs.go_json import GoDecodeError, fields, object_of, string, text, texts, unsigned
@@ -258,8 +259,9 @@ ASKER = "InfraKit's group interface"
 class CommittedGroups:
     """Implements ports.GroupPlugin."""
 
-    def __init__(self, core: ControlPlane, plugins: Plugins, clock: Clock) -> None:
-        self._core, self._plugins, self._clock = core, plugins, clock
+    def __init__(self, plane: ControlPlane, plugins: Plugins, clock: Clock) -> None:
+        self._commands, self._status, self._catalog = plane.commands, plane.status, plane.catalog
+        self._observations, self._plugins, self._clock = plane.observations, plugins, clock
 
     async def commit(self, group: CommittedGroup, *, pretend: bool, who: str = "") -> str:
         """Validates in InfraKit's order. Does not wait for an earlier rollout (infrakit-compat.md 1.3, 3.2)."""
@@ -267,7 +269,7 @@ class CommittedGroups:
         await self._validate(asked)
         spec = group_spec(asked)
         text = commit_text(*await self._compared(spec))
-        await self._core.take(spec, who or ASKER, pretend=pretend)
+        await self._commands.commit(spec, Caller(who or ASKER), pretend=pretend)
         return text
 
     async def _validate(self, asked: GroupRequest) -> None:
@@ -290,7 +292,7 @@ class CommittedGroups:
 
     async def _compared(self, spec: GroupSpec) -> tuple[Committed | None, Committed, Sequence[Live]]:
         """The group before and after the commit, and a fresh list of its machines."""
-        document = await self._core.document(spec.key)
+        document = await self._catalog.get(spec.key)
         before = None if document is None or document.removed else _group_of(document)
         wanted = fingerprint(spec)
         first = spec if document is None or before is None else first_spec(document)
@@ -303,21 +305,21 @@ class CommittedGroups:
 
     async def free(self, group: str, who: str = "") -> None:
         key = (await self._required(group)).key
-        await self._core.free(key, who or ASKER)
+        await self._commands.free(key, Caller(who or ASKER))
 
     async def describe(self, group: str) -> GroupDescription:
         """A fresh list of the machines. Converged comes from a status at most one second old, and is false if that
         status has different machines (infrakit-compat.md 3.10: G10)."""
         document = await self._required(group)
-        view = await self._core.summary(document.key)
+        view = await self._status.summary(document.key)
         listed = await self._machines(_group_of(document))
         known = {member.id for member in view.members}
         converged = view.converged and known == {d.id for d in listed}
-        error = "" if converged else _last_error(await self._core.standing(document.key))
+        error = "" if converged else _last_error(await self._observations.standing(document.key))
         return GroupDescription(tuple(listed), converged, error)
 
     async def inspect(self) -> Sequence[CommittedGroup]:
-        return [committed(_group_of(document)) for document in await self._core.documents(Kind.GROUP)]
+        return [committed(_group_of(document)) for document in await self._catalog.list(Kind.GROUP)]
 
     async def size(self, group: str) -> int:
         document = await self._required(group)
@@ -326,7 +328,7 @@ class CommittedGroups:
     async def set_size(self, group: str, size: int, who: str = "") -> None:
         document = await self._required(group)
         check_size(_group_of(document).allocation, size)
-        await self._core.scale(document.key, size, who or ASKER)
+        await self._commands.scale(document.key, size, Caller(who or ASKER))
 
     async def destroy_instances(self, group: str, instances: Sequence[str], who: str = "") -> None:
         """The group is not reconciled meanwhile, so it replaces none of the machines and removes no others.
@@ -334,8 +336,8 @@ class CommittedGroups:
         The size is lowered last. After a crash, the group therefore replaces the machines that are gone.
         """
         key = (await self._required(group)).key
-        await self._core.summary(key)  # refreshes the observation
-        async with self._core.hold(key):
+        await self._status.summary(key)  # refreshes the observation
+        async with self._observations.reconciler(Kind.GROUP).hold(key):
             spec = _group_of(await self._required(group))
             check_size(spec.allocation, 0)
             listed = {machine.id: machine for machine in await self._machines(spec)}
@@ -351,7 +353,7 @@ class CommittedGroups:
                 await self._shrink(spec, destroyed, who)
 
     async def _refuse_data(self, key: Key, instances: Sequence[str]) -> None:
-        seen = (await self._core.standing(key)).seen
+        seen = (await self._observations.standing(key)).seen
         if seen is None:
             raise UnavailableError(f"Group '{key.name}' has not been observed yet; nothing was destroyed")
         if holders := [member for member in seen.observed.members if member.id in instances and member.volumes]:
@@ -382,15 +384,15 @@ class CommittedGroups:
 
     async def destroy(self, group: str, who: str = "") -> None:
         document = await self._required(group)
-        [change, *_] = await self._core.remove(document.key, who or ASKER, cascade=False, again=True)
+        [change, *_] = await self._commands.delete(document.key, Caller(who or ASKER), again=True)
         waiting = _DestroyWatch(group, change.generation, self._clock.monotonic_s())
         while await self._is_there(document):
-            waiting.look(await self._core.standing(document.key), self._clock.monotonic_s())
+            waiting.look(await self._observations.standing(document.key), self._clock.monotonic_s())
             await self._clock.sleep(DESTROY_POLL_S)
 
     async def _is_there(self, before: SpecDocument) -> bool:
         """Raises ConflictError if the group was committed again before its last old machine was destroyed."""
-        now = await self._core.document(before.key)
+        now = await self._catalog.get(before.key)
         if now is None or (now.uid != before.uid and before.uid not in now.lives):
             return False
         if not now.removed:
@@ -398,7 +400,7 @@ class CommittedGroups:
         return True
 
     async def _required(self, group: str) -> SpecDocument:
-        document = await self._core.document(Key(Kind.GROUP, group))
+        document = await self._catalog.get(Key(Kind.GROUP, group))
         if document is None:
             raise NotFoundError(f"Group '{group}' is not being watched")
         return document

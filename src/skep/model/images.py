@@ -1,6 +1,7 @@
 """Image references: their normal form, and the alias under which machines hold images copied from skep's host."""
 
 import re
+from typing import Literal
 
 HUB = "docker.io"
 
@@ -65,3 +66,6 @@ def unaliased(image: str) -> str:
         return image
     host, _, path = image.removeprefix(ALIAS_PREFIX).partition("/")
     return path if host == HUB else f"{host.replace(_PORT, ':')}/{path}"
+
+
+ImageName = Literal["node", "example"]

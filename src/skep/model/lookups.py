@@ -2,8 +2,12 @@
 
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import TYPE_CHECKING
 
 from skep.model.errors import SkepError
+
+if TYPE_CHECKING:
+    pass
 
 
 class LookupFailure(StrEnum):
@@ -41,3 +45,10 @@ class Unresolved:
     def needs_registry(self) -> bool:
         """Whether only the registry can name the newest build. A pulled copy may be older than the running one."""
         return self.was_provided and not self.is_built
+
+
+def resolve_fault(unresolved: Unresolved | None) -> str:
+    """The reason why `--resolve` cannot be followed, or ""."""
+    if unresolved is None or not unresolved.needs_registry:
+        return ""
+    return f"{unresolved.message}. Try again later, name the image by its digest, or leave out --resolve"

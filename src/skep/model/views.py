@@ -414,27 +414,48 @@ class DryRun:
 
 
 @dataclass(frozen=True, slots=True)
+class Caller:
+    """The sender of a command.
+
+    who: the client, as a socket's user or a certificate's name.
+    why: the client's optional reason, stored with the revision and shown in events.
+    if_generation: the generation that the command's single object must have; 0 if it must not exist.
+    """
+
+    who: str
+    why: str = ""
+    if_generation: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class ApplyOptions:
     """Options of an apply request.
 
     kind: the only kind that the files may contain.
     adopt: take over existing members that lack skep's labels (W20, W21).
     resolve: resolve image tags again (W40).
-    why: the reason to store with each revision.
-    if_generation: the generation that the files' single object must have; 0 if it must not exist.
     """
 
     kind: Kind | None = None
     adopt: bool = False
     resolve: bool = False
-    why: str = ""
-    if_generation: int | None = None
     logins: Mapping[str, Mapping[str, str]] = field(default_factory=dict, repr=False, compare=False)
     """The client's registry logins, by stack and image. They are kept in memory only."""
     if_generations: Mapping[str, int] = field(default_factory=dict, hash=False)
-    """Like `if_generation`, by key, for files with several objects."""
+    """Like `Caller.if_generation`, by key, for files with several objects."""
     cached_images: bool = False
     """A stack's plan may reuse the registry responses of recent plans."""
 
 
 PLAIN = ApplyOptions()
+
+
+@dataclass(frozen=True, slots=True)
+class Info:
+    """The server's identity. `engine` is the endpoint of the local Docker Engine, or empty if there is none."""
+
+    controller: str
+    version: str
+    engine: str
+    state_dir: str
+    pid: int

@@ -7,22 +7,22 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Literal
 
 from skep import __version__
-from skep.api.control_plane_api import Info
-from skep.controller.clusters.event_watch import Wakeups
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
-from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.control_plane import ControlPlane, Dependencies, Options, Server
+from skep.controller.loop.wakeups import Wakeups
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import NodeImages, build_example_image
 from skep.docker.registry_auth import Logins
 from skep.docker.routes import Access, check_for_machines, check_permission, docker_folder, find_engine, host_tls
 from skep.infrakit.remote_plugins import PluginFolder
-from skep.model.errors import NotFoundError, RefusedError, StaleTermError
-from skep.model.leadership import Host, LeaderView
+from skep.model.errors import NotFoundError, RefusedError
+from skep.model.images import ImageName
+from skep.model.leadership import Host
 from skep.model.state import Limits
+from skep.model.views import Info
 from skep.plugins import builtin
 from skep.plugins.docker.instances import DockerInstances
 from skep.plugins.flavors.combo import ComboFlavor
@@ -117,44 +117,7 @@ class StoreAccess:
     fence: Fence = no_fence
 
 
-class Daemon(ControlPlane):
-    """The control plane, plus the API calls that concern this host."""
-
-    def __init__(
-        self, world: Dependencies, options: Options, settings: Settings, host: HostEngine, images: NodeImages | None
-    ) -> None:
-        """`images` is None if this host has no engine."""
-        super().__init__(world, options)
-        self._settings, self._host, self._images = settings, host, images
-
-    def info(self) -> Info:
-        settings = self._settings
-        return Info(settings.controller, __version__, self._host.endpoint, str(settings.state_dir), os.getpid())
-
-    def is_ready(self) -> bool:
-        try:
-            self._world.fence()
-        except StaleTermError:
-            return False
-        return super().is_ready()
-
-    def leader_view(self) -> LeaderView:
-        name = self._settings.server_name
-        return LeaderView(name, "leader", name, "", self._require_records().term, str(self._settings.store))
-
-    async def announce(self, key: str, reason: str, message: str) -> None:
-        self._event_log.report(key, reason, message)
-        await self._event_log.flush()
-
-    async def build_image(self, which: Literal["node", "example"]) -> str:
-        if self._images is None:
-            raise NotFoundError(str(self._host.error))
-        if which == "example":
-            return await build_example_image(self._world.engines.engine(self._host.endpoint))
-        return await self._images.ensure(self._settings.node_image)
-
-
-def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access: StoreAccess) -> Daemon:
+def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access: StoreAccess) -> ControlPlane:
     """Does no I/O. `stack` closes the connections."""
     keys = MachineKeys(access.store, access.secrets.ssh_seed())
     ssh = Ssh(fence=access.fence, keys=keys)
@@ -190,8 +153,23 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
         shared_volumes=frozenset(settings.shared_volumes),
         logins=SshLogins(ssh, keys),
         fence=access.fence,
+        server=_server(settings, host, engines, images),
     )
-    return Daemon(world, _options(settings, access.host), settings, host, images)
+    return ControlPlane(world, _options(settings, access.host))
+
+
+def _server(settings: Settings, host: HostEngine, engines: DockerEngines, images: NodeImages | None) -> Server:
+    """`images` is None if this host has no engine."""
+
+    async def build_image(which: ImageName) -> str:
+        if images is None:
+            raise NotFoundError(str(host.error))
+        if which == "example":
+            return await build_example_image(engines.engine(host.endpoint))
+        return await images.ensure(settings.node_image)
+
+    info = Info(settings.controller, __version__, host.endpoint, str(settings.state_dir), os.getpid())
+    return Server(info, settings.server_name, str(settings.store), build_image)
 
 
 def _external_plugins(built_in: Sequence[str], fence: Fence) -> PluginFolder:

@@ -148,18 +148,18 @@ async def _serve_alone(
         await store.delete(SERVERS_PATH)
     host = await check_host(settings)
     secrets = await StoredSecrets.of(store, settings.state_dir / KEY_FILE)
-    daemon = assemble(settings, stack, host, StoreAccess(store, secrets, await _host_among_homes(settings, store)))
+    plane = assemble(settings, stack, host, StoreAccess(store, secrets, await _host_among_homes(settings, store)))
     log.info("serving", version=__version__, controller=settings.controller, socket=str(settings.socket))
     async with asyncio.TaskGroup() as group:
-        core = group.create_task(daemon.run(f"{settings.controller} {os.getpid()}"), name="core")
-        await daemon.ready.wait()
+        core = group.create_task(plane.run(f"{settings.controller} {os.getpid()}"), name="core")
+        await plane.ready.wait()
         beside = [
             group.create_task(collect_while_busy(), name="garbage"),
             group.create_task(_watch_store(store, stop), name="state directory"),
         ]
         web, revocations = _web_server(settings), Revocations(store)
         api = RevocationGuard(
-            create_api(daemon, web, revocations=revocations, store_failure=lambda: store.write_failure), revocations
+            create_api(plane, web, revocations=revocations, store_failure=lambda: store.write_failure), revocations
         )
         await _serve_api(settings, api, web, certificates, stop)
         for task in (core, *beside):

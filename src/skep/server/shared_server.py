@@ -11,13 +11,14 @@ from typing import Never
 
 from skep.api.listeners.server import shown_address
 from skep.api.revocations import Revocations
+from skep.controller.control_plane import ControlPlane
 from skep.controller.leadership.election import POLL_S, Election
 from skep.controller.leadership.term import Term, TermStore
 from skep.controller.repository.records import RESTORED_PATH
 from skep.model.errors import RefusedError, SkepError, UnavailableError
 from skep.model.leadership import Candidate, Host, LeaderView
 from skep.ports import SharedStore, Store
-from skep.server.assembly import Daemon, HostEngine, StoreAccess, assemble, check_host
+from skep.server.assembly import HostEngine, StoreAccess, assemble, check_host
 from skep.server.stores import open_shared
 from skep.settings import Settings
 from skep.settings.store import with_port
@@ -39,7 +40,7 @@ class SharedServer:
         self._host = Host(host_id(settings.state_dir), me.name)
         self._election = Election(store, self._clock, me, settings.lease_s)
         self._connections = AsyncExitStack()
-        self._front = self._assemble(self._connections, self._no_term(), _unknown_secrets())
+        self._plane = self._assemble(self._connections, self._no_term(), _unknown_secrets())
         self._has_led, self._last_leader = False, ""
         self.revocations = Revocations(store)
 
@@ -81,8 +82,8 @@ class SharedServer:
             store_error=election.error,
         )
 
-    def front(self) -> Daemon:
-        return self._front
+    def plane(self) -> ControlPlane:
+        return self._plane
 
     def holder_address(self) -> str:
         holder = self._election.lease.holder
@@ -115,21 +116,21 @@ class SharedServer:
             await store.put(PEERS_DOCUMENT, secrets.token_bytes(KEY_BYTES), version=0)
         keyed = await StoredSecrets.of(store, self._settings.state_dir / KEY_FILE)
         connections = AsyncExitStack()
-        daemon = self._assemble(connections, term, keyed)
-        await self._switch(daemon, connections, has_led=True)
-        announcing = asyncio.create_task(self._announce(daemon, term))
+        plane = self._assemble(connections, term, keyed)
+        await self._switch(plane, connections, has_led=True)
+        announcing = asyncio.create_task(self._announce(plane, term))
         try:
-            await daemon.run(self._host.name)
+            await plane.run(self._host.name)
         finally:
             announcing.cancel()
 
-    async def _announce(self, daemon: Daemon, term: Term) -> None:
+    async def _announce(self, plane: ControlPlane, term: Term) -> None:
         """Events continue the stored numbering, so this one waits until the control plane has loaded them."""
         name = self._host.name
         before, self._last_leader = self._last_leader, name
-        await daemon.ready.wait()
+        await plane.ready.wait()
         after = " again" if before == name else f" instead of {before}" if before else ""
-        await daemon.announce(f"server/{name}", "LeaderChanged", f"{name} leads{after}, in term {term.number}")
+        await plane.event_log.announce(f"server/{name}", "LeaderChanged", f"{name} leads{after}, in term {term.number}")
 
     async def _follow(self) -> Never:
         """Rebuilds a follower's control plane whenever a leader comes or goes, so that it starts from current data."""
@@ -155,12 +156,12 @@ class SharedServer:
 
     async def _stand_by(self, key: bytes | None) -> None:
         connections = AsyncExitStack()
-        daemon = self._assemble(connections, self._no_term(), StoredSecrets(key) if key else _unknown_secrets())
-        await daemon.stand_by()
+        plane = self._assemble(connections, self._no_term(), StoredSecrets(key) if key else _unknown_secrets())
+        await plane.stand_by()
         if self._is_follower():
-            await self._switch(daemon, connections, has_led=False)
+            await self._switch(plane, connections, has_led=False)
 
-    def _assemble(self, connections: AsyncExitStack, term: Term, keyed: StoredSecrets) -> Daemon:
+    def _assemble(self, connections: AsyncExitStack, term: Term, keyed: StoredSecrets) -> ControlPlane:
         access = StoreAccess(TermStore(self._store, term), keyed, self._host, term.check)
         return assemble(self._settings, connections, self._engine, access)
 
@@ -169,11 +170,11 @@ class SharedServer:
         term.end("it is a follower")
         return term
 
-    async def _switch(self, daemon: Daemon, connections: AsyncExitStack, *, has_led: bool) -> None:
+    async def _switch(self, plane: ControlPlane, connections: AsyncExitStack, *, has_led: bool) -> None:
         before, self._connections = self._connections, connections
         if self._has_led:
             gc.unfreeze()  # the former term's objects have cycles, and would otherwise stay frozen for an hour
-        self._front, self._has_led = daemon, has_led
+        self._plane, self._has_led = plane, has_led
         await asyncio.shield(before.aclose())
 
     async def _close(self) -> None:

@@ -43,7 +43,7 @@ async def b(a: Server, tmp_path: Path) -> AsyncIterator[Server]:
     """A follower. Its own front has seen no container of `web` run."""
     async with serving("b", tmp_path) as server:
         server.follow(a)
-        server.plane.shown[Key.parse(WORKLOAD.key)] = replace(WORKLOAD, current=0)
+        server.front.shown[Key.parse(WORKLOAD.key)] = replace(WORKLOAD, current=0)
         yield server
 
 
@@ -90,7 +90,7 @@ def test_a_single_server_leads_and_needs_no_hand_over(server: Running) -> None:
 
 
 async def test_a_follower_gives_the_leaders_responses(a: Server, b: Server) -> None:
-    await a.plane.tell(Event(1, 0.0, "workload/web", "Missing", "ü"))
+    await a.front.tell(Event(1, 0.0, "workload/web", "Missing", "ü"))
     for method, path, body in (
         ("GET", "/v1/status?fresh=true", None),
         ("HEAD", WEB, None),
@@ -111,7 +111,7 @@ async def test_a_follower_gives_the_leaders_responses(a: Server, b: Server) -> N
 async def test_a_change_is_made_by_the_leader_in_the_clients_name(a: Server, b: Server) -> None:
     await a.ask("POST", SCALE, {"count": 6})
     assert (await b.ask("POST", SCALE, {"count": 7, "why": "läuft"})).json()["generation"] == 5
-    assert (a.plane.asked_by[1], a.plane.reasons[1], b.plane.asked_by) == (a.plane.asked_by[0], "läuft", [])
+    assert (a.front.asked_by[1], a.front.reasons[1], b.front.asked_by) == (a.front.asked_by[0], "läuft", [])
 
 
 async def test_routes_about_the_server_stay_local(a: Server, b: Server) -> None:
@@ -140,7 +140,7 @@ async def test_a_follower_that_lost_the_store_alone_still_forwards(a: Server, b:
 
 
 async def test_terminals_and_changes_outlast_a_followers_loss_of_the_store(a: Server, b: Server) -> None:
-    opened, (calls, release) = await terminal(b), hold(a.plane, "scale")
+    opened, (calls, release) = await terminal(b), hold(a.front, "scale")
     change = asyncio.create_task(b.ask("POST", SCALE, {"count": 7}))
     await seen(lambda: calls)
     for step in (b.lose_store, lambda: vars(b).update(leader="a", store_error="", store_age_s=0.0)):
@@ -161,18 +161,18 @@ async def test_the_body_limit_applies_before_forwarding(a: Server, b: Server) ->
 
 
 async def test_an_event_stream_resumes_and_follows_through_a_follower(a: Server, b: Server) -> None:
-    await a.plane.tell(Event(1, 0.0, "workload/web", "Missing", ""))
+    await a.front.tell(Event(1, 0.0, "workload/web", "Missing", ""))
     async with b.client.get("/v1/events/stream", headers={"Last-Event-ID": "1"}) as stream:
-        await a.plane.tell(Event(2, 0.0, "workload/web", "Missing", ""))
+        await a.front.tell(Event(2, 0.0, "workload/web", "Missing", ""))
         assert b"id: 1" not in await stream.content.readuntil(b"id: 2\n")
 
 
 async def test_a_log_is_closed_at_the_leader_when_its_client_leaves(a: Server, b: Server) -> None:
-    a.plane.containers.add("web.1").write("first line")
+    a.front.containers.add("web.1").write("first line")
     async with b.client.get(f"{WEB}/logs?follow=true") as stream:
         await stream.content.readuntil(b"first line")
-        await seen(lambda: a.plane.containers.open)
-    await seen(lambda: not a.plane.containers.open)
+        await seen(lambda: a.front.containers.open)
+    await seen(lambda: not a.front.containers.open)
 
 
 async def test_a_terminal_works_through_a_follower(a: Server, b: Server) -> None:
@@ -182,7 +182,7 @@ async def test_a_terminal_works_through_a_follower(a: Server, b: Server) -> None
     await opened.send_json({"type": "eof"})
     received = [message.data async for message in opened]
     assert received == [b"\x01\0\xff", b"\x02done\n", '{"type":"exit","code":3,"error":""}']
-    assert (opened.close_code, a.plane.processes[0].size, a.plane.asked_by[0][:3]) == (1000, (40, 120), "uid")
+    assert (opened.close_code, a.front.processes[0].size, a.front.asked_by[0][:3]) == (1000, (40, 120), "uid")
 
 
 async def test_a_terminal_that_is_not_read_is_slowed_until_it_closes(a: Server, b: Server) -> None:
@@ -191,7 +191,7 @@ async def test_a_terminal_that_is_not_read_is_slowed_until_it_closes(a: Server, 
         for _ in range(2048):  # 128 MiB
             await asyncio.wait_for(opened.send_bytes(bytes(65536)), 0.3)
     opened.get_extra_info("socket").shutdown(socket.SHUT_RDWR)
-    await seen(lambda: a.plane.processes[0].ended == "the client disconnected")
+    await seen(lambda: a.front.processes[0].ended == "the client disconnected")
 
 
 # --- A hand-over
@@ -200,7 +200,7 @@ async def test_a_terminal_that_is_not_read_is_slowed_until_it_closes(a: Server, 
 @pytest.mark.parametrize("through", ["the leader", "a follower of a frozen leader"])
 async def test_streams_polls_and_terminals_end_with_the_term(a: Server, b: Server, through: str) -> None:
     server = a if through == "the leader" else b
-    a.plane.containers.add("web.1")
+    a.front.containers.add("web.1")
     paths = ("/v1/events/stream", "/v1/overview/stream", f"{WEB}/logs?follow=true")
     streams = [await server.client.get(path) for path in paths]
     opened = await terminal(server)
@@ -214,7 +214,7 @@ async def test_streams_polls_and_terminals_end_with_the_term(a: Server, b: Serve
 
 async def test_a_new_front_gets_new_routes(a: Server) -> None:
     assert (await a.ask("GET", WEB)).status == 200
-    a.plane = FrontDouble()
+    a.front = FrontDouble()
     assert (await a.ask("GET", WEB)).status == 404
 
 
@@ -227,7 +227,7 @@ async def test_requests_wait_for_the_next_leader(a: Server, b: Server) -> None:
     await seen(lambda: b.forwarded.count(SCALE) > 1)  # b is still starting
     b.follow(b)
     assert [(one.status, one.headers["skep-leader"]) for one in await waiting] == [(200, "b")] * 3
-    assert (len(b.plane.asked_by), a.plane.asked_by) == (2, [])
+    assert (len(b.front.asked_by), a.front.asked_by) == (2, [])
 
 
 async def test_a_change_that_a_frozen_leader_never_got_goes_to_the_next(
@@ -237,17 +237,17 @@ async def test_a_change_that_a_frozen_leader_never_got_goes_to_the_next(
     change = asyncio.create_task(b.ask("POST", SCALE, {"count": 7}))
     with (await asyncio.get_running_loop().sock_accept(frozen))[0]:
         b.follow(a)
-        assert ((await change).status, len(a.plane.asked_by)) == (200, 1)
+        assert ((await change).status, len(a.front.asked_by)) == (200, 1)
 
 
 async def test_after_a_freeze_a_read_is_sent_again_and_a_change_is_not(a: Server, b: Server) -> None:
-    calls, release = hold(a.plane, "view")
+    calls, release = hold(a.front, "view")
     waiting = asyncio.gather(b.ask("GET", WEB), b.ask("POST", SCALE, {"count": 7}))
     await seen(lambda: len(calls) == 2)
     b.follow(b)
     read, change = await waiting
     release.set()
-    assert (read.json()["current"], change.status, b.plane.asked_by) == (0, 503, [])
+    assert (read.json()["current"], change.status, b.front.asked_by) == (0, 503, [])
     assert "the outcome is unknown" in change.json()["error"]
 
 
@@ -299,7 +299,7 @@ async def test_take_responds_when_the_server_leads(a: Server, b: Server) -> None
     b.follow(b)
     assert (await taking).json()["role"] == "leader"
     await b.ask("POST", "/v1/leader/take")
-    assert [(event.key, event.reason) for event in b.plane.log] == [("server/b", "LeadTaken")]
+    assert [(event.key, event.reason) for event in b.front.log] == [("server/b", "LeadTaken")]
     a.lose_store()
     assert (await a.ask("POST", "/v1/leader/take")).json()["error"] == "no member responds"
 
@@ -349,7 +349,7 @@ async def test_arrived_requests_end_when_the_leader_falls_silent(
 
     monkeypatch.setattr(gateway, "probe", probe)
     monkeypatch.setattr(gateway, "GRACE_S", 0)
-    calls, release = hold(a.plane, "view")
+    calls, release = hold(a.front, "view")
     async with serving("c", tmp_path, replace(PATIENT, probe_s=0.05)) as c:
         c.follow(a)
         asked = asyncio.gather(c.ask("GET", WEB), c.ask("POST", SCALE, {"count": 7}))
@@ -371,10 +371,10 @@ async def test_a_starting_leader_is_waited_for_while_it_renews(
     a: Server, b: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(leader_routes, "PROBE_S", DEADLINE_S)
-    a.plane.ready = False
+    a.front.ready = False
     change = asyncio.create_task(b.ask("POST", SCALE, {"count": 7}))
     await renewing(b, asyncio.create_task(seen(lambda: len(a.forwarded) > 4 or change.done())))
-    a.plane.ready = True
+    a.front.ready = True
     assert ((await change).status, (await b.ask("GET", "/v1/leader")).json()["leaderError"]) == (200, "")
 
 
@@ -411,7 +411,7 @@ async def test_without_a_store_changes_and_terminals_fail_at_once(a: Server, b: 
         async with server.client.ws_connect(EXEC) as opened:
             await opened.send_json({"type": "start"})
             assert [json.loads(message.data)["reason"] async for message in opened] == ["Unavailable"]
-    assert a.plane.asked_by == []
+    assert a.front.asked_by == []
 
 
 async def test_a_full_store_counts_as_lost_and_its_data_ages(a: Server, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -425,13 +425,13 @@ async def test_a_full_store_counts_as_lost_and_its_data_ages(a: Server, monkeypa
 
 async def test_the_state_managers_status_reports_no_counts_that_nobody_took(tmp_path: Path) -> None:
     async with serving("c", tmp_path, replace(PATIENT, read_s=0)) as c:
-        c.plane.script.extend([(replace(WORKLOAD, current=0, observed_age_s=-1),)] * 2)
+        c.front.script.extend([(replace(WORKLOAD, current=0, observed_age_s=-1),)] * 2)
         answer = await c.ask("GET", "/status")
         assert answer.json()["error"] == "this server reaches no leader, and has not counted the containers"
 
 
 async def test_the_first_status_of_a_term_waits_for_observations(a: Server) -> None:
-    a.plane.script.extend([(replace(WORKLOAD, current=0, observed_age_s=-1),), (WORKLOAD,)])
+    a.front.script.extend([(replace(WORKLOAD, current=0, observed_age_s=-1),), (WORKLOAD,)])
     assert (await a.ask("GET", "/status")).json()[0]["CurrentCount"] == 2
 
 

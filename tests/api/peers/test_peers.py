@@ -101,4 +101,4 @@ async def test_a_client_cannot_forge_its_identity_or_role(a: Server, tmp_path: P
     await listening
     await a.ask("POST", PAUSE, headers=ADMIN)
     assert a.forwarded == [SPEC, SPEC, PAUSE]
-    assert (a.plane.asked_by[0], a.plane.asked_by[1][:3]) == ("Zoë 100%", "uid")
+    assert (a.front.asked_by[0], a.front.asked_by[1][:3]) == ("Zoë 100%", "uid")

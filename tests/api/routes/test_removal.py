@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +12,6 @@ from tests.api.running import DEADLINE_S, Running, running
 from tests.api.whole import WholeFront
 
 WEB = {"name": "web.json", "text": '{"Name": "web", "Image": "web:1", "Count": 2, "Cluster": "farm"}'}
-BOTH = {"name": "both.yaml", "text": "{Name: web, Image: web:1, Count: 5}\n---\n{Name: lost, Image: web:1, Count: 5}"}
 
 
 @pytest.fixture
@@ -59,18 +57,10 @@ def test_a_key_is_forgotten_as_by_free(server: Running, front: FrontDouble, plur
     assert server.request("DELETE", f"{path}?orphan=true")[0] == 404
 
 
-def test_what_files_name_is_forgotten_and_what_is_not_there_left_out(server: Running, front: FrontDouble) -> None:
-    status, changes = server.request("POST", "/v1/delete", {"files": [BOTH], "orphan": True, "why": "x"})
+def test_the_objects_in_files_are_freed(server: Running, front: FrontDouble) -> None:
+    status, changes = server.request("POST", "/v1/delete", {"files": [WEB], "orphan": True, "why": "x"})
     assert (status, [(one["key"], one["change"]) for one in changes]) == (200, [("workload/web", "freed")])
-    assert server.request("POST", "/v1/delete", {"files": [BOTH], "orphan": True}) == (200, [])
-
-
-def test_nothing_is_forgotten_where_something_is_being_removed(tmp_path: Path) -> None:
-    going = replace(WORKLOAD, key="workload/lost", name="lost", removed=True)
-    with running(FrontDouble([WORKLOAD, going]), tmp_path / "s") as server:
-        status, problem = server.request("POST", "/v1/delete", {"files": [BOTH], "orphan": True})
-        assert (status, "workload/lost" in problem["error"]) == (409, True)
-        assert server.request("GET", "/v1/workloads/web")[0] == 200
+    assert front.reasons == ["x"]
 
 
 @pytest.mark.parametrize(

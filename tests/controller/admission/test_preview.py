@@ -8,12 +8,14 @@ from random import Random
 from skep.controller.admission.preview import EffectPredictor, Preview
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.backend import Resolved
+from skep.controller.loop.observations import Observations
 from skep.controller.loop.reconciler import Actions, Reconciler
+from skep.controller.loop.wakeups import Wakeups
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.records import RecordRepository
 from skep.controller.repository.revisions import is_automatic
 from skep.controller.repository.specs import Author, SpecCatalog, next_document
-from skep.model.spec import FileRef, Key, WorkloadSpec
+from skep.model.spec import FileRef, WorkloadSpec
 from skep.model.state import Record, Revision
 from skep.model.views import PlanView
 from skep.plugins.registry import PluginRegistry
@@ -45,27 +47,27 @@ class Bench:
         self.lab, self.store = Lab(*engines), MemoryStore()
         clock = self.lab.clock
         self.catalog = SpecCatalog(self.store, 10)
-        actions = Actions(group, clock, lambda key: None)
+        actions, records = Actions(group, clock, lambda key: None), RecordRepository(self.store, clock, 1)
         reconciler = Reconciler(
             Engines(self.lab),
             self.catalog,
-            RecordRepository(self.store, clock, 1),
+            records,
             EventLog(self.store, clock, 100),
             actions,
             clock,
             Random(1),
         )
         topology = Topology(PluginRegistry({}, {}))
-        predictor = EffectPredictor(topology, reconciler.seen, self._record, Desk().hosts)
-        self.preview = Preview(self.catalog, lambda kind: reconciler, predictor, lambda key: False)
-
-    async def _record(self, key: Key) -> Record:
-        return Record(key)
+        observations = Observations(self.catalog, Wakeups(), clock)
+        observations.begin(records)
+        observations.add(WEB.key.kind, reconciler)
+        self.preview = Preview(self.catalog, observations, EffectPredictor(topology, observations, Desk().hosts))
 
     async def plan(self, spec: WorkloadSpec = WEB) -> PlanView:
         """What would be done; nothing of it is."""
         before = [await self.store.list(""), self.lab.there(), dict(self.lab.kernel.acts)]
-        [shown] = await self.preview.plan([spec])
+        world = await self.preview.world_after([spec])
+        shown = await self.preview.of_document(world[spec.key], await self.catalog.get(spec.key), [*world.values()])
         assert [await self.store.list(""), self.lab.there(), dict(self.lab.kernel.acts)] == before
         return shown
 

@@ -5,6 +5,7 @@ import pytest
 from skep.controller.clusters.topology import Topology
 from skep.model.spec import Key
 from skep.model.state import Role
+from skep.model.views import Caller
 from tests.controller.desk import Desk
 from tests.sim.controller import group, managers, workers, workload
 from tests.sim.loop import run
@@ -19,7 +20,7 @@ def placed(
         desk = Desk(static)
         await desk.apply(*documents)
         for key in removed:
-            await desk.commands.remove(Key.parse(key), "ann", True)
+            await desk.commands.delete(Key.parse(key), Caller("ann"), cascade=True)
         world = await desk.catalog.list()
         places = desk.topology.places(world)
         assert [desk.topology.cluster_of(d, world) for d in world] == [p.cluster for p in places]
@@ -118,7 +119,7 @@ def test_machines_are_counted_by_cluster_without_those_that_are_to_go() -> None:
     async def main() -> int:
         desk = Desk()
         await desk.apply(managers(3), workers(4), group("more", {"Size": 5}, "worker"), workload(count=9))
-        await desk.commands.remove(Key.parse("group/more"), "ann", False)
+        await desk.commands.delete(Key.parse("group/more"), Caller("ann"))
         return desk.topology.machines("managers", await desk.catalog.list())
 
     assert run(main) == 7
@@ -146,7 +147,7 @@ def test_a_cluster_whose_managers_were_freed_is_still_one_of_all() -> None:
         await desk.clusters.claim_bootstrap("managers", "10.9.0.10")
         others = group("others", {"LogicalIDs": ["10.9.1.1"]}, "manager")
         await desk.apply(managers(1), workers(1))
-        await desk.commands.free(Key.parse("group/managers"), "ann")
+        await desk.commands.free(Key.parse("group/managers"), Caller("ann"))
         alone = {p.key.name: p.cluster for p in desk.topology.places(await desk.catalog.list())}
         await desk.apply(others)
         beside = {p.key.name: p.cluster for p in desk.topology.places(await desk.catalog.list())}

@@ -7,7 +7,7 @@ import pytest
 
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RefusedError
 from skep.model.spec import Key
-from skep.model.views import ApplyOptions
+from skep.model.views import ApplyOptions, Caller
 from tests.controller.desk import Desk, file
 from tests.controller.values import WEB, WORKERS
 from tests.log_lines import capture_logs
@@ -45,7 +45,7 @@ def test_the_log_tells_a_reason_only_where_one_was_given() -> None:
     async def body(desk: Desk) -> None:
         with capture_logs() as lines:
             await desk.apply(workers(2))
-            await desk.commands.scale(WORKERS, 3, "ann", "more room")
+            await desk.commands.scale(WORKERS, 3, Caller("ann", "more room"))
         told = [line.get("why", "none") for line in lines if line["event"] == "spec accepted"]
         assert told == ["none", "more room"]
 
@@ -65,7 +65,7 @@ def test_the_log_names_changed_fields_without_secret_values() -> None:
 def test_what_was_adopted_is_unchanged_when_the_same_is_applied_without_the_flag() -> None:
     async def body(desk: Desk) -> None:
         documents = [file(workload())]
-        adopted = await desk.commands.apply(documents, "ann", ApplyOptions(adopt=True))
+        adopted = await desk.commands.apply(documents, Caller("ann"), ApplyOptions(adopt=True))
         assert [(c.change, c.generation) for c in adopted] == [("created", 1)]
         assert await desk.apply(workload()) == [("workload/web", "unchanged", 1)]
         (document,) = await desk.catalog.list()
@@ -172,8 +172,8 @@ def test_the_one_manager_that_is_left_is_one_of_those_that_there_are() -> None:
 def test_managers_do_not_come_back_before_they_are_gone() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(managers(3), workers(1))
-        await desk.commands.remove(WORKERS, "ann", False)
-        await desk.commands.remove(MANAGERS, "ann", False)
+        await desk.commands.delete(WORKERS, Caller("ann"))
+        await desk.commands.delete(MANAGERS, Caller("ann"))
         with pytest.raises(RefusedError, match="Apply the spec again when the deletion is complete"):
             await desk.apply(managers(3))
         assert await desk.apply(workers(1)) == [("group/workers", "created", 3)]
@@ -184,8 +184,7 @@ def test_managers_do_not_come_back_before_they_are_gone() -> None:
 def test_a_change_comes_only_at_the_generation_that_was_asked_for() -> None:
     async def body(desk: Desk) -> None:
         async def apply(image: str, generation: int | None) -> int:
-            options = ApplyOptions(why="the sale", if_generation=generation)
-            (change,) = await desk.commands.apply([file(workload(image=image))], "bob", options)
+            (change,) = await desk.commands.apply([file(workload(image=image))], Caller("bob", "the sale", generation))
             return change.generation
 
         assert await apply("web:1", 0) == 1
@@ -199,13 +198,13 @@ def test_a_change_comes_only_at_the_generation_that_was_asked_for() -> None:
                 apply("web:2", 4),
                 r"workload/web is at generation 1, last changed by bob: the sale; generation 4 was expected",
             ),
-            (desk.commands.scale(WEB, 9, "ann", if_generation=2), "is at generation 1"),
-            (desk.commands.rollback(WEB, None, "ann", if_generation=2), "is at generation 1"),
-            (desk.commands.remove(WEB, "ann", False, if_generation=2), "is at generation 1"),
-            (desk.commands.delete([file(workload())], "ann", False, if_generation=2), "is at generation 1"),
-            (desk.commands.free(WEB, "ann", if_generation=2), "is at generation 1"),
+            (desk.commands.scale(WEB, 9, Caller("ann", if_generation=2)), "is at generation 1"),
+            (desk.commands.rollback(WEB, None, Caller("ann", if_generation=2)), "is at generation 1"),
+            (desk.commands.delete(WEB, Caller("ann", if_generation=2)), "is at generation 1"),
+            (desk.commands.delete_files([file(workload())], Caller("ann", if_generation=2)), "is at generation 1"),
+            (desk.commands.free(WEB, Caller("ann", if_generation=2)), "is at generation 1"),
             (
-                desk.commands.delete([file(workload("other"))], "ann", False, if_generation=2),
+                desk.commands.delete_files([file(workload("other"))], Caller("ann", if_generation=2)),
                 "workload/other does not exist",
             ),
         ]
@@ -215,8 +214,8 @@ def test_a_change_comes_only_at_the_generation_that_was_asked_for() -> None:
         (document,) = await desk.catalog.list()
         assert (document.generation, document.removed) == (1, False)
         assert await apply("web:2", 1) == 2
-        assert (await desk.commands.scale(WEB, 9, "ann", if_generation=2)).generation == 3
-        (gone,) = await desk.commands.remove(WEB, "ann", False, if_generation=3)
+        assert (await desk.commands.scale(WEB, 9, Caller("ann", if_generation=2))).generation == 3
+        (gone,) = await desk.commands.delete(WEB, Caller("ann", if_generation=3))
         assert gone.generation == 4
         assert await apply("web:2", 0) == 5
 
@@ -228,7 +227,7 @@ def test_a_condition_on_the_generation_goes_with_one_key() -> None:
         with pytest.raises(
             InvalidError, match="ifGeneration: requires exactly one group or workload, but the files contain 2"
         ):
-            await desk.commands.apply([file(workers(1), workload())], "ann", ApplyOptions(if_generation=0))
+            await desk.commands.apply([file(workers(1), workload())], Caller("ann", if_generation=0))
         assert not await desk.catalog.list()
 
     at_a_desk(body)
@@ -237,8 +236,10 @@ def test_a_condition_on_the_generation_goes_with_one_key() -> None:
 def test_scaling_loses_nothing_of_what_is_applied_at_the_same_moment() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workload(count=1))
-        scaled = [desk.commands.scale(WEB, count, "ann") for count in range(2, 5)]
-        await asyncio.gather(*scaled, desk.commands.retry(WEB, "ann"), desk.apply(workload(count=1, image="web:2")))
+        scaled = [desk.commands.scale(WEB, count, Caller("ann")) for count in range(2, 5)]
+        await asyncio.gather(
+            *scaled, desk.commands.retry(WEB, Caller("ann")), desk.apply(workload(count=1, image="web:2"))
+        )
         (document,) = await desk.catalog.list()
         assert (document.generation, b'"Image":"web:2"' in document.spec) == (6, True)
 
@@ -260,9 +261,9 @@ def test_managers_are_not_removed_under_those_who_live_on_their_cluster() -> Non
     async def body(desk: Desk) -> None:
         await desk.apply(managers(1), workers(1), workload())
         with pytest.raises(RefusedError, match="still used by group/workers, workload/web"):
-            await desk.commands.remove(MANAGERS, "ann", False)
+            await desk.commands.delete(MANAGERS, Caller("ann"))
         assert not any(d.removed for d in await desk.catalog.list())
-        changes = await desk.commands.remove(MANAGERS, "ann", True)
+        changes = await desk.commands.delete(MANAGERS, Caller("ann"), cascade=True)
         assert [c.key for c in changes] == ["workload/web", "group/managers", "group/workers"]
         assert all(d.removed for d in await desk.catalog.list())
 
@@ -272,10 +273,10 @@ def test_managers_are_not_removed_under_those_who_live_on_their_cluster() -> Non
 def test_everything_may_go_together_and_what_is_not_there_is_left_out() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(managers(1), workers(1))
-        changes = await desk.commands.delete([file(managers(1), workers(1), workload())], "ann", False)
+        changes = await desk.commands.delete_files([file(managers(1), workers(1), workload())], Caller("ann"))
         assert [c.key for c in changes] == ["group/managers", "group/workers"]
         with pytest.raises(NotFoundError, match="no workload web"):
-            await desk.commands.remove(WEB, "ann", False)
+            await desk.commands.delete(WEB, Caller("ann"))
 
     at_a_desk(body)
 
@@ -283,8 +284,8 @@ def test_everything_may_go_together_and_what_is_not_there_is_left_out() -> None:
 def test_scaling_changes_the_count_and_nothing_else() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workers(1), workload(count=2, image="web:2"))
-        assert (await desk.commands.scale(WORKERS, 4, "ann")).generation == 2
-        assert (await desk.commands.scale(WEB, 7, "ann")).generation == 2
+        assert (await desk.commands.scale(WORKERS, 4, Caller("ann"))).generation == 2
+        assert (await desk.commands.scale(WEB, 7, Caller("ann"))).generation == 2
         assert await desk.apply(workers(4), workload(count=7, image="web:2")) == [
             ("group/workers", "unchanged", 2),
             ("workload/web", "unchanged", 2),
@@ -304,7 +305,7 @@ def test_what_has_no_count_is_not_scaled(documents: list[object], key: Key, word
     async def body(desk: Desk) -> None:
         await desk.apply(*documents)
         with pytest.raises(RefusedError, match=words):
-            await desk.commands.scale(key, 3, "ann")
+            await desk.commands.scale(key, 3, Caller("ann"))
 
     at_a_desk(body)
 
@@ -312,11 +313,11 @@ def test_what_has_no_count_is_not_scaled(documents: list[object], key: Key, word
 def test_what_is_being_removed_is_not_scaled_and_no_count_is_negative() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workers(1), workload())
-        await desk.commands.remove(WORKERS, "ann", False)
+        await desk.commands.delete(WORKERS, Caller("ann"))
         with pytest.raises(RefusedError, match="is being deleted"):
-            await desk.commands.scale(WORKERS, 3, "ann")
+            await desk.commands.scale(WORKERS, 3, Caller("ann"))
         with pytest.raises(InvalidError):
-            await desk.commands.scale(WEB, -1, "ann")
+            await desk.commands.scale(WEB, -1, Caller("ann"))
 
     at_a_desk(body)
 
@@ -362,11 +363,11 @@ def test_what_is_freed_is_forgotten_and_comes_back_as_the_same() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workload())
         before = await desk.catalog.require(WEB)
-        change = await desk.commands.free(WEB, "bob")
+        change = await desk.commands.free(WEB, Caller("bob"))
         assert (change.key, change.change, change.generation) == ("workload/web", "freed", 1)
         assert await desk.catalog.list() == ()
         with pytest.raises(NotFoundError):
-            await desk.commands.free(WEB, "bob")
+            await desk.commands.free(WEB, Caller("bob"))
         assert await desk.apply(workload()) == [("workload/web", "created", 2)]
         again = await desk.catalog.require(WEB)
         assert (again.uid, again.lives, len(again.history)) == (before.uid, (), 2)
@@ -380,9 +381,9 @@ def test_what_was_freed_and_then_removed_comes_back_as_another() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workload())
         first = await desk.catalog.require(WEB)
-        await desk.commands.free(WEB, "ann")
+        await desk.commands.free(WEB, Caller("ann"))
         await desk.apply(workload())
-        await desk.commands.remove(WEB, "ann", False)
+        await desk.commands.delete(WEB, Caller("ann"))
         await desk.catalog.forget(WEB, 3)
         await desk.apply(workload())
         assert (await desk.catalog.require(WEB)).uid != first.uid
@@ -395,7 +396,7 @@ def test_managers_that_others_need_may_be_freed() -> None:
 
     async def body(desk: Desk) -> None:
         await desk.apply(managers(1), workers(1), workload())
-        assert (await desk.commands.free(MANAGERS, "ann")).change == "freed"
+        assert (await desk.commands.free(MANAGERS, Caller("ann"))).change == "freed"
         assert {d.key for d in await desk.catalog.list()} == {WORKERS, WEB}
 
     at_a_desk(body)
@@ -406,8 +407,8 @@ def test_a_group_that_is_being_removed_may_be_freed() -> None:
 
     async def body(desk: Desk) -> None:
         await desk.apply(managers(1))
-        await desk.commands.remove(MANAGERS, "ann", False)
-        assert (await desk.commands.free(MANAGERS, "ann")).change == "freed"
+        await desk.commands.delete(MANAGERS, Caller("ann"))
+        assert (await desk.commands.free(MANAGERS, Caller("ann"))).change == "freed"
         assert await desk.catalog.list() == ()
 
     at_a_desk(body)
@@ -419,7 +420,7 @@ def test_a_retry_is_a_new_generation_of_the_same_spec() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workload(count=4))
         desk.woken.clear()
-        change = await desk.commands.retry(WEB, "bob")
+        change = await desk.commands.retry(WEB, Caller("bob"))
         document = await desk.catalog.require(WEB)
         assert (change.change, change.generation, desk.woken) == ("configured", 2, [WEB])
         assert (document.history[0].who, document.history[0].spec) == ("bob", document.history[1].spec)
@@ -433,13 +434,13 @@ def test_what_is_being_removed_is_not_retried_and_freeing_it_ends_the_removal() 
     async def body(desk: Desk) -> None:
         for act in (desk.commands.free, desk.commands.retry):
             with pytest.raises(NotFoundError, match="there is no workload web"):
-                await act(WEB, "ann")
+                await act(WEB, Caller("ann"))
         await desk.apply(workload())
         first = await desk.catalog.require(WEB)
-        await desk.commands.remove(WEB, "ann", False)
+        await desk.commands.delete(WEB, Caller("ann"))
         with pytest.raises(RefusedError, match="is being deleted"):
-            await desk.commands.retry(WEB, "ann")
-        await desk.commands.free(WEB, "ann")
+            await desk.commands.retry(WEB, Caller("ann"))
+        await desk.commands.free(WEB, Caller("ann"))
         assert await desk.catalog.get(WEB) is None
         await desk.apply(workload())
         again = await desk.catalog.require(WEB)
@@ -461,7 +462,7 @@ def test_others_get_their_turn_between_the_specs_of_one_request() -> None:
                 await asyncio.sleep(0)
 
         waiting = asyncio.create_task(others())
-        await desk.commands.read([file(managers(1), workers(1), workload())])
+        await desk.plane.dry_runs.check([file(managers(1), workers(1), workload())])
         waiting.cancel()
         assert turns >= 3
 
@@ -483,7 +484,29 @@ def test_an_unknown_name_suggests_a_similar_one(key: str, message: str) -> None:
         await desk.apply(workload())
         for act in (desk.commands.free, desk.commands.retry):
             with pytest.raises(NotFoundError) as caught:
-                await act(Key.parse(key), "ann")
+                await act(Key.parse(key), Caller("ann"))
             assert str(caught.value) == message
+
+    at_a_desk(body)
+
+
+def test_the_objects_in_files_are_freed_and_missing_ones_skipped() -> None:
+    async def body(desk: Desk) -> None:
+        await desk.apply(workload("web"))
+        files = [file(workload("web"), workload("lost"))]
+        changes = await desk.commands.free_files(files, Caller("ann"))
+        assert [(one.key, one.change) for one in changes] == [("workload/web", "freed")]
+        assert await desk.commands.free_files(files, Caller("ann")) == ()
+
+    at_a_desk(body)
+
+
+def test_no_object_in_files_is_freed_while_one_is_being_deleted() -> None:
+    async def body(desk: Desk) -> None:
+        await desk.apply(workload("app"), workload("web"))
+        await desk.commands.delete(WEB, Caller("ann"))
+        with pytest.raises(RefusedError, match="deletion of workload/web is already in progress"):
+            await desk.commands.free_files([file(workload("app"), workload("web"))], Caller("ann"))
+        assert len(await desk.catalog.list()) == 2
 
     at_a_desk(body)

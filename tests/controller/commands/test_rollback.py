@@ -7,6 +7,7 @@ from skep.controller.repository.specs import Author
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import Allocation, GroupSpec, PluginRef, Spec, WorkloadSpec
 from skep.model.state import Record
+from skep.model.views import Caller
 from skep.store.documents import spec_of
 from tests.controller.commands.test_commands import MANAGERS, at_a_desk
 from tests.controller.desk import Desk, file
@@ -38,7 +39,7 @@ def test_who_scaled_since_then_did_it_for_a_reason(older: Spec, present: Spec, c
 async def _three(desk: Desk) -> None:
     """web:1 three times, then five times, then web:2."""
     await desk.apply(workload("web", 3, "web:1"))
-    await desk.commands.scale(WEB, 5, "ann")
+    await desk.commands.scale(WEB, 5, Caller("ann"))
     await desk.apply(workload("web", 5, "web:2"))
 
 
@@ -52,7 +53,7 @@ async def _now(desk: Desk) -> tuple[int, str, int, str]:
 def test_w48_it_is_a_new_generation_with_the_old_template_and_the_count_of_today() -> None:
     async def body(desk: Desk) -> None:
         await _three(desk)
-        change = await desk.commands.rollback(WEB, 1, "bob")
+        change = await desk.commands.rollback(WEB, 1, Caller("bob"))
         assert (change.change, change.generation) == ("configured", 4)
         assert await _now(desk) == (4, "web:1", 5, "rollback to generation 1")
         assert desk.woken == [WEB] * 4
@@ -63,10 +64,10 @@ def test_w48_it_is_a_new_generation_with_the_old_template_and_the_count_of_today
 def test_without_a_number_it_is_the_last_that_differs_in_more_than_the_count() -> None:
     async def body(desk: Desk) -> None:
         await _three(desk)
-        await desk.commands.scale(WEB, 2, "ann")
-        await desk.commands.rollback(WEB, None, "bob", "2 loses orders")
+        await desk.commands.scale(WEB, 2, Caller("ann"))
+        await desk.commands.rollback(WEB, None, Caller("bob", "2 loses orders"))
         assert await _now(desk) == (5, "web:1", 2, "2 loses orders")
-        await desk.commands.rollback(WEB, None, "bob")
+        await desk.commands.rollback(WEB, None, Caller("bob"))
         assert (await _now(desk))[:3] == (6, "web:2", 2)
 
     at_a_desk(body)
@@ -87,10 +88,10 @@ def test_w47_what_failed_and_was_undone_is_gone_back_to_only_by_its_number() -> 
         for image, count in (("web:1", 3), ("web:2", 3), ("web:bad", 3), ("web:bad", 4)):
             await desk.apply(workload("web", count, image))
         await _undo(desk)
-        change = await desk.commands.rollback(WEB, None, "bob")
+        change = await desk.commands.rollback(WEB, None, Caller("bob"))
         assert (await _now(desk))[:2] == (6, "web:1")
         assert change.changed == ("Image web:2 -> web:1",)
-        assert (await desk.commands.rollback(WEB, 4, "bob")).changed == ("Image web:1 -> web:bad",)
+        assert (await desk.commands.rollback(WEB, 4, Caller("bob"))).changed == ("Image web:1 -> web:bad",)
 
     at_a_desk(body)
 
@@ -101,7 +102,7 @@ def test_where_all_that_differs_was_undone_there_is_nothing_to_go_back_to() -> N
             await desk.apply(workload("web", 3, image))
         await _undo(desk)
         with pytest.raises(RefusedError, match="no earlier successful release"):
-            await desk.commands.rollback(WEB, None, "bob")
+            await desk.commands.rollback(WEB, None, Caller("bob"))
 
     at_a_desk(body)
 
@@ -109,7 +110,7 @@ def test_where_all_that_differs_was_undone_there_is_nothing_to_go_back_to() -> N
 def test_what_it_is_already_is_no_new_generation() -> None:
     async def body(desk: Desk) -> None:
         await _three(desk)
-        assert (await desk.commands.rollback(WEB, 3, "bob")).change == "unchanged"
+        assert (await desk.commands.rollback(WEB, 3, Caller("bob"))).change == "unchanged"
         assert (await _now(desk))[0] == 3
 
     at_a_desk(body)
@@ -119,16 +120,16 @@ def test_what_is_not_kept_was_a_removal_or_is_the_same_is_told() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workload("web", 3, "web:1"))
         with pytest.raises(RefusedError, match="no earlier successful release"):
-            await desk.commands.rollback(WEB, None, "bob")
+            await desk.commands.rollback(WEB, None, Caller("bob"))
         with pytest.raises(NotFoundError, match="no revision 7; available revisions: 1"):
-            await desk.commands.rollback(WEB, 7, "bob")
-        await desk.commands.remove(WEB, "bob", False)
+            await desk.commands.rollback(WEB, 7, Caller("bob"))
+        await desk.commands.delete(WEB, Caller("bob"))
         with pytest.raises(RefusedError, match="being deleted"):
-            await desk.commands.rollback(WEB, 1, "bob")
+            await desk.commands.rollback(WEB, 1, Caller("bob"))
         await desk.apply(workload("web", 3, "web:2"))
         with pytest.raises(RefusedError, match="revision 2 of workload/web: it is a deletion"):
-            await desk.commands.rollback(WEB, 2, "bob")
-        await desk.commands.rollback(WEB, None, "bob")
+            await desk.commands.rollback(WEB, 2, Caller("bob"))
+        await desk.commands.rollback(WEB, None, Caller("bob"))
         assert (await _now(desk))[1] == "web:1"
 
     at_a_desk(body)
@@ -142,9 +143,9 @@ def test_it_is_refused_where_an_apply_would_be() -> None:
         one = group("managers", {"LogicalIDs": ["10.9.0.10"]}, "manager", Note="new")
         await desk.apply(managers(3))
         await desk.apply(three)
-        await desk.commands.apply([file(one)], "ann")
+        await desk.commands.apply([file(one)], Caller("ann"))
         with pytest.raises(RefusedError, match="has one manager"):
-            await desk.commands.rollback(MANAGERS, None, "ann")
+            await desk.commands.rollback(MANAGERS, None, Caller("ann"))
 
     at_a_desk(body)
 
@@ -165,7 +166,8 @@ def test_without_a_number_it_is_the_last_that_was_complete(
     async def body(desk: Desk) -> None:
         for one in images:
             await desk.apply(workload("web", 3, one))
-        await desk.commands.rollback(WEB, None, "bob", complete=complete)
+        desk.records[WEB] = Record(WEB, complete=complete)
+        await desk.commands.rollback(WEB, None, Caller("bob"))
         assert (await _now(desk))[:2] == (4, image)
 
     at_a_desk(body)
@@ -174,8 +176,9 @@ def test_without_a_number_it_is_the_last_that_was_complete(
 def test_where_nothing_was_complete_a_number_is_asked_for() -> None:
     async def body(desk: Desk) -> None:
         await _three(desk)
+        desk.records[WEB] = Record(WEB, observed_generation=3)
         with pytest.raises(RefusedError, match=r"no earlier successful release.*with `--to`"):
-            await desk.commands.rollback(WEB, None, "bob", complete=(0,))
+            await desk.commands.rollback(WEB, None, Caller("bob"))
 
     at_a_desk(body)
 

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from skep.controller.control_plane import ControlPlane
+from skep.model.views import Caller
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore
 from tests.log_lines import capture_logs
@@ -23,11 +24,11 @@ Submit = Callable[[ControlPlane, list[SourceFile]], Awaitable[None]]
 
 async def _in_turn(core: ControlPlane, files: list[SourceFile]) -> None:
     for file in files:
-        await core.apply([file], "ann")
+        await core.commands.apply([file], Caller("ann"))
 
 
 async def _at_once(core: ControlPlane, files: list[SourceFile]) -> None:
-    await asyncio.gather(*(core.apply([file], "ann") for file in files))
+    await asyncio.gather(*(core.commands.apply([file], Caller("ann")) for file in files))
 
 
 def _file(count: int) -> SourceFile:
@@ -45,7 +46,7 @@ def _looks(submit: Submit, submits: int) -> int:
         async with sim.running() as core:
             with capture_logs():
                 await submit(core, [*(_file(4 + number % 50) for number in range(submits - 1)), _file(LAST)])
-            while not (view := (await core.views())[0]).converged:
+            while not (view := (await core.status.views())[0]).converged:
                 await sim.clock.sleep(0.1)
         assert (sim.world.kernel.acts["create container"], view.current, view.generation) == (LAST, LAST, submits)
         return sum(" list " in line for line in sim.world.kernel.history)
@@ -81,7 +82,7 @@ def test_who_submits_waits_for_the_spec_alone_to_be_on_the_disk() -> None:
         async with sim.running() as core:
             with capture_logs():
                 asked_s = sim.clock.monotonic_s()
-                await core.apply([_file(LAST)], "ann")
+                await core.commands.apply([_file(LAST)], Caller("ann"))
                 assert sim.clock.monotonic_s() - asked_s < 1
 
     run(main)
@@ -105,10 +106,12 @@ def test_a_submit_to_plain_engines_and_its_reconciles_list_no_other_workload() -
         sim = farm(1, 1)
         sim.store = RecordsListings()
         async with sim.running() as core:
-            await core.apply([_file(1)], "ann")
+            await core.commands.apply([_file(1)], Caller("ann"))
             await sim.clock.sleep(5)
             sim.store.listed.clear()
-            await core.apply([SourceFile("submit", '{"Name": "other", "Image": "web:1", "Count": 1}')], "ann")
+            await core.commands.apply(
+                [SourceFile("submit", '{"Name": "other", "Image": "web:1", "Count": 1}')], Caller("ann")
+            )
             await sim.clock.sleep(5)
             assert sim.world.kernel.acts["create container"] == 2
             assert "spec/workload/web" not in sim.store.listed

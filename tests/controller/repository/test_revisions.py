@@ -9,7 +9,7 @@ from skep.controller.status.history_views import history_view
 from skep.model.json import RawJson
 from skep.model.spec import Allocation, GroupSpec, PluginRef, Port, Spec, WorkloadSpec
 from skep.model.state import Record
-from skep.model.views import ApplyOptions, FieldView
+from skep.model.views import Caller, FieldView
 from skep.specs.canonical import to_json
 from tests.controller.commands.test_commands import at_a_desk
 from tests.controller.desk import Desk, file
@@ -126,12 +126,12 @@ def test_what_changed_is_told_as_users_write_it(before: Spec, after: Spec, told:
 
 def test_each_revision_says_who_when_why_and_what() -> None:
     async def body(desk: Desk) -> None:
-        await desk.commands.apply([file(workload("web", 3, "web:1"))], "ann", ApplyOptions(why="first"))
-        await desk.commands.apply([file(workload("web", 3, "web:2"))], "bob", ApplyOptions(why="the fix"))
-        await desk.commands.scale(WEB, 5, "cid", "the sale")
-        await desk.commands.retry(WEB, "ann")
-        await desk.commands.remove(WEB, "bob", False, why="over")
-        await desk.commands.apply([file(workload("web", 1, "web:3"))], "ann")
+        await desk.commands.apply([file(workload("web", 3, "web:1"))], Caller("ann", "first"))
+        await desk.commands.apply([file(workload("web", 3, "web:2"))], Caller("bob", "the fix"))
+        await desk.commands.scale(WEB, 5, Caller("cid", "the sale"))
+        await desk.commands.retry(WEB, Caller("ann"))
+        await desk.commands.delete(WEB, Caller("bob", "over"))
+        await desk.commands.apply([file(workload("web", 1, "web:3"))], Caller("ann"))
         revisions = history_view(await desk.catalog.require(WEB), Record(WEB), str)
         assert [(r.generation, r.who, r.why, r.removed, r.changed) for r in revisions] == [
             (6, "ann", "", False, ()),

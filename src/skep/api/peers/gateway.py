@@ -16,7 +16,6 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from skep.api.app import create_api
-from skep.api.control_plane_api import ControlPlaneApi
 from skep.api.errors import Incidents, on_http_error
 from skep.api.leadership import Leadership
 from skep.api.limits import BodyLimit
@@ -27,6 +26,7 @@ from skep.api.peers.keys import PeerKeys
 from skep.api.peers.leader_watch import LeaderWatch
 from skep.api.problem import Problem, problem_response
 from skep.api.revocations import Revocations
+from skep.controller.control_plane import ControlPlane
 from skep.model.errors import SkepError
 from skep.model.leadership import LeaderView
 from skep.system.logs import log
@@ -79,7 +79,7 @@ class Gateway:
         self._leadership, self._web, self._waits = leadership, web, waits or Waits()
         self._revocations = revocations
         self._keys, self._watch = PeerKeys(leadership), LeaderWatch(leadership)
-        self._built: tuple[ControlPlaneApi, ASGIApp] | None = None
+        self._built: tuple[ControlPlane, ASGIApp] | None = None
         self._as_follower = Incidents(BodyLimit(self._read_and_route))
         self._last_warning = ""
 
@@ -106,10 +106,10 @@ class Gateway:
     # --- Serving here
 
     def _api(self) -> ASGIApp:
-        front = self._leadership.front()
-        if self._built is None or self._built[0] is not front:
+        plane = self._leadership.plane()
+        if self._built is None or self._built[0] is not plane:
             _forget_routes()
-            self._built = front, create_api(front, self._web, self._leadership, self._revocations)
+            self._built = plane, create_api(plane, self._web, self._leadership, self._revocations)
         return self._built[1]
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send, limit_s: float | None = None) -> None:

@@ -37,8 +37,8 @@ class LeaderWatch:
         self.is_closed = False
 
     def is_leading(self) -> bool:
-        """The role follows the clock. A front that has just woken from a pause may still say that it is ready."""
-        return self._leadership.front().is_ready() and self._leadership.view().role == "leader"
+        """The role follows the clock. A plane that has just woken from a pause may still say that it is ready."""
+        return self._leadership.plane().is_ready() and self._leadership.view().role == "leader"
 
     def is_store_lost(self) -> bool:
         """A full store is lost too, although it responds to reads."""

@@ -3,10 +3,14 @@
 from fastapi import APIRouter, Request
 
 from skep.api.bodies import AcceptBody, ActivateBody, DrainBody, RecoverBody, StrictRoute
-from skep.api.control_plane_api import ControlPlaneApi, who
 from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.requests import who
 from skep.api.schemas import answer, answers
+from skep.controller.commands.clusters import ClusterCommands
+from skep.controller.operations.nodes import Nodes
+from skep.controller.status.status import Status
 from skep.model.views import (
+    Caller,
     ClusterView,
     ExportView,
     NodeChangeView,
@@ -15,13 +19,13 @@ from skep.model.views import (
 )
 
 
-def clusters_router(front: ControlPlaneApi) -> APIRouter:
+def clusters_router(commands: ClusterCommands, status: Status) -> APIRouter:
     """The routes below /v1/clusters."""
     router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS)
 
     @router.get("", response_model=answers(ClusterView), operation_id="clusters", tags=["status"])
     async def clusters() -> tuple[ClusterView, ...]:
-        return await front.clusters()
+        return await status.clusters()
 
     @router.get(
         "/{name}/export",
@@ -32,7 +36,7 @@ def clusters_router(front: ControlPlaneApi) -> APIRouter:
     )
     async def export(name: str) -> ExportView:
         """Describe a Swarm's nodes as groups of hosts."""
-        return await front.export_cluster(name)
+        return await commands.export(name)
 
     @router.post(
         "/{name}/accept",
@@ -43,7 +47,7 @@ def clusters_router(front: ControlPlaneApi) -> APIRouter:
     )
     async def accept(name: str, body: AcceptBody, request: Request) -> ClusterView:
         """Run a cluster's workloads and stacks on the Swarm that has replaced the remembered one."""
-        return await front.accept_swarm(name, body.swarm, who(request), body.why)
+        return await commands.accept(name, body.swarm, Caller(who(request), body.why))
 
     @router.post(
         "/{name}/recover",
@@ -54,31 +58,33 @@ def clusters_router(front: ControlPlaneApi) -> APIRouter:
     )
     async def recover(name: str, body: RecoverBody, request: Request) -> RecoveryView:
         """Recover a Swarm that has lost its quorum from a surviving manager."""
-        return await front.recover(name, body.manager, who(request), body.why, confirmed=body.confirmed)
+        return await commands.recover(name, body.manager, Caller(who(request), body.why), confirmed=body.confirmed)
 
     return router
 
 
-def nodes_router(front: ControlPlaneApi) -> APIRouter:
+def nodes_router(nodes: Nodes) -> APIRouter:
     """The routes below /v1/nodes."""
     router = APIRouter(tags=["nodes"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
     change, with_body = answer(NodeChangeView), problems(415, 502)
 
-    @router.get("", response_model=answer(NodeListView), operation_id="list_nodes")
-    async def nodes(cluster: str = "") -> NodeListView:
+    @router.get("", response_model=answer(NodeListView), operation_id="list_nodes", name="nodes")
+    async def list_nodes(cluster: str = "") -> NodeListView:
         """List the nodes of one Swarm, or of all."""
-        return await front.nodes(cluster)
+        return await nodes.list(cluster)
 
     @router.post("/{name}/drain", response_model=change, operation_id="drain_node", responses=with_body)
     async def drain(name: str, request: Request, body: DrainBody | None = None) -> NodeChangeView:
         """Start to drain a node. name: its hostname, ID or address, or its machine's ID or logical ID."""
         body = body or DrainBody()
-        return await front.drain(name, body.cluster, who(request), body.why, force=body.force, dry_run=body.dry_run)
+        return await nodes.drain(
+            name, body.cluster, Caller(who(request), body.why), force=body.force, dry_run=body.dry_run
+        )
 
     @router.post("/{name}/activate", response_model=change, operation_id="activate_node", responses=with_body)
     async def activate(name: str, request: Request, body: ActivateBody | None = None) -> NodeChangeView:
         """Let a drained or paused node take replicas again. Cancels a drain in progress."""
         body = body or ActivateBody()
-        return await front.activate(name, body.cluster, who(request), body.why, dry_run=body.dry_run)
+        return await nodes.activate(name, body.cluster, Caller(who(request), body.why), dry_run=body.dry_run)
 
     return router

@@ -5,30 +5,30 @@ from typing import Literal
 from fastapi import APIRouter
 
 from skep.api.bodies import IfGenerationQuery, RollbackBody, ScaleBody, StrictRoute
-from skep.api.control_plane_api import ControlPlaneApi
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.schemas import answer, answers
+from skep.controller.commands.dry_runs import DryRuns
 from skep.model.spec import Key, Kind
 from skep.model.views import DryRun, PlanView
 
 
-def dry_run_router(front: ControlPlaneApi, kind: Kind) -> APIRouter:
+def dry_run_router(dry_runs: DryRuns, kind: Kind) -> APIRouter:
     """POST /{name}/COMMAND/plan and GET /{name}/commands."""
     router = APIRouter(tags=[f"{kind}s"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 502))
     view, with_body = answer(PlanView), problems(415)
 
     async def plan(name: str, request: DryRun) -> PlanView:
-        return (await front.dry_run(Key(kind, name), request))[0]
+        return (await dry_runs.of_command(Key(kind, name), request))[0]
 
     @router.get("/{name}/commands", response_model=list[str], operation_id=f"list_{kind}_commands")
     async def commands(name: str) -> tuple[str, ...]:
         """List the commands that apply to the object now: apply, scale, rollback, retry, pause, resume, delete."""
-        return await front.available_commands(Key(kind, name))
+        return await dry_runs.available(Key(kind, name))
 
     @router.post("/{name}/delete/plan", response_model=answers(PlanView), operation_id=f"plan_{kind}_delete")
     async def delete(name: str, cascade: bool = False, if_generation: IfGenerationQuery = None) -> tuple[PlanView, ...]:
         """Preview a deletion without changing anything."""
-        return await front.dry_run(Key(kind, name), DryRun("delete", if_generation, cascade=cascade))
+        return await dry_runs.of_command(Key(kind, name), DryRun("delete", if_generation, cascade=cascade))
 
     @router.post(
         "/{name}/rollback/plan", response_model=view, operation_id=f"plan_{kind}_rollback", responses=with_body

@@ -8,9 +8,10 @@ import msgspec
 from fastapi import APIRouter, Header, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
-from skep.api.control_plane_api import ControlPlaneApi, until_stop
 from skep.api.errors import COMMON_ERRORS, json_line
+from skep.api.requests import until_stop
 from skep.api.schemas import ENCODED_AT_ONCE, answer, answers, json_array, json_parts
+from skep.controller.status.status import Status
 from skep.model.errors import SkepError
 from skep.model.state import Event
 
@@ -43,7 +44,7 @@ class Gap:
     next: int
 
 
-def events_router(front: ControlPlaneApi) -> APIRouter:
+def events_router(status: Status) -> APIRouter:
     """GET /v1/events and /v1/events/stream."""
     router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
 
@@ -54,7 +55,7 @@ def events_router(front: ControlPlaneApi) -> APIRouter:
         wait_s: Annotated[float, Query(ge=0, le=WAIT_S_MAX)] = 0,
         key: str = "",
     ) -> Response:
-        found = await until_stop(request, front.events(since, wait_s, key)) or ()
+        found = await until_stop(request, status.events(since, wait_s, key)) or ()
         if len(found) <= ENCODED_AT_ONCE:
             return json_line(await json_array(found))
         return StreamingResponse(_long_list(found), media_type="application/json")
@@ -68,7 +69,7 @@ def events_router(front: ControlPlaneApi) -> APIRouter:
     ) -> StreamingResponse:
         after = since if last_event_id is None else last_event_id
         return StreamingResponse(
-            _stream(request, front, after, key, await newest_event(front)),
+            _stream(request, status, after, key, await newest_event(status)),
             media_type="text/event-stream",
             headers={"Cache-Control": "no-store", "X-Accel-Buffering": "no"},
         )
@@ -76,9 +77,9 @@ def events_router(front: ControlPlaneApi) -> APIRouter:
     return router
 
 
-async def newest_event(front: ControlPlaneApi) -> int:
+async def newest_event(status: Status) -> int:
     """The number of the newest event, or 0."""
-    events = await front.events(0, 0)
+    events = await status.events(0, 0)
     return events[-1].seq if events else 0
 
 
@@ -89,21 +90,21 @@ async def _long_list(events: Sequence[Event]) -> AsyncIterator[bytes]:
     yield b"\n"
 
 
-async def _stream(request: Request, front: ControlPlaneApi, after: int, key: str, newest: int) -> AsyncIterator[bytes]:
+async def _stream(request: Request, status: Status, after: int, key: str, newest: int) -> AsyncIterator[bytes]:
     """Only the client's position in the journal is kept. A client that falls behind gets a gap event."""
     yield b": events of skep\n\n"
     if after > newest:
         yield _gap(Gap(after, newest + 1))
         after = newest
-    while (batch := await _batch(request, front, after, key)) is not None:
+    while (batch := await _batch(request, status, after, key)) is not None:
         text, after = batch
         yield text
 
 
-async def _batch(request: Request, front: ControlPlaneApi, after: int, key: str) -> tuple[bytes, int] | None:
+async def _batch(request: Request, status: Status, after: int, key: str) -> tuple[bytes, int] | None:
     """The next events as text, and the number of the last one. None ends the stream."""
     try:
-        found = await until_stop(request, front.events(after, HEARTBEAT_S))
+        found = await until_stop(request, status.events(after, HEARTBEAT_S))
     except SkepError:
         return None
     if not found:

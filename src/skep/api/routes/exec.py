@@ -10,9 +10,9 @@ import msgspec
 from fastapi import APIRouter, Response
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
-from skep.api.control_plane_api import ControlPlaneApi
 from skep.api.errors import COMMON_ERRORS, problem_of, problems
 from skep.api.problem import Problem, problem_response
+from skep.controller.operations.exec_sessions import ExecSessions
 from skep.model.errors import DisconnectedError, Fault, InvalidError
 from skep.model.exec import ExecRequest, ExecTarget
 from skep.ports import Process
@@ -52,7 +52,7 @@ class _Eof(msgspec.Struct, tag="eof", forbid_unknown_fields=True):
 _Control = _Start | _Resize | _Eof
 
 
-def exec_router(front: ControlPlaneApi) -> APIRouter:
+def exec_router(sessions: ExecSessions) -> APIRouter:
     """The WebSocket, and a plain route that describes it in OpenAPI and answers requests without an upgrade."""
     router = APIRouter(tags=["workloads"], responses=COMMON_ERRORS | problems(404, 426))
 
@@ -62,18 +62,18 @@ def exec_router(front: ControlPlaneApi) -> APIRouter:
         problem = Problem("this path requires a WebSocket: use `skep exec`, or see docs/api.md", "UpgradeRequired")
         return problem_response(426, problem, {"Upgrade": "websocket"})
 
-    router.add_websocket_route(PATH, partial(_serve, front))
+    router.add_websocket_route(PATH, partial(_serve, sessions))
     return router
 
 
-async def _serve(front: ControlPlaneApi, socket: WebSocket) -> None:
+async def _serve(sessions: ExecSessions, socket: WebSocket) -> None:
     """Errors are sent as messages, because a browser cannot read the response to a failed handshake."""
     with suppress(WebSocketDisconnect, OSError):
         await socket.accept()
         try:
             request = await _read_request(socket)
             attach = partial(_attach, socket, request)
-            result = await front.exec(socket.path_params["name"], request, socket.state.peer, attach)
+            result = await sessions.run(socket.path_params["name"], request, socket.state.peer, attach)
             last = {
                 "type": "exit",
                 "code": result.code,

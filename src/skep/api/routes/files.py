@@ -5,14 +5,17 @@ from typing import Annotated
 
 from fastapi import APIRouter, Query, Request
 
-from skep.api.bodies import ApplyBody, CheckBody, DeleteBody, FileBody, KindName, PlanBody, StrictRoute
-from skep.api.control_plane_api import ControlPlaneApi, Removal, who
+from skep.api.bodies import ApplyBody, CheckBody, DeleteBody, FileBody, KindName, PlanBody, StrictRoute, check_orphan
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.file_parser import FileParser
+from skep.api.requests import who
 from skep.api.schemas import answers
+from skep.controller.commands.commands import Commands
+from skep.controller.commands.dry_runs import DryRuns
 from skep.model.spec import Kind
 from skep.model.views import (
     ApplyOptions,
+    Caller,
     ChangeView,
     PlanView,
 )
@@ -21,7 +24,7 @@ Large = Annotated[bool, Query(description="`true` allows a body of 16 MiB, for t
 """`BodyLimit` acts on this parameter, before the route runs."""
 
 
-def files_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
+def files_router(commands: Commands, dry_runs: DryRuns, reading: FileParser) -> APIRouter:
     """POST /v1/apply, /plan, /check and /delete."""
     router = APIRouter(tags=["specs"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(409, 415, 502))
 
@@ -29,26 +32,27 @@ def files_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
     async def apply(body: ApplyBody, request: Request, large: Large = False) -> tuple[ChangeView, ...]:
         files = await reading.read(_texts(body.files))
         generations = {one.key: one.generation for one in body.if_generations}
-        options = ApplyOptions(
-            _kind(body.kind), body.adopt, body.resolve, body.why, body.if_generation, body.registry_auth, generations
-        )
-        return await front.apply(files, who(request), options)
+        options = ApplyOptions(_kind(body.kind), body.adopt, body.resolve, body.registry_auth, generations)
+        return await commands.apply(files, Caller(who(request), body.why, body.if_generation), options)
 
     @router.post("/plan", response_model=answers(PlanView), operation_id="plan")
     async def plan(body: PlanBody, large: Large = False) -> tuple[PlanView, ...]:
         options = ApplyOptions(
             _kind(body.kind), body.adopt, body.resolve, logins=body.registry_auth, cached_images=body.cached_images
         )
-        return await front.plan(await reading.read(_texts(body.files)), options)
+        return await dry_runs.plan(await reading.read(_texts(body.files)), options)
 
     @router.post("/check", response_model=list[str], operation_id="check")
     async def check(body: CheckBody, large: Large = False) -> tuple[str, ...]:
-        return await front.check(await reading.read(_texts(body.files)))
+        return await dry_runs.check(await reading.read(_texts(body.files)))
 
     @router.post("/delete", response_model=answers(ChangeView), operation_id="delete")
     async def delete(body: DeleteBody, request: Request) -> tuple[ChangeView, ...]:
-        removal = Removal(who(request), body.cascade, body.orphan, body.why, body.if_generation, body.dissolve)
-        return await removal.of_files(front, await reading.read(_texts(body.files)))
+        check_orphan(body.orphan, cascade=body.cascade, dissolve=body.dissolve)
+        files, by = await reading.read(_texts(body.files)), Caller(who(request), body.why, body.if_generation)
+        if body.orphan:
+            return await commands.free_files(files, by)
+        return await commands.delete_files(files, by, cascade=body.cascade, dissolve=body.dissolve)
 
     return router
 

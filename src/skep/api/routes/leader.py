@@ -6,10 +6,13 @@ from dataclasses import replace
 
 from fastapi import APIRouter, Request
 
-from skep.api.control_plane_api import ControlPlaneApi, until_stop, who
 from skep.api.errors import COMMON_ERRORS
 from skep.api.leadership import Leadership
+from skep.api.peers.forwarding import probe
+from skep.api.peers.keys import PeerKeys
+from skep.api.requests import until_stop, who
 from skep.api.schemas import answer
+from skep.controller.control_plane import ControlPlane
 from skep.model.errors import UnavailableError
 from skep.model.leadership import LeaderView
 
@@ -25,13 +28,16 @@ PROBE_S = 1.0
 """The time for the leader to respond to a follower's probe. The web page and `skep leader` wait little longer."""
 
 
-def leader_router(front: ControlPlaneApi, leadership: Leadership | None) -> APIRouter:
+def leader_router(plane: ControlPlane, leadership: Leadership | None) -> APIRouter:
     """GET /v1/leader and POST /v1/leader/take. `leadership` is None if the store has only one server."""
     router = APIRouter(tags=["leader"], responses=COMMON_ERRORS)
     probed = _probing(leadership) if leadership else None
 
     def view() -> LeaderView:
-        return leadership.view() if leadership else front.leader_view()
+        if leadership:
+            return leadership.view()
+        server = plane.server
+        return LeaderView(server.name, "leader", server.name, "", plane.observations.records().term, server.store)
 
     @router.get("", response_model=answer(LeaderView), operation_id="leader")
     async def leader(request: Request) -> LeaderView:
@@ -41,11 +47,12 @@ def leader_router(front: ControlPlaneApi, leadership: Leadership | None) -> APIR
     @router.post("/take", response_model=answer(LeaderView), operation_id="take_lead")
     async def take(request: Request) -> LeaderView:
         """Make this server the leader. Returns when it leads."""
-        if leadership and not leadership.front().is_ready():
+        if leadership and not leadership.plane().is_ready():
             if not await until_stop(request, _take(leadership)):
                 raise UnavailableError("skep is stopping; try another server")
             name = view().server
-            await leadership.front().announce(f"server/{name}", "LeadTaken", f"{who(request)} made {name} the leader")
+            event_log = leadership.plane().event_log
+            await event_log.announce(f"server/{name}", "LeadTaken", f"{who(request)} made {name} the leader")
         return view()
 
     return router
@@ -53,9 +60,6 @@ def leader_router(front: ControlPlaneApi, leadership: Leadership | None) -> APIR
 
 def _probing(leadership: Leadership) -> Callable[[], Awaitable[LeaderView]]:
     """Returns a function that gives the view with `leader_error`."""
-    from skep.api.peers.forwarding import probe  # noqa: PLC0415 - a single server does not need these
-    from skep.api.peers.keys import PeerKeys  # noqa: PLC0415
-
     keys = PeerKeys(leadership)
 
     async def probed() -> LeaderView:
@@ -74,7 +78,7 @@ async def _take(leadership: Leadership) -> bool:
     try:
         async with asyncio.timeout(TAKE_S):
             clock_s, ask_at_s = asyncio.get_running_loop().time, 0.0
-            while not leadership.front().is_ready():
+            while not leadership.plane().is_ready():
                 if clock_s() >= ask_at_s:
                     await leadership.ask_to_lead()
                     ask_at_s = clock_s() + ASK_AGAIN_S

@@ -12,9 +12,10 @@ from fastapi import APIRouter, Header, Query, Request
 from fastapi.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from skep.api.control_plane_api import ControlPlaneApi, LogStream, until_stop
 from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.requests import until_stop
 from skep.api.routes.events import HEARTBEAT, HEARTBEAT_S
+from skep.controller.operations.logs.stream import LogStream, WorkloadLogs
 from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.logs import SECOND_NS, LogBatch, LogOptions
 
@@ -35,7 +36,7 @@ LOG_STREAM: dict[int | str, dict[str, Any]] = {
 }
 
 
-def logs_router(front: ControlPlaneApi) -> APIRouter:
+def logs_router(workload_logs: WorkloadLogs) -> APIRouter:
     """GET /v1/workloads/{name}/logs."""
     router = APIRouter(
         default_response_class=StreamingResponse, responses=COMMON_ERRORS | problems(404, 502) | LOG_STREAM
@@ -56,7 +57,7 @@ def logs_router(front: ControlPlaneApi) -> APIRouter:
         options = log_options(tail, since, follow)
         if failed and follow:
             raise InvalidError([Fault("cannot be combined with follow", "failed")])
-        return await log_response(request, front.logs(name, options, last_event_id, failed))
+        return await log_response(request, workload_logs.open(name, options, last_event_id, failed))
 
     return router
 

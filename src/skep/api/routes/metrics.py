@@ -12,12 +12,12 @@ from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_late
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, InfoMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from skep.api.control_plane_api import ControlPlaneApi, Info
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT
 from skep.api.leadership import Leadership
 from skep.api.routes.events import newest_event
+from skep.controller.control_plane import ControlPlane
 from skep.model.leadership import LeaderView
-from skep.model.views import ClusterView, KeyView
+from skep.model.views import ClusterView, Info, KeyView
 
 ENGINE_STATES = ("answering", "silent", "lost", "unknown")
 """The states of model.views.EngineView. Each is exported even if its count is 0."""
@@ -47,7 +47,7 @@ _KEY_GAUGES: tuple[tuple[str, str, Callable[[KeyView], float]], ...] = (
 )
 
 
-def metrics_router(front: ControlPlaneApi, leadership: Leadership | None) -> APIRouter:
+def metrics_router(plane: ControlPlane, leadership: Leadership | None) -> APIRouter:
     """GET /metrics. The text of 10,000 workloads takes a second, so a thread writes it, for one client at a time."""
     router, turn = APIRouter(tags=["health"], default_response_class=PlainTextResponse), asyncio.Lock()
 
@@ -55,18 +55,19 @@ def metrics_router(front: ControlPlaneApi, leadership: Leadership | None) -> API
     async def metrics() -> Response:
         """All metrics in the Prometheus text format."""
         async with turn:
-            sample = replace(await _sample(front), leader=leadership.view() if leadership else None)
+            sample = replace(await _sample(plane), leader=leadership.view() if leadership else None)
             text = await asyncio.to_thread(exposition, sample)
         return Response(text, media_type=CONTENT_TYPE_PLAIN_0_0_4)
 
     return router
 
 
-async def _sample(front: ControlPlaneApi) -> MetricsSample:
+async def _sample(plane: ControlPlane) -> MetricsSample:
     """A server that is not ready reports only on itself."""
-    if not front.is_ready():
-        return MetricsSample(front.info())
-    return MetricsSample(front.info(), True, await front.views(None), await front.clusters(), await newest_event(front))
+    info, status = plane.server.info, plane.status
+    if not plane.is_ready():
+        return MetricsSample(info)
+    return MetricsSample(info, True, await status.views(None), await status.clusters(), await newest_event(status))
 
 
 def exposition(reading: MetricsSample) -> bytes:

@@ -4,13 +4,17 @@ from dataclasses import fields
 
 from fastapi import APIRouter, Request, Response
 
-from skep.api.bodies import IfGenerationQuery, RollbackBody, ScaleBody, StrictRoute, Why
-from skep.api.control_plane_api import ControlPlaneApi, Removal, may_change, who
+from skep.api.bodies import IfGenerationQuery, RollbackBody, ScaleBody, StrictRoute, Why, check_orphan
 from skep.api.errors import COMMON_ERRORS, json_line, problems
 from skep.api.listing import Listing
+from skep.api.requests import may_change, who
 from skep.api.schemas import answer, answers
+from skep.controller.commands.commands import Commands
+from skep.controller.operations.volumes import Volumes
+from skep.controller.status.status import Status
 from skep.model.spec import Key, Kind
 from skep.model.views import (
+    Caller,
     ChangeView,
     KeyView,
     RevisionView,
@@ -18,36 +22,36 @@ from skep.model.views import (
 from skep.model.volume_views import DescriptionView
 
 
-def reading_router(front: ControlPlaneApi, kind: Kind, listing: Listing) -> APIRouter:
+def reading_router(status: Status, volumes: Volumes, kind: Kind, listing: Listing) -> APIRouter:
     """The list of a kind, and the status, history and spec of one object."""
     router = APIRouter(tags=[f"{kind}s"], responses=COMMON_ERRORS)
     named = problems(404)
 
     @router.get("", response_model=answers(KeyView), operation_id=f"list_{kind}s")
     async def views(fresh: bool = False) -> Response:
-        return json_line(*await listing.parts(kind, await front.listed(kind, fresh)))
+        return json_line(*await listing.parts(kind, await status.listed(kind, fresh)))
 
     @router.get("/{name}", response_model=answer(DescriptionView), operation_id=f"describe_{kind}", responses=named)
     async def view(name: str) -> DescriptionView:
-        found = await front.view(Key(kind, name))
+        found = await status.view(Key(kind, name))
         values = {field.name: getattr(found, field.name) for field in fields(found)}
-        return DescriptionView(**values, volumes=await front.volumes.of(Key(kind, name), found.cluster))
+        return DescriptionView(**values, volumes=await volumes.of(Key(kind, name), found.cluster))
 
     @router.get(
         "/{name}/history", response_model=answers(RevisionView), operation_id=f"{kind}_history", responses=named
     )
     async def history(name: str, request: Request) -> tuple[RevisionView, ...]:
-        return await front.history(Key(kind, name), hidden=not may_change(request))
+        return await status.history(Key(kind, name), hidden=not may_change(request))
 
     @router.get("/{name}/spec", operation_id=f"{kind}_spec", responses=named)
     async def spec(name: str, request: Request) -> Response:
         """The stored spec. Viewers see Env values and plugin Properties as hashes, which are rejected as input."""
-        return json_line((await front.spec(Key(kind, name), hidden=not may_change(request))).encode())
+        return json_line((await status.spec(Key(kind, name), hidden=not may_change(request))).encode())
 
     return router
 
 
-def changing_router(front: ControlPlaneApi, kind: Kind) -> APIRouter:
+def changing_router(commands: Commands, kind: Kind) -> APIRouter:
     """The commands that change one object."""
     router = APIRouter(tags=[f"{kind}s"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 502))
     change, with_body = answer(ChangeView), problems(415)
@@ -65,33 +69,36 @@ def changing_router(front: ControlPlaneApi, kind: Kind) -> APIRouter:
         """Delete the object. cascade: also delete its dependents. orphan: leave its members running; cannot be combined
         with cascade. dissolve: let the hosts of a managers' group leave their Swarm, which ends it. if_generation:
         delete only if the object is at this generation."""
-        removal = Removal(who(request), cascade, orphan, why, if_generation, dissolve)
-        return await removal.of_key(front, Key(kind, name))
+        check_orphan(orphan, cascade=cascade, dissolve=dissolve)
+        key, by = Key(kind, name), Caller(who(request), why, if_generation)
+        if orphan:
+            return (await commands.free(key, by),)
+        return await commands.delete(key, by, cascade=cascade, dissolve=dissolve)
 
     if kind is not Kind.STACK:
 
         @router.post("/{name}/scale", response_model=change, operation_id=f"scale_{kind}", responses=with_body)
         async def scale(name: str, body: ScaleBody, request: Request) -> ChangeView:
-            return await front.scale(Key(kind, name), body.count, who(request), body.why, body.if_generation)
+            return await commands.scale(Key(kind, name), body.count, Caller(who(request), body.why, body.if_generation))
 
     @router.post("/{name}/rollback", response_model=change, operation_id=f"rollback_{kind}", responses=with_body)
     async def rollback(name: str, body: RollbackBody, request: Request) -> ChangeView:
-        return await front.rollback(Key(kind, name), body.to, who(request), body.why, body.if_generation)
+        return await commands.rollback(Key(kind, name), body.to, Caller(who(request), body.why, body.if_generation))
 
     @router.post("/{name}/pause", response_model=change, operation_id=f"pause_{kind}")
     async def pause(name: str, request: Request, why: Why = "", if_generation: IfGenerationQuery = None) -> ChangeView:
-        return await front.pause(Key(kind, name), who(request), why, if_generation)
+        return await commands.pause(Key(kind, name), Caller(who(request), why, if_generation))
 
     @router.post("/{name}/resume", response_model=change, operation_id=f"resume_{kind}")
     async def resume(name: str, request: Request, why: Why = "", if_generation: IfGenerationQuery = None) -> ChangeView:
-        return await front.resume(Key(kind, name), who(request), why, if_generation)
+        return await commands.resume(Key(kind, name), Caller(who(request), why, if_generation))
 
     @router.post("/{name}/free", response_model=change, operation_id=f"free_{kind}")
     async def free(name: str, request: Request, why: Why = "") -> ChangeView:
-        return (await Removal(who(request), cascade=False, orphan=True, why=why).of_key(front, Key(kind, name)))[0]
+        return await commands.free(Key(kind, name), Caller(who(request), why))
 
     @router.post("/{name}/retry", response_model=change, operation_id=f"retry_{kind}")
     async def retry(name: str, request: Request, why: Why = "", if_generation: IfGenerationQuery = None) -> ChangeView:
-        return await front.retry(Key(kind, name), who(request), why, if_generation)
+        return await commands.retry(Key(kind, name), Caller(who(request), why, if_generation))
 
     return router

@@ -9,10 +9,11 @@ import msgspec
 from fastapi import APIRouter, Header, Request, Response
 from fastapi.responses import StreamingResponse
 
-from skep.api.control_plane_api import ControlPlaneApi, until_stop
 from skep.api.errors import COMMON_ERRORS
+from skep.api.requests import until_stop
 from skep.api.routes.events import HEARTBEAT
 from skep.api.schemas import answer, json_array
+from skep.controller.status.status import Status
 from skep.model.errors import SkepError
 from skep.model.overview import Overview, OverviewChange, RemovedItems
 
@@ -48,23 +49,23 @@ class Encoder:
         return b"".join([*parts, b"}\n"])
 
 
-def overview_router(front: ControlPlaneApi) -> APIRouter:
+def overview_router(status: Status) -> APIRouter:
     """GET /v1/overview and /v1/overview/stream."""
     router, encoder = APIRouter(tags=["status"], responses=COMMON_ERRORS), Encoder()
 
     @router.get("", response_model=answer(Overview), operation_id="overview")
     async def overview() -> Response:
         """Problems, clusters, groups, nodes, services and replicas. An unreachable cluster has its last known data."""
-        return Response(await encoder.encode(await front.overview()), media_type="application/json")
+        return Response(await encoder.encode(await status.overview()), media_type="application/json")
 
     @router.get("/stream", operation_id="stream_overview", response_class=StreamingResponse, responses=_STREAM)
     async def stream(
         request: Request, since: str = "", last_event_id: Annotated[str, Header()] = ""
     ) -> StreamingResponse:
         """Follow the overview. since, Last-Event-ID: resume after this version. An unknown one gives a snapshot."""
-        first = await front.overview(last_event_id or since)
+        first = await status.overview(last_event_id or since)
         return StreamingResponse(
-            _stream(request, front, encoder, first),
+            _stream(request, status, encoder, first),
             media_type="text/event-stream",
             headers={"Cache-Control": "no-store", "X-Accel-Buffering": "no"},
         )
@@ -72,9 +73,7 @@ def overview_router(front: ControlPlaneApi) -> APIRouter:
     return router
 
 
-async def _stream(
-    request: Request, front: ControlPlaneApi, encoder: Encoder, message: Overview | None
-) -> AsyncIterator[bytes]:
+async def _stream(request: Request, status: Status, encoder: Encoder, message: Overview | None) -> AsyncIterator[bytes]:
     """Only the client's version is kept, so a slow client gets fewer and larger changes."""
     version = ""
     while message is not None:
@@ -84,6 +83,6 @@ async def _stream(
             version, event = message.version, b"change" if isinstance(message, OverviewChange) else b"snapshot"
             yield b"event: %b\nid: %b\ndata: %b\n" % (event, version.encode(), await encoder.encode(message))
         try:
-            message = await until_stop(request, front.overview(version, HEARTBEAT_S))
+            message = await until_stop(request, status.overview(version, HEARTBEAT_S))
         except SkepError:
             return

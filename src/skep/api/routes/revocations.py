@@ -7,10 +7,11 @@ from pydantic import Field
 
 from skep.api.access import NAME_MAX, Credential
 from skep.api.bodies import StrictRoute
-from skep.api.control_plane_api import ControlPlaneApi, who
 from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.requests import who
 from skep.api.revocations import Revocation, Revocations
 from skep.api.schemas import Body, answer, answers
+from skep.controller.repository.events import EventLog
 from skep.model.errors import RefusedError
 
 
@@ -20,7 +21,7 @@ class RevokeBody(Body):
     name: Annotated[str, Field(min_length=1, max_length=NAME_MAX)]
 
 
-def revocations_router(front: ControlPlaneApi, revocations: Revocations | None) -> APIRouter:
+def revocations_router(event_log: EventLog, revocations: Revocations | None) -> APIRouter:
     """GET, POST and DELETE /v1/revocations. `revocations` is None if the listeners check none."""
     router = APIRouter(tags=["access"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415))
 
@@ -45,14 +46,14 @@ def revocations_router(front: ControlPlaneApi, revocations: Revocations | None) 
         if earlier := await stored().of_certificate(body.name):
             return earlier
         revocation = await stored().revoke(body.name, who(request))
-        await front.announce(f"certificate/{body.name}", "Revoked", f"revoked by {who(request)}")
+        await event_log.announce(f"certificate/{body.name}", "Revoked", f"revoked by {who(request)}")
         return revocation
 
     @router.delete("", response_model=answer(Revocation), operation_id="undo_revocation")
     async def undo(name: Annotated[str, Query(max_length=NAME_MAX)], request: Request) -> Revocation:
         """Accept the certificates of a name again."""
         revocation = await stored().undo(name)
-        await front.announce(f"certificate/{name}", "Reinstated", f"accepted again by {who(request)}")
+        await event_log.announce(f"certificate/{name}", "Reinstated", f"accepted again by {who(request)}")
         return revocation
 
     return router

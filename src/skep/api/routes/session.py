@@ -10,12 +10,13 @@ from fastapi import APIRouter, Request
 
 from skep.api.access import Role
 from skep.api.bodies import LinkBody, StrictRoute
-from skep.api.control_plane_api import ControlPlaneApi, may_change, who
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.leadership import Leadership
 from skep.api.listeners.web_server import FLAG, WebServer
+from skep.api.requests import may_change, who
 from skep.api.revocations import Revocations
 from skep.api.schemas import answer
+from skep.controller.control_plane import ControlPlane
 from skep.model.errors import RefusedError, SkepError, UnavailableError
 
 REFRESH_S = 2.0
@@ -47,7 +48,7 @@ class Link:
 
 
 def session_router(
-    front: ControlPlaneApi, web: WebServer | None, leadership: Leadership | None, revocations: Revocations | None
+    plane: ControlPlane, web: WebServer | None, leadership: Leadership | None, revocations: Revocations | None
 ) -> APIRouter:
     """GET /v1/session and POST /v1/web/link. `web` is None if the page's listener is turned off."""
     router = APIRouter(tags=["web"], route_class=StrictRoute, responses=COMMON_ERRORS)
@@ -55,7 +56,7 @@ def session_router(
     @router.get("/session", response_model=answer(Session), operation_id="session", responses=problems(401))
     async def session(request: Request) -> Session:
         """Describe the client and the server."""
-        info, hostname, servers = front.info(), socket.gethostname(), getattr(request.state, "web_servers", ())
+        info, hostname, servers = plane.server.info, socket.gethostname(), getattr(request.state, "web_servers", ())
         role: Literal["admin", "viewer"] = "admin" if may_change(request) else "viewer"
         return Session(who(request), role, hostname, info.controller, info.version, leadership is not None, servers)
 

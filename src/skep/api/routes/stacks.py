@@ -7,22 +7,29 @@ import posixpath
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Annotated, Literal
+from functools import partial
+from typing import Annotated, Literal
 
 from fastapi import APIRouter, Header, Query, Request
 from fastapi.responses import StreamingResponse
 from pydantic import Field
 
 from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, FileBody, IfGeneration, StrictRoute, Why
-from skep.api.control_plane_api import ControlPlaneApi, who
 from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.requests import who
 from skep.api.routes.logs import LOG_STREAM, Since, Tail, log_options, log_response
 from skep.api.schemas import Body, answer, answers
+from skep.controller.commands.commands import Commands
+from skep.controller.commands.dry_runs import DryRuns
+from skep.controller.operations.logs.stream import WorkloadLogs
+from skep.controller.stacks.requests import StackRequests
+from skep.controller.status.status import Status
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.stack import ResolveImage
 from skep.model.views import (
     ApplyOptions,
+    Caller,
     ChangeView,
     KeyView,
     MemberView,
@@ -31,11 +38,10 @@ from skep.model.views import (
     StackPlanView,
     UnmanagedStackView,
 )
+from skep.specs.compose.host import Host
+from skep.specs.compose.reader import ServiceChange, Stack, read_stack
 from skep.specs.parse import SourceFile, prepared
 from skep.specs.stack import request_text
-
-if TYPE_CHECKING:
-    from skep.specs.compose.reader import Stack
 
 VIEWS_AT_ONCE = 200
 """Services that are described before the event loop gets a turn."""
@@ -112,11 +118,11 @@ class StackServiceView:
     replicas: tuple[MemberView, ...] = ()
 
 
-def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRouter:
+def deploy_router(commands: Commands, dry_runs: DryRuns, parses: asyncio.Semaphore) -> APIRouter:
     """POST /v1/stacks/{name}/deploy and /plan. `parses` limits the threads that parse files."""
     router = APIRouter(tags=["stacks"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415, 502))
 
-    async def read(name: str, body: StackPlanBody) -> tuple[SourceFile, "Stack"]:
+    async def read(name: str, body: StackPlanBody) -> tuple[SourceFile, Stack]:
         async with parses:
             return await asyncio.to_thread(_read, name, body)
 
@@ -125,9 +131,9 @@ def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRoute
         """Create or update a stack from stack files."""
         file, stack = await read(name, body)
         logins = {} if body.registry_auth is None else {name: body.registry_auth}
-        options = ApplyOptions(Kind.STACK, body.adopt, why=body.why, if_generation=body.if_generation, logins=logins)
+        options = ApplyOptions(Kind.STACK, body.adopt, logins=logins)
         with _located_errors(stack):
-            (change,) = await front.apply([file], who(request), options)
+            (change,) = await commands.apply([file], Caller(who(request), body.why, body.if_generation), options)
         return StackDeployResult(change, _warnings(stack, change.stack))
 
     @router.post("/{name}/plan", response_model=answer(StackPlanResult), operation_id="plan_stack")
@@ -135,7 +141,7 @@ def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRoute
         """Preview a deploy without changing anything."""
         file, stack = await read(name, body)
         with _located_errors(stack):
-            (planned,) = await front.plan(
+            (planned,) = await dry_runs.plan(
                 [file], ApplyOptions(Kind.STACK, body.adopt, cached_images=body.cached_images)
             )
         positions = _changed_positions(stack, planned.stack) if planned.stack else ()
@@ -144,30 +150,30 @@ def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRoute
     return router
 
 
-def unmanaged_router(front: ControlPlaneApi) -> APIRouter:
+def unmanaged_router(stacks: StackRequests) -> APIRouter:
     """GET /v1/unmanaged-stacks."""
     router = APIRouter(tags=["stacks"], responses=COMMON_ERRORS)
 
     @router.get("", response_model=answers(UnmanagedStackView), operation_id="list_unmanaged_stacks")
     async def unmanaged_stacks() -> tuple[UnmanagedStackView, ...]:
         """List the stacks that run on a Swarm and that skep does not manage. Unreachable Swarms are skipped."""
-        return await front.unmanaged_stacks()
+        return await stacks.unmanaged()
 
     return router
 
 
-def services_router(front: ControlPlaneApi) -> APIRouter:
+def services_router(stacks: StackRequests, status: Status, logs: WorkloadLogs) -> APIRouter:
     """GET /v1/stacks/{name}/services and /logs."""
     router = APIRouter(tags=["stacks"], responses=COMMON_ERRORS | problems(404))
 
     @router.get("/{name}/services", response_model=answers(StackServiceView), operation_id="list_stack_services")
     async def services(name: str, service: Annotated[list[str], Query(default_factory=list)]) -> list[StackServiceView]:
         """List the services with their replicas. service: only this one; may be repeated."""
-        members = _select_services(await front.view(Key(Kind.STACK, name)), service)
+        members = _select_services(await status.view(Key(Kind.STACK, name)), service)
         views: list[StackServiceView] = []
         for start in range(0, len(members), VIEWS_AT_ONCE):
             views += await asyncio.gather(
-                *(_service_view(front, one) for one in members[start : start + VIEWS_AT_ONCE])
+                *(_service_view(status, one) for one in members[start : start + VIEWS_AT_ONCE])
             )
         return views
 
@@ -189,8 +195,9 @@ def services_router(front: ControlPlaneApi) -> APIRouter:
         """The merged output of a stack's services. service: only this one; may be repeated. The other parameters work
         as for a workload."""
         options = log_options(tail, since, follow)
-        selected = _select_services(await front.view(Key(Kind.STACK, name)), service) if service else ()
-        return await log_response(request, front.stack_logs(name, [one.id for one in selected], options, last_event_id))
+        selected = _select_services(await status.view(Key(Kind.STACK, name)), service) if service else ()
+        workloads = partial(stacks.deployed, name, [one.id for one in selected])
+        return await log_response(request, logs.open_several(workloads, options, last_event_id))
 
     return router
 
@@ -205,10 +212,10 @@ def _select_services(stack: KeyView, names: Sequence[str]) -> Sequence[MemberVie
     return list(dict.fromkeys(known[name] for name in names)) or stack.members
 
 
-async def _service_view(front: ControlPlaneApi, member: MemberView) -> StackServiceView:
+async def _service_view(status: Status, member: MemberView) -> StackServiceView:
     summary = (member.id, member.life, member.detail, member.running, member.wanted)
     try:
-        workload = await front.view(Key(Kind.WORKLOAD, member.id))
+        workload = await status.view(Key(Kind.WORKLOAD, member.id))
     except NotFoundError:
         return StackServiceView(*summary)
     return StackServiceView(*summary, workload.image, workload.endpoints, workload.members)
@@ -222,10 +229,7 @@ PARENTS_MAX = 32
 """The stand-in is nested this deep, so that `../data` stays inside it."""
 
 
-def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, "Stack"]:
-    from skep.specs.compose.host import Host  # noqa: PLC0415 - slow to import
-    from skep.specs.compose.reader import read_stack  # noqa: PLC0415
-
+def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, Stack]:
     if body.directory and not posixpath.isabs(body.directory):
         raise InvalidError([Fault("must be an absolute path", "directory")])
     directory = body.directory or NO_DIRECTORY + "/_" * PARENTS_MAX
@@ -248,16 +252,14 @@ def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, "Stack"]:
     return prepared(SourceFile(paths[0], text)), stack
 
 
-def _warnings(stack: "Stack", plan: StackPlanView | None) -> tuple[Fault, ...]:
-    from skep.specs.compose.reader import ServiceChange  # noqa: PLC0415 - slow to import
-
+def _warnings(stack: Stack, plan: StackPlanView | None) -> tuple[Fault, ...]:
     plan = plan or StackPlanView()
     changes = (ServiceChange(one.name, one.change, [field.file_key for field in one.fields]) for one in plan.services)
     return stack.warnings_for(changes, plain_engine=plan.plain_engine)
 
 
 @contextmanager
-def _located_errors(stack: "Stack") -> Iterator[None]:
+def _located_errors(stack: Stack) -> Iterator[None]:
     """Add their positions in the stack files to admission errors."""
     try:
         yield
@@ -265,7 +267,7 @@ def _located_errors(stack: "Stack") -> Iterator[None]:
         raise InvalidError([stack.locate(fault) for fault in error.faults]) from error
 
 
-def _changed_positions(stack: "Stack", plan: StackPlanView) -> tuple[PositionView, ...]:
+def _changed_positions(stack: Stack, plan: StackPlanView) -> tuple[PositionView, ...]:
     """The lines that cause the plan's changes. A field that is not in the files has the line of its closest parent."""
     prefix, changes = f"{stack.name}_", ("created", "configured", "adopted", "rotated")
     paths = [f"{one.kind}s.{one.name.removeprefix(prefix)}" for one in plan.objects if one.change in changes]

@@ -3,9 +3,10 @@
 from fastapi import APIRouter, Request
 
 from skep.api.bodies import StrictRoute, Why
-from skep.api.control_plane_api import ControlPlaneApi, who
 from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.requests import who
 from skep.api.schemas import Body, answer
+from skep.controller.operations.volumes import Volumes
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest
 
 
@@ -28,25 +29,25 @@ class PinBody(VolumeBody):
     node: str = ""
 
 
-def volumes_router(front: ControlPlaneApi) -> APIRouter:
+def volumes_router(volumes: Volumes) -> APIRouter:
     """The routes below /v1/volumes."""
     router = APIRouter(tags=["volumes"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
     change, with_body = answer(VolumeChangeView), problems(415, 502)
 
-    @router.get("", response_model=answer(VolumeListView), operation_id="list_volumes")
-    async def volumes(cluster: str = "") -> VolumeListView:
+    @router.get("", response_model=answer(VolumeListView), operation_id="list_volumes", name="volumes")
+    async def list_volumes(cluster: str = "") -> VolumeListView:
         """List the local volumes of one Swarm, or of all, with their nodes."""
-        return await front.volumes.list(cluster)
+        return await volumes.list(cluster)
 
     @router.post("/{name}/pin", response_model=change, operation_id="pin_volume", responses=with_body)
     async def pin(name: str, request: Request, body: PinBody | None = None) -> VolumeChangeView:
         """Keep a volume's services on its node, or name that node. Deletes no data."""
         body = body or PinBody()
-        return await front.volumes.pin(body.about(name, request), body.node)
+        return await volumes.pin(body.about(name, request), body.node)
 
     @router.post("/{name}/remove", response_model=change, operation_id="remove_volume", responses=with_body)
     async def remove(name: str, request: Request, body: VolumeBody | None = None) -> VolumeChangeView:
         """Give a volume's data up, and delete it on its node."""
-        return await front.volumes.remove((body or VolumeBody()).about(name, request))
+        return await volumes.remove((body or VolumeBody()).about(name, request))
 
     return router

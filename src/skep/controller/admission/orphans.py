@@ -8,13 +8,14 @@ from skep.controller.clusters.machine_identity import GROUP_TAG, SWARM_TAG
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
+from skep.controller.loop.observations import Observations
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.engine import ClusterKind
 from skep.model.errors import NotFoundError, NotReadyError, SkepError
 from skep.model.machine import InstanceDescription
 from skep.model.plan import ActionKind
 from skep.model.spec import GroupSpec, Key
-from skep.model.state import Record, Role
+from skep.model.state import Role
 from skep.ports import Plugins
 from skep.store.documents import SpecDocument, is_unknown, spec_of
 
@@ -81,10 +82,6 @@ class SwarmLookup:
             return None if is_unheard else ""
 
 
-ReadRecord = Callable[[Key], Awaitable[Record]]
-"""Reads a key's record. Raises UnavailableError during startup."""
-
-
 Elsewhere = Callable[[GroupSpec], Awaitable[str]]
 """Says on which other server a group lives, or returns ""."""
 
@@ -115,8 +112,10 @@ class ExistingMachines:
 class MachineLookup:
     """Finds a group's previous spec, and lists its machines through that spec's plugin."""
 
-    def __init__(self, catalog: SpecCatalog, plugins: Plugins, record: ReadRecord, elsewhere: Elsewhere) -> None:
-        self._catalog, self._plugins, self._record, self._elsewhere = catalog, plugins, record, elsewhere
+    def __init__(
+        self, catalog: SpecCatalog, plugins: Plugins, observations: Observations, elsewhere: Elsewhere
+    ) -> None:
+        self._catalog, self._plugins, self._observations, self._elsewhere = catalog, plugins, observations, elsewhere
 
     async def before(self, key: Key) -> PreviousSpec | None:
         """Return the previous spec, or None if no usable one is stored."""
@@ -140,7 +139,7 @@ class MachineLookup:
             return ExistingMachines(making=making, silent=str(error))
 
     async def _is_making(self, key: Key) -> bool:
-        entries = (await self._record(key)).ledger.entries
+        entries = (await self._observations.record(key)).ledger.entries
         return any(entry.kind is ActionKind.CREATE for entry in entries)
 
 

@@ -1,18 +1,20 @@
 """Predicts the effects of a change, for `skep plan` and for the output of other commands."""
 
-from collections.abc import Callable, Mapping, Sequence
+import asyncio
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from skep.controller.admission.orphans import ReadRecord
 from skep.controller.clusters import machine_identity
 from skep.controller.clusters.topology import Topology
 from skep.controller.groups.hosts.backend import HostGroups
-from skep.controller.loop.reconciler import LastReconcile, Reconciler
+from skep.controller.loop.observations import Observations
+from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.revisions import as_begun, as_settled, fields, revision_at
 from skep.controller.repository.specs import SpecCatalog, is_unchanged, next_document
+from skep.model.errors import SkepError
 from skep.model.images import normal
 from skep.model.plan import Action, ActionKind, Note, NoteKind, Plan, Reason
-from skep.model.spec import GroupSpec, Key, Kind, Spec, StackSpec, WorkloadSpec
+from skep.model.spec import GroupSpec, Key, Spec, StackSpec, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Ledger, Observed
 from skep.model.views import PLAIN, ActionView, ApplyOptions, EffectView, PlanView, PositionView
 from skep.planner.data_holds import explain_hold, whereabouts
@@ -42,10 +44,8 @@ REPLACING = ("TaskTemplate", "EndpointSpec")
 class EffectPredictor:
     """Predicts effects from the last observation, without calling an engine. Shared by plan and the commands."""
 
-    def __init__(
-        self, topology: Topology, seen: Callable[[Key], LastReconcile | None], record: ReadRecord, hosts: HostGroups
-    ) -> None:
-        self._topology, self._seen, self._record, self._hosts = topology, seen, record, hosts
+    def __init__(self, topology: Topology, observations: Observations, hosts: HostGroups) -> None:
+        self._topology, self._observations, self._hosts = topology, observations, hosts
 
     async def of(
         self,
@@ -62,7 +62,7 @@ class EffectPredictor:
         """
         if isinstance(after, GroupSpec) and self._topology.lender(after):
             return host_effects(*await self._hosts.state_after(after, request, self._volumes(after.key)))
-        seen = self._seen(after.key)
+        seen = self._observations.seen(after.key)
         if (seen is None and before is not None) or (adopt and (seen is None or not seen.observed.members)):
             return ()
         if seen is not None and EVERYTHING in seen.observed.silent:
@@ -76,12 +76,12 @@ class EffectPredictor:
         return _kept_unless("resolve", effects) if may_roll else effects
 
     def _volumes(self, key: Key) -> Mapping[str, tuple[str, ...]]:
-        seen = self._seen(key)
+        seen = self._observations.seen(key)
         return {member.id: member.volumes for member in seen.observed.members} if seen else {}
 
     def is_unaccounted(self, key: Key) -> bool:
         """Whether the members follow a spec that the restored history lacks."""
-        seen = self._seen(key)
+        seen = self._observations.seen(key)
         return seen is not None and seen.differs_from_backup
 
     async def of_removal(self, document: SpecDocument, *, leave: bool) -> tuple[EffectView, ...]:
@@ -94,7 +94,7 @@ class EffectPredictor:
         if self._topology.lender(spec):
             return await self._hosts.removal_effects(spec.key, leave=leave)
         if isinstance(spec, GroupSpec):
-            seen = self._seen(spec.key)
+            seen = self._observations.seen(spec.key)
             if seen is None or EVERYTHING in seen.observed.silent:
                 return ()
             desired = Desired(spec.key, 0, 0, "", removed=True)
@@ -103,7 +103,7 @@ class EffectPredictor:
 
     def lost_data(self, key: Key, *, leave: bool) -> tuple[str, ...]:
         """A note on the pinned volumes that the deletion of a group destroys, or takes out of their Swarm."""
-        seen = self._seen(key)
+        seen = self._observations.seen(key)
         holders = [member for member in seen.observed.members if member.volumes] if seen else []
         if seen is None or not holders or (seen.desired.hosts and not leave):
             return ()
@@ -119,7 +119,10 @@ class EffectPredictor:
         if self._topology.lender(after):
             held, noun = held_hosts(*await self._hosts.state_after(after, request, volumes)), "host"
         else:
-            held, noun = held_machines(*await self._group_state(before, after, self._seen(after.key))), "machine"
+            held, noun = (
+                held_machines(*await self._group_state(before, after, self._observations.seen(after.key))),
+                "machine",
+            )
         note = Note(NoteKind.HOLDS_DATA, detail=explain_hold(sorted(held, key=lambda one: one.id), noun))
         return (explain_note(note, after.key.name),) if held else ()
 
@@ -139,14 +142,14 @@ class EffectPredictor:
         return desired, observed, await self._ledger(spec.key, seen)
 
     async def _ledger(self, key: Key, seen: LastReconcile | None) -> Ledger:
-        return (await self._record(key)).ledger if seen else Ledger()
+        return (await self._observations.record(key)).ledger if seen else Ledger()
 
     async def _of_workload(
         self, before: SpecDocument | None, spec: WorkloadSpec, seen: LastReconcile | None
     ) -> tuple[EffectView, ...]:
         if seen is None or before is None or before.fault:
             return replica_effects(0, spec.count, current=0) if before is None else ()
-        record = await self._record(spec.key)
+        record = await self._observations.record(spec.key)
         followed = _workload((as_begun if seen.desired.in_place else as_settled)(before).spec)
         revision = revision_at(before.history, record.settled)
         settled = _workload(revision.spec) if revision and not revision.removed else followed
@@ -235,36 +238,49 @@ def _is_other_container(old: WorkloadSpec, new: WorkloadSpec) -> bool:
 
 # --- Dry run
 
+OBSERVE_S = 3.0
+"""The time for comparing a change with the cluster. The commands work without the cluster, so their dry runs must."""
+
 
 class Preview:
     """Asks the reconcilers what they would do; changes nothing."""
 
-    def __init__(
-        self,
-        catalog: SpecCatalog,
-        reconciler: Callable[[Kind], Reconciler],
-        predictor: EffectPredictor,
-        awaits_apply: Callable[[Key], bool],
-    ) -> None:
-        """`awaits_apply` tells whether applying an unchanged spec would create a new generation."""
-        self._catalog, self._reconciler = catalog, reconciler
-        self._predictor, self._awaits_apply = predictor, awaits_apply
+    def __init__(self, catalog: SpecCatalog, observations: Observations, predictor: EffectPredictor) -> None:
+        self._catalog, self._observations, self._predictor = catalog, observations, predictor
 
-    async def plan(self, specs: Sequence[Spec], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
-        """One plan for each spec, as if all of them had been accepted."""
-        there = {d.key: d for d in await self._catalog.list()}
-        wanted = {
-            s.key: document_after(s, await self._catalog.before(s.key), options, again=self._awaits_apply(s.key))
-            for s in specs
-        }
-        world = tuple({**there, **wanted}.values())
-        return tuple([await self.of_document(wanted[s.key], there.get(s.key), world) for s in specs])
+    async def world_after(self, specs: Sequence[Spec], options: ApplyOptions = PLAIN) -> dict[Key, SpecDocument]:
+        """The stored documents, as if the groups and workloads among `specs` had been accepted."""
+        world = {document.key: document for document in await self._catalog.list()}
+        for spec in specs:
+            if isinstance(spec, GroupSpec | WorkloadSpec):
+                before, again = await self._catalog.before(spec.key), self._observations.awaits_apply(spec.key)
+                world[spec.key] = document_after(spec, before, options, again=again)
+        return world
+
+    async def of_update(self, before: SpecDocument, spec: Spec, *, again: bool = False) -> PlanView:
+        """The plan of a command that stores `spec`. If the cluster does not respond, it uses the last observation."""
+        again = again or self._observations.awaits_apply(spec.key)
+        after = replace(document_after(spec, before, ApplyOptions(adopt=before.adopt), again=again), owner=before.owner)
+        world = [after if one.key == after.key else one for one in await self._catalog.list()]
+        try:
+            async with asyncio.timeout(OBSERVE_S):
+                return await self.of_document(after, before, world)
+        except (SkepError, TimeoutError) as error:
+            changed = fields(before.spec, after.spec)
+            return PlanView(
+                str(spec.key),
+                change_of(before, after),
+                notes=(f"based on the last observation: {str(error) or f'no response within {OBSERVE_S:g} s'}",),
+                changed=tuple(map(explain_field, changed)),
+                fields=changed,
+                effects=await self._predictor.of(before, spec),
+            )
 
     async def of_document(
         self, wanted: SpecDocument, before: SpecDocument | None, world: Sequence[SpecDocument]
     ) -> PlanView:
         """The plan for storing `wanted`, as if `world` were the stored documents."""
-        desired, observed, plan = await self._reconciler(wanted.key.kind).preview(wanted, world)
+        desired, observed, plan = await self._observations.reconciler(wanted.key.kind).preview(wanted, world)
         actions = tuple(_action(plan, a) for a in plan.actions)
         notes = tuple(explain_note(n, plan.key.name) for n in plan.notes)
         change = change_of(before, wanted)
@@ -285,7 +301,7 @@ class Preview:
             effects = of_found(desired, observed, spec)
         else:
             effects = await self._predictor.of(earlier, spec, resolve=resolve)
-        is_retried = not (other or is_found) and change == "configured" and self._awaits_apply(wanted.key)
+        is_retried = not (other or is_found) and change == "configured" and self._observations.awaits_apply(wanted.key)
         return PlanView(
             str(wanted.key),
             change,

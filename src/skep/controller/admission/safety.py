@@ -7,7 +7,6 @@ from skep.controller.admission.orphans import (
     MachineLookup,
     OrphanCheck,
     PreviousSpec,
-    ReadRecord,
     SwarmLookup,
     all_here,
 )
@@ -15,6 +14,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
 from skep.controller.groups.machine_reach import MachineReach
+from skep.controller.loop.observations import Observations
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import RefusedError
 from skep.model.spec import GroupSpec, Spec
@@ -46,13 +46,13 @@ class SafetyCheck:
         plugins: Plugins,
         clusters: ClusterRegistry,
         static: StaticClusters,
-        record: ReadRecord,
+        observations: Observations,
         elsewhere: Elsewhere = all_here,
         reach: MachineReach | None = None,
     ) -> None:
         self._reach = reach
         self._topology, self._clusters, self._static = topology, clusters, static
-        self._lookout = MachineLookup(catalog, plugins, record, elsewhere)
+        self._lookout = MachineLookup(catalog, plugins, observations, elsewhere)
         finder = SwarmLookup(catalog, topology, clusters, static)
         self._left_behind = OrphanCheck(self._lookout, finder, topology, plugins)
 

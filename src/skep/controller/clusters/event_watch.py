@@ -4,12 +4,13 @@ Events only reduce latency. The resync finds every change without them.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
+from skep.controller.loop.wakeups import Wakeups
 from skep.model.engine import ClusterKind, EngineEvent
 from skep.model.errors import SkepError, UnavailableError
 from skep.model.spec import Key, Kind
@@ -17,65 +18,6 @@ from skep.planner.render.container_spec import OWNERS
 from skep.planner.render.service_spec import CONTROLLER_LABEL, STATE_LABEL, WORKLOAD_LABEL
 from skep.ports import Clock, Engine, InstancePlugin, Watchable, can
 from skep.system.logs import log
-
-# --- Wake-ups
-
-
-class Wakeups:
-    """Forwards wake-ups to the controllers. Ignores them while none is running: a start wakes every key anyway.
-
-    `changed` is set when any cluster changes. A waiter must clear it before reading the clusters. `listeners` are
-    called with the name of each cluster that is woken.
-    """
-
-    def __init__(self) -> None:
-        self.changed = asyncio.Event()
-        self.listeners: list[Callable[[str], None]] = []
-        self._wake: Callable[[Key], None] = _ignore_wake
-        self._keys_on: Callable[[str], tuple[Key, ...]] = _no_keys
-        self._wake_together: Callable[[Sequence[Key]], None] | None = None
-
-    def attach(
-        self,
-        wake: Callable[[Key], None],
-        keys_on: Callable[[str], tuple[Key, ...]],
-        wake_together: Callable[[Sequence[Key]], None] | None = None,
-    ) -> None:
-        self._wake, self._keys_on, self._wake_together = wake, keys_on, wake_together
-
-    def detach(self) -> None:
-        self.attach(_ignore_wake, _no_keys)
-
-    def wake(self, key: Key) -> None:
-        self._wake(key)
-
-    def wake_together(self, keys: Sequence[Key]) -> None:
-        """Wake the keys. Workloads share their reads (`rounds.py`)."""
-        shares = self._wake_together is not None
-        for key in keys:
-            if not (shares and key.kind is Kind.WORKLOAD):
-                self._wake(key)
-        if self._wake_together is not None:
-            self._wake_together([key for key in keys if key.kind is Kind.WORKLOAD])
-
-    def wake_cluster(self, cluster: str) -> None:
-        for listener in self.listeners:
-            listener(cluster)
-        self.wake_together(self._keys_on(cluster))
-
-    def cluster_changed(self, cluster: str) -> None:
-        """Wake the cluster's keys, and update the set of event streams."""
-        self.changed.set()
-        self.wake_cluster(cluster)
-
-
-def _ignore_wake(key: Key) -> None:
-    """Ignore the wake-up."""
-
-
-def _no_keys(cluster: str) -> tuple[Key, ...]:
-    return ()
-
 
 # --- Event streams
 

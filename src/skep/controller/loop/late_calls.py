@@ -46,7 +46,7 @@ class LateCalls:
             return ""
         return f"a request of the previous leader may still arrive; the deletion ends within {LATE_S:g} s"
 
-    async def expire(self) -> None:
+    async def run(self) -> None:
         """Remove the marks after LATE_S."""
         await self._clock.sleep(LATE_S)
         paths, self._paths = self._paths, set()

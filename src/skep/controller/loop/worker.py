@@ -76,16 +76,6 @@ class KeyReconciler(Protocol):
     async def reconcile(self, key: Key) -> ReconcileResult: ...
 
 
-class LazyReconciler:
-    """Gets its reconciler only when an object needs it."""
-
-    def __init__(self, get: Callable[[], KeyReconciler]) -> None:
-        self._get = get
-
-    async def reconcile(self, key: Key) -> ReconcileResult:
-        return await self._get().reconcile(key)
-
-
 class WorkerPool:
     """Runs the workers for all objects of one kind."""
 

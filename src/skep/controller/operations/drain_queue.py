@@ -6,7 +6,7 @@ clusters with unfinished drains, so that a restarted server resumes them before 
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -14,7 +14,7 @@ from random import Random
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.backend import DrainScope
-from skep.controller.loop.reconciler import Drains
+from skep.controller.loop.observations import Observations
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.controller.volume_pins import Pins
@@ -48,7 +48,7 @@ Predict = Callable[[], Awaitable[tuple[DrainEffectView, ...]]]
 
 
 class DrainQueue:
-    """Runs one background task for each cluster with unfinished drains. Call `start` before any request."""
+    """Runs one background task for each cluster with unfinished drains. It takes requests only while it `run`s."""
 
     def __init__(
         self,
@@ -59,7 +59,9 @@ class DrainQueue:
         rng: Random,
         scope: Callable[[str], Awaitable[DrainScope]],
         pins: Pins,
+        observations: Observations,
     ) -> None:
+        self._observations = observations
         self._store, self._clusters, self._event_log = store, clusters, event_log
         self._clock, self._rng, self._scope, self._pins = clock, rng, scope, pins
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
@@ -68,18 +70,19 @@ class DrainQueue:
         self._failures: dict[str, tuple[str, str]] = {}
         """By node ID: the availability in which a failed drain left the node, and the message."""
 
-    async def marks(self) -> list[str]:
-        """Return the stored marks, for `start`."""
-        return [stored.key for prefix in (MARK, LABEL_MARK) for stored in await self._store.list(prefix)]
+    async def begin(self) -> None:
+        """Read which clusters have work left. Call this before the first reconcile, which must yield to drains."""
+        self._marks = [stored.key for prefix in (MARK, LABEL_MARK) for stored in await self._store.list(prefix)]
 
-    def start(self, tasks: asyncio.TaskGroup, term: int, budget: Drains, marks: Iterable[str]) -> None:
-        self._tasks, self._term, self._budget = tasks, term, budget
-        self._nodes_changed.clear()
-        for mark in marks:
-            if mark.startswith(MARK):
-                self._start_worker(mark.removeprefix(MARK))
-            else:
-                self._start_label_watch(mark.removeprefix(LABEL_MARK))
+    async def run(self) -> None:
+        self._term, self._budget = self._observations.records().term, self._observations.drains()
+        async with asyncio.TaskGroup() as self._tasks:
+            for mark in self._marks:
+                if mark.startswith(MARK):
+                    self._start_worker(mark.removeprefix(MARK))
+                else:
+                    self._start_label_watch(mark.removeprefix(LABEL_MARK))
+            await asyncio.Future()
 
     def cluster_changed(self, cluster: str) -> None:
         if cluster in self._nodes_changed:

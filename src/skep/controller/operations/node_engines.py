@@ -5,13 +5,14 @@ engine.
 """
 
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.groups.hosts.roster import Roster
 from skep.controller.groups.machine_reach import MachineReach
+from skep.controller.loop.observations import Observations
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.replica_views import names_of
@@ -77,13 +78,8 @@ class Replica:
 class Replicas:
     """Looks up replicas. `observe` returns a recent reconcile of a workload, or None before the first."""
 
-    def __init__(
-        self,
-        catalog: SpecCatalog,
-        clusters: ClusterRegistry,
-        observe: Callable[[Key], Awaitable[LastReconcile | None]],
-    ) -> None:
-        self._catalog, self._clusters, self._observe = catalog, clusters, observe
+    def __init__(self, catalog: SpecCatalog, clusters: ClusterRegistry, observations: Observations) -> None:
+        self._catalog, self._clusters, self._observations = catalog, clusters, observations
 
     async def split(self, name: str) -> tuple[Key, str]:
         """Split `web.3` into the workload and the selector `3`. Raises NotFoundError if there is no such workload.
@@ -125,7 +121,7 @@ class Replicas:
 
     async def of_workload(self, key: Key) -> tuple[Replica, ...]:
         """Return all containers or tasks of a workload, sorted by replica, oldest first."""
-        seen = await self._observe(key)
+        seen = await self._observations.seen_fresh(key)
         if seen is None:
             raise NotReadyError(f"{key} has not been observed yet; try again in a moment")
         replicas: list[Replica] = []
@@ -217,13 +213,12 @@ class NodeEngines:
         engines: Engines,
         templates: Mapping[str, str],
         hosts: Roster,
-        seen: Callable[[Key], LastReconcile | None],
-        observe: Callable[[Key], Awaitable[LastReconcile | None]],
+        observations: Observations,
         reach: MachineReach | None,
     ) -> None:
         self._reach = reach
         self._catalog, self._plugins, self._static, self._engines = catalog, plugins, static, engines
-        self._templates, self._hosts, self._seen, self._observe = templates, hosts, seen, observe
+        self._templates, self._hosts, self._observations = templates, hosts, observations
 
     async def of_replica(self, replica: Replica) -> Engine:
         """Return the engine that has the replica's container. Raises the errors of `of_node`."""
@@ -265,7 +260,7 @@ class NodeEngines:
             return await self.of_node(cluster, node)
         except NoNodeEndpointError:
             for group in await self._catalog.list(Kind.GROUP):
-                seen = self._seen(group.key)
+                seen = self._observations.seen(group.key)
                 is_silent = seen is not None and seen.cluster == cluster and EVERYTHING in seen.observed.silent
                 if is_silent or (seen is None and not group.fault and self._reachable(group)):
                     raise UnavailableError(f"the machines of group {group.key.name} are not listed yet") from None
@@ -273,7 +268,7 @@ class NodeEngines:
 
     async def machine_of(self, cluster: str, node_id: str) -> str:
         """Return the ID of the machine or host that was last seen with this node, or ""."""
-        groups = (self._seen(document.key) for document in await self._catalog.list(Kind.GROUP))
+        groups = (self._observations.seen(document.key) for document in await self._catalog.list(Kind.GROUP))
         members = (member for seen in groups if seen and seen.cluster == cluster for member in seen.observed.members)
         return next((member.id for member in members if member.node and member.node.id == node_id), "")
 
@@ -284,12 +279,14 @@ class NodeEngines:
     async def _machine_endpoint(self, cluster: str, node: Node) -> str:
         """Return the endpoint of the node's machine, or "" if it has none or skep knows no way to it."""
         for document in await self._catalog.list(Kind.GROUP):
-            seen = self._seen(document.key)
+            seen = self._observations.seen(document.key)
             if seen is None or seen.cluster != cluster:
                 continue
             machine = _machine_of(node, seen)
             if machine is None and any(member.node is None for member in seen.observed.members):
-                machine = _machine_of(node, await self._observe(document.key) or seen)  # it may have just joined
+                machine = _machine_of(
+                    node, await self._observations.seen_fresh(document.key) or seen
+                )  # it may have just joined
             if machine is not None:
                 if (plugin := self._reachable(document)) is None:
                     return self._reach.login_endpoint(document.key.name, cluster, machine) if self._reach else ""

@@ -7,14 +7,14 @@ from dataclasses import dataclass, replace
 from skep.controller.clusters.registry import NO_SWARM, ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import unplaced
+from skep.controller.loop.observations import Observations
 from skep.controller.operations.drain_queue import DrainQueue
-from skep.controller.workloads.swarm.group_readiness import KeyState
 from skep.model.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError
 from skep.model.nodes import Drain, address_of, availability_of, drain_of
 from skep.model.plan import ActionKind
 from skep.model.spec import Key, Kind
-from skep.model.views import KeyView, NodeChangeView, NodeListView, NodeView
+from skep.model.views import Caller, KeyView, NodeChangeView, NodeListView, NodeView
 from skep.ports import Clock
 
 LIST_S = 10.0
@@ -55,34 +55,42 @@ class Nodes:
         static: StaticClusters,
         queue: DrainQueue,
         groups_on: Callable[[str], Awaitable[Sequence[Key]]],
-        standing: Callable[[Key], Awaitable[KeyState]],
+        observations: Observations,
         clock: Clock,
     ) -> None:
         self._clusters, self._static, self._queue = clusters, static, queue
-        self._groups_on, self._standing, self._clock = groups_on, standing, clock
+        self._groups_on, self._observations, self._clock = groups_on, observations, clock
 
-    async def list(self, cluster: str) -> NodeListView:
+    async def list(self, cluster: str = "") -> NodeListView:
         found, errors = await self._search(cluster)
         return NodeListView(tuple(map(self._view, found)), tuple(errors))
 
-    async def drain(self, name: str, cluster: str, who: str, why: str, *, force: bool, dry_run: bool) -> NodeChangeView:
-        """A repeated request keeps the first one's author and reason, unless it adds `force`."""
+    async def drain(
+        self, name: str, cluster: str, by: Caller, *, force: bool = False, dry_run: bool = False
+    ) -> NodeChangeView:
+        """Start to drain a node. Without `force`, raises RefusedError if a service would lose availability.
+
+        A repeated request keeps the first one's author and reason, unless it adds `force`.
+        """
+        self._observations.require_started()
         found = await self._find(name, cluster)
         before = drain_of(found.node)
         if dry_run or (before and before.done):
             effects = await self._queue.effects(found.cluster, found.node)
             return NodeChangeView(self._view(found), False, effects)
-        drain = before or Drain(who, why, self._clock.wall_s(), force)
+        drain = before or Drain(by.who, by.why, self._clock.wall_s(), force)
         if force and not drain.force:
-            drain = replace(drain, who=who, why=why or drain.why, force=True)
+            drain = replace(drain, who=by.who, why=by.why or drain.why, force=True)
         effects = await self._queue.add(found.cluster, found.node, drain)
         return NodeChangeView(await self._fresh_view(found), drain != before, effects)
 
-    async def activate(self, name: str, cluster: str, who: str, why: str, *, dry_run: bool) -> NodeChangeView:
+    async def activate(self, name: str, cluster: str, by: Caller, *, dry_run: bool = False) -> NodeChangeView:
+        """Let a drained or paused node take replicas again. Cancels a drain in progress."""
+        self._observations.require_started()
         found = await self._find(name, cluster)
         if dry_run:
             return NodeChangeView(self._view(found), False)
-        await self._queue.activate(found.cluster, found.node, who, why)
+        await self._queue.activate(found.cluster, found.node, by.who, by.why)
         return NodeChangeView(await self._fresh_view(found), found.node.availability != "active")
 
     async def with_machines(self, view: KeyView) -> KeyView:
@@ -167,7 +175,7 @@ class Nodes:
         """Return the machines by node ID, as their groups last observed them."""
         machines = {}
         for key in await self._groups_on(cluster):
-            state = await self._standing(key)
+            state = await self._observations.standing(key)
             leaving = {
                 e.member for e in state.record.ledger.entries if e.kind in (ActionKind.DRAIN, ActionKind.DESTROY)
             }

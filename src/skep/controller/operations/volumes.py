@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, 
 from dataclasses import replace
 
 from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.loop.observations import Observations
 from skep.controller.operations.nodes import LIST_S, Nodes
 from skep.controller.repository.events import EventLog
 from skep.controller.volume_pins import LOOK_S, TRIES, Pins
@@ -38,7 +39,7 @@ TASK_LABEL = "com.docker.swarm.task.id"
 
 
 class Volumes:
-    """The local volumes of all Swarms. `require_leader` raises NotReadyError on a server that may change nothing."""
+    """The local volumes of all Swarms. Without `force`, a change that loses a service's data raises RefusedError."""
 
     def __init__(
         self,
@@ -48,10 +49,10 @@ class Volumes:
         engine_of: Callable[[str, Node], Awaitable[Engine | None]],
         event_log: EventLog,
         clock: Clock,
-        require_leader: Callable[[], object],
+        observations: Observations,
     ) -> None:
         self._pins, self._nodes, self._clusters, self._engine_of = pins, nodes, clusters, engine_of
-        self._event_log, self._clock, self._require_leader = event_log, clock, require_leader
+        self._event_log, self._clock, self._observations = event_log, clock, observations
 
     # --- Reading
 
@@ -145,7 +146,7 @@ class Volumes:
 
     async def pin(self, request: VolumeRequest, node: str = "") -> VolumeChangeView:
         """Pin a volume to `node`, or else where it is. Without `force`, raises RefusedError if data is lost."""
-        self._require_leader()
+        self._observations.require_started()
         cluster, node_id = await self._place(request, node) if node else (await self._cluster_of(request), "")
         async with self._pins.lock(cluster):
             manager = await self._clusters.manager(cluster)
@@ -209,7 +210,7 @@ class Volumes:
 
     async def remove(self, request: VolumeRequest) -> VolumeChangeView:
         """Give a volume's data up. With `force`, its services start on an empty volume on another node."""
-        self._require_leader()
+        self._observations.require_started()
         cluster, volume = await self._cluster_of(request), request.volume
         async with self._pins.lock(cluster):
             manager = await self._clusters.manager(cluster)

@@ -58,6 +58,11 @@ class EventLog:
         write = log.warning if reason in TROUBLE and not is_expected else log.info
         write("news", key=event.key, reason=reason, text=event.message)
 
+    async def announce(self, key: str, reason: str, message: str) -> None:
+        """Report an event that no reconcile follows, and store it."""
+        self.report(key, reason, message)
+        await self.flush()
+
     async def flush(self) -> None:
         """Store new events and delete expired ones. If the store fails, the next flush retries.
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 from skep.controller.repository.outside_texts import hidden_in
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
@@ -22,6 +22,9 @@ from skep.specs.canonical import hidden_text, shown_text, stack_summary, to_json
 from skep.specs.hidden_values import NO_VALUES, HiddenValues, looks_secret
 from skep.specs.validation import with_octal_modes
 from skep.store.documents import Pause, SpecDocument, is_readable, spec_of
+
+if TYPE_CHECKING:
+    pass
 
 # --- Rollback
 
@@ -397,3 +400,8 @@ def image_change(service: str, old: str, new: str) -> str:
     elif old.rpartition("/")[0] == new.rpartition("/")[0]:
         old, new = old.rpartition("/")[2], new.rpartition("/")[2]
     return f"{service}.Image {old} -> {new}"
+
+
+def is_paused_by_user(document: SpecDocument) -> bool:
+    """Whether the pause lasts until a resume. An automatic pause also ends with the next spec."""
+    return document.paused is not None and not document.paused.automatic

@@ -4,16 +4,14 @@ import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from skep.controller.admission.orphans import ReadRecord
-from skep.controller.loop.reconciler import Reconciler
-from skep.controller.stacks.image_checks import resolve_fault
+from skep.controller.loop.observations import Observations
 from skep.controller.stacks.survey import Survey
 from skep.controller.workloads.swarm.stack_services import ClientLogins, RecentImages
 from skep.model.engine import PinnedImage
 from skep.model.errors import Fault, SkepError
 from skep.model.images import is_of_tag, repository
-from skep.model.lookups import LookupFailure, Unresolved
-from skep.model.spec import WorkloadSpec
+from skep.model.lookups import LookupFailure, Unresolved, resolve_fault
+from skep.model.spec import Kind, WorkloadSpec
 from skep.model.views import PLAIN, ApplyOptions
 from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import origin_of
@@ -28,8 +26,7 @@ CHECK_S = 10.0
 class StackImages:
     """`failed` holds the message of each failed lookup, by workload. Each request needs its own instance."""
 
-    reconciler: Reconciler
-    record: ReadRecord
+    observations: Observations
     client_logins: ClientLogins
     recent: RecentImages
     options: ApplyOptions = PLAIN
@@ -48,7 +45,7 @@ class StackImages:
                 reuse=self.options.cached_images,
             )
         else:
-            record = None if survey.unreachable else await self.reconciler.look_up(spec)
+            record = None if survey.unreachable else await self.observations.reconciler(Kind.WORKLOAD).look_up(spec)
             image = PinnedImage(record.image, unresolved=record.unresolved) if record else PinnedImage("")
         self._note(spec, image.unresolved)
         return image
@@ -79,10 +76,10 @@ class StackImages:
         return tuple(filter(None, await asyncio.gather(*map(self._moved_tag, deployed))))
 
     async def _moved_tag(self, spec: WorkloadSpec) -> str:
-        service, before = origin_of(spec).service, await self.record(spec.key)
+        service, before = origin_of(spec).service, await self.observations.record(spec.key)
         try:
             async with asyncio.timeout(RESOLVE_S):
-                after = await self.reconciler.look_up(spec)
+                after = await self.observations.reconciler(Kind.WORKLOAD).look_up(spec)
         except (SkepError, TimeoutError):
             return f"service {service} may have a newer image"
         self._note(spec, after.unresolved)
@@ -103,7 +100,7 @@ class StackImages:
 
     async def _fault(self, survey: Survey, spec: WorkloadSpec) -> str:
         live = survey.services.get(spec.name)
-        running = image_of(live.spec) if live else (await self.record(spec.key)).image
+        running = image_of(live.spec) if live else (await self.observations.record(spec.key)).image
         if "@" not in running or repository(running) != repository(spec.image):
             return ""
         is_replaced = not is_of_tag(running, spec.image) and origin_of(spec).resolve_image != "never"

@@ -6,9 +6,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, islice
 
-from skep.controller.admission.orphans import ReadRecord
 from skep.controller.admission.preview import EffectPredictor, of_found
-from skep.controller.loop.reconciler import Reconciler
+from skep.controller.loop.observations import Observations
 from skep.controller.repository.revisions import fields, is_secret
 from skep.controller.repository.specs import SpecCatalog, next_document
 from skep.controller.stacks.images import StackImages
@@ -17,7 +16,7 @@ from skep.controller.stacks.survey import Survey
 from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task
 from skep.model.errors import NotFoundError
 from skep.model.service_update import with_earlier_login
-from skep.model.spec import Spec, WorkloadSpec
+from skep.model.spec import Kind, Spec, WorkloadSpec
 from skep.model.stack import StackContents
 from skep.model.stack_objects import ObjectRef
 from skep.model.views import EffectView, FieldView, ObjectPlanView, ServicePlanView, StackTotalsView
@@ -64,8 +63,7 @@ class ServicePreview:
 
     catalog: SpecCatalog
     predictor: EffectPredictor
-    reconciler: Reconciler
-    record: ReadRecord
+    observations: Observations
     images: StackImages
 
     async def plan(self, survey: Survey, *, resolve: bool) -> tuple[ServicePlanView, ...]:
@@ -90,7 +88,7 @@ class ServicePreview:
     ) -> ServicePlanView:
         live, stored = survey.services.get(spec.name), survey.stored.get(spec.name)
         warning = _placement_warning(spec, swarm)
-        own, record = survey.own_workload(spec.name), await self.record(spec.key)
+        own, record = survey.own_workload(spec.name), await self.observations.record(spec.key)
         if live is None and own and record.ledger.completed and _is_same_job(spec_of(own.spec), spec):
             return await self._of_removed_job(survey, spec, record.image, resolve)
         if live is None or (stored and stored.removed):
@@ -151,7 +149,7 @@ class ServicePreview:
         replicas, restarts = _counts(await self.predictor.of(stored, spec))
         kept = min(replicas, spec.count) if spec.mode == "replicated" else replicas
         if pin := survey.restored_image(spec.name):
-            record = await self.record(spec.key)
+            record = await self.observations.record(spec.key)
             running = replace(pin, image=record.image, image_id=record.image_id)
             if record.image_spec == pin.image_spec and running.identity != pin.identity:
                 restarts, note = kept, "returns to the earlier image of the tag"
@@ -159,7 +157,7 @@ class ServicePreview:
             await self.images.check_new(survey, spec)
         elif resolve and replicas and not survey.unreachable:
             image = await self.images.choose(survey, spec, resolve=True)
-            if replicas > restarts and (await self.record(spec.key)).image not in ("", image.reference):
+            if replicas > restarts and (await self.observations.record(spec.key)).image not in ("", image.reference):
                 restarts, note = kept, _TAG_MOVED
         change = "adopted" if stored.owner is None else "configured" if changed or note else "unchanged"
         if restarts and spec.updating.order == "start-first" and are_used(_containers_of(survey, spec)):
@@ -172,7 +170,7 @@ class ServicePreview:
             return ()
         freed = await self.catalog.before(spec.key)
         wanted = next_document(spec.key, to_json(spec), freed, uid="", adopt=False, resolve=False)
-        desired, observed, _ = await self.reconciler.preview(wanted, ())
+        desired, observed, _ = await self.observations.reconciler(Kind.WORKLOAD).preview(wanted, ())
         return of_found(desired, observed, spec)
 
 

@@ -20,9 +20,18 @@ from skep.controller.stacks.survey import Survey, Surveyor
 from skep.controller.workloads.backend import CONTAINERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
-from skep.model.spec import Kind, Spec, StackSpec
+from skep.model.spec import Key, Kind, Spec, StackSpec
 from skep.model.state import Deploy, Revision
-from skep.model.views import ApplyOptions, ChangeView, ObjectPlanView, PlanView, ServicePlanView, StackPlanView
+from skep.model.views import (
+    PLAIN,
+    ApplyOptions,
+    ChangeView,
+    ObjectPlanView,
+    PlanView,
+    ServicePlanView,
+    StackPlanView,
+    UnmanagedStackView,
+)
 from skep.planner.explain.messages import explain_field
 from skep.planner.render.stack_service import origin_of
 from skep.planner.stacks import compose_projects
@@ -59,6 +68,16 @@ class StackRequests:
     objects: StackObjects
     services: ServicePreview
     redeploy_reasons: Callable[[StackSpec], Awaitable[Sequence[str]]]
+
+    async def unmanaged(self) -> tuple[UnmanagedStackView, ...]:
+        """The stacks on all reachable Swarms that skep does not manage."""
+        return await self.surveyor.unmanaged_stacks()
+
+    async def deployed(self, stack: str, only: Sequence[str] = ()) -> list[str]:
+        """The names of the stack's workloads, or of those among `only`. Raises NotFoundError without the stack."""
+        await self.catalog.require(Key(Kind.STACK, stack))
+        owned = [d.key.name for d in await self.catalog.list(Kind.WORKLOAD) if d.owner and d.owner.stack == stack]
+        return [one for one in owned if one in only or not only]
 
     async def _survey(self, spec: StackSpec, request: Sequence[Spec]) -> Survey:
         return await self.surveyor.survey(spec, await self.surveyor.locate(spec, request), request)
@@ -121,13 +140,14 @@ class StackRequests:
 
     async def _taken_over(self, stack: str) -> list[str]:
         own = [one for one in await self.catalog.list(Kind.WORKLOAD) if one.owner and one.owner.stack == stack]
-        return [one.key.name for one in own if is_taken_over(one, await self.services.record(one.key))]
+        return [one.key.name for one in own if is_taken_over(one, await self.services.observations.record(one.key))]
 
     async def deploy(
         self,
         spec: StackSpec,
         request: Sequence[Spec],
         options: ApplyOptions,
+        if_generation: int | None,
         store: Callable[[StackSpec, Deploy, Revision | None], Awaitable[ChangeView]],
     ) -> ChangeView:
         """Create the stack's objects and `store` a new generation, unless the stack is unchanged.
@@ -136,15 +156,17 @@ class StackRequests:
         """
         cluster = await self.surveyor.locate(spec, request)
         async with self.objects.lock(cluster):
-            if options.if_generation is not None:
-                require_generation(spec.key, await self.catalog.get(spec.key), options.if_generation)
+            if if_generation is not None:
+                require_generation(spec.key, await self.catalog.get(spec.key), if_generation)
             survey = await self.surveyor.survey(spec, cluster, request)
             if faults := list(stack_faults(survey, adopt=options.adopt)):
                 raise InvalidError(faults)
             await self._remember_logins(spec, options)
             plan = await self.plan(survey, options)
             outside = outside_revision(survey, await self._taken_over(spec.name))
-            found = [displaced(survey, one, await self.services.record(one.key)) for one in joining(survey)]
+            found = [
+                displaced(survey, one, await self.services.observations.record(one.key)) for one in joining(survey)
+            ]
             changes = tuple(summary(spec.name, plan.stack or StackPlanView()))
             deploy = Deploy(changes=changes, displaced=tuple(filter(None, found)))
             async with self.objects.staged(survey.spec, cluster, None if survey.unreachable else survey.inventory):
@@ -177,7 +199,7 @@ class StackRequests:
             services = await replace(self.services, images=images).plan(survey, resolve=resolve)
         except UnavailableError as error:
             survey = replace(survey, manager=None, services={}, unreachable=str(error))
-            services = await self.services.plan(survey, resolve=False)
+            services = await replace(self.services, images=self._images(PLAIN)).plan(survey, resolve=False)
         objects = await self._object_plans(survey, services, is_new=is_new)
         parts: list[ServicePlanView | ObjectPlanView] = [*services, *objects]
         notes = [*reasons, *images.warnings(survey), *_notes(survey, before)]
@@ -203,7 +225,7 @@ class StackRequests:
             origin_of(one).service
             for one in (survey.workloads if survey.rollback else ())
             if one.name in changed
-            and (one.restart.is_one_shot or (await self.services.record(one.key)).ledger.completed)
+            and (one.restart.is_one_shot or (await self.services.observations.record(one.key)).ledger.completed)
         ]
         advice = "To exempt one, deploy it with `x-skep: {rollback: keep}`"
         return [f"the rollback runs these jobs again: {', '.join(jobs)}. {advice}"] if jobs else []
@@ -225,7 +247,7 @@ class StackRequests:
             return ()
         running = (survey.services[one.name] for one in survey.workloads if one.name in survey.services)
         earlier = earlier_settings(survey.before.history if survey.before else (), running)
-        originals = (await self.services.record(survey.spec.key)).volume_originals
+        originals = (await self.services.observations.record(survey.spec.key)).volume_originals
         return (await self.objects.changed_volumes(survey.spec, survey.driver, earlier, originals)).plans
 
 

@@ -14,10 +14,10 @@ from pathlib import Path
 
 import click
 
-from skep.controller.clusters.event_watch import Wakeups
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.loop.wakeups import Wakeups
 from skep.infrakit.group_plugin import CommittedGroups
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import Duration, default_folder, plugin_command, run

@@ -1,9 +1,12 @@
 """Whose machines an update of a service waits for, told by the books of the groups."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from skep.controller.clusters.topology import Place, Topology
-from skep.controller.workloads.swarm.group_readiness import STANDSTILL_S, GroupReadiness, KeyState, is_newer
+from skep.controller.loop.observations import KeyState
+from skep.controller.workloads.swarm.group_readiness import STANDSTILL_S, GroupReadiness, is_newer
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Entry, Ledger, Record, Revision, Role
@@ -54,7 +57,7 @@ def test_an_update_waits_for_machines_that_move_and_not_for_those_that_stand_sti
         async def ask(key: Key) -> KeyState:
             return stands
 
-        groups = GroupReadiness(Placed(), ask, clock)
+        groups = GroupReadiness(Placed(), SimpleNamespace(standing=ask, is_draining=lambda cluster: False), clock)
         assert await groups.moves(cluster, [GROUP]) == at_once
         await clock.sleep(STANDSTILL_S)
         assert await groups.moves(cluster, [GROUP]) == later

@@ -102,9 +102,7 @@ class WorkloadLogs:
         self._canaries: dict[str, SavedLog] = {}
         self._rolled_back: dict[str, SavedLog] = {}
 
-    async def open(
-        self, name: str, options: LogOptions, cursor: str = "", failed: bool = False
-    ) -> "MergedLog | SavedLog":
+    async def open(self, name: str, options: LogOptions, cursor: str = "", failed: bool = False) -> "LogStream":
         """Start reading the logs of `web` or `web.3`. `failed` selects only the container that failed last."""
         positions = decode_cursor(cursor) if cursor else None
         listing = self._listing(name)
@@ -316,3 +314,7 @@ def _merge(readers: Sequence[LogReader]) -> list[tuple[LogSource, LogLine]]:
         elif reader.in_backlog:
             break
     return merged
+
+
+LogStream = MergedLog | SavedLog
+"""The output of containers. The caller must close it."""

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterat
 from contextlib import contextmanager, suppress
 from typing import TypeVar
 
-from skep.controller.loop.reconciler import LastReconcile
+from skep.controller.loop.observations import Observations
 from skep.controller.repository.events import EventLog
 from skep.controller.status.overview.feed import Feed
 from skep.controller.status.overview.nodes import cluster_nodes, cluster_summary, group_nodes
@@ -67,12 +67,13 @@ class Monitor:
         sources: Sources,
         changes: Changes,
         event_log: EventLog,
+        store: Store,
         state_of: Callable[[Key], Awaitable[ObjectState | None]],
-        seen: Callable[[Key], LastReconcile | None],
+        observations: Observations,
         wake: Callable[[Key], None],
     ) -> None:
         self._sources, self._changes, self._event_log, self._clock = sources, changes, event_log, sources.clock
-        self._state_of, self._seen, self._wake = state_of, seen, wake
+        self._store, self._state_of, self._observations, self._wake = store, state_of, observations, wake
         self._feed, self._events = Feed(f"{int(self._clock.wall_s() * 1000):x}"), ProblemEvents()
         self._updating = asyncio.Lock()
         self._watched_until_s, self._rest_s = -math.inf, TICK_S
@@ -134,12 +135,15 @@ class Monitor:
 
     # --- Background work
 
-    async def run(self, keys: Iterable[Key], store: Store) -> None:
-        """Start with the existing `keys`, and update after each change. A failure must not stop the controller."""
+    def begin(self, keys: Iterable[Key]) -> None:
+        """Note the objects that exist at the start of the term."""
         self._initial = keys
+
+    async def run(self) -> None:
+        """Update after each change. A failure must not stop the controller."""
         self._apply_watch()
         with self._isolated("stored problems"):
-            if stored := await store.get(PROBLEMS_PATH):
+            if stored := await self._store.get(PROBLEMS_PATH):
                 self._events.restore(decode(ReportedProblems, stored.value), self._clock.monotonic_s())
         async with asyncio.TaskGroup() as group:
             tasks: dict[str, asyncio.Task[None]] = {}
@@ -150,7 +154,7 @@ class Monitor:
                     await self._follow_clusters(group, tasks)
                     await self._check_unchanged()
                     await self._update()
-                    await self._record_events(store)
+                    await self._record_events()
                 await self._rest(self._clock.monotonic_s() - began_s)
 
     @contextmanager
@@ -207,7 +211,7 @@ class Monitor:
     async def _wake_outdated(self, cluster: str, running: RunningTasks) -> None:
         """Reconcile the services whose tasks have changed, instead of waiting for the resync."""
         async for key, summary in self._paced(list(self._objects.items())):
-            if summary.cluster == cluster and (tasks := tasks_of(self._seen(key))):
+            if summary.cluster == cluster and (tasks := tasks_of(self._observations.seen(key))):
                 known = {task.id for task in tasks if task.runs}
                 if known != running.get(tasks[0].service_id, set()):
                     self._wake(key)
@@ -219,12 +223,12 @@ class Monitor:
             if key in self._failing:
                 self._changes.keys[key] = None
             elif summary := self._objects.get(key):
-                tasks = tasks_of(self._seen(key))
+                tasks = tasks_of(self._observations.seen(key))
                 if summary.symptom or tasks != summary.tasks:
                     self._changes.keys[key] = None
                 summary.tasks = tasks
 
-    async def _record_events(self, store: Store) -> None:
+    async def _record_events(self) -> None:
         groups = {incident.node.id: incident.node.group for incident in self._incidents}
         self._events.end_holds(
             key.name for key, one in self._groups.items() if one.seen and not one.seen.observed.elsewhere
@@ -233,7 +237,7 @@ class Monitor:
             for event in events:
                 self._event_log.report(event.key, event.reason, event.message)
             await self._event_log.flush()
-            await store.put(PROBLEMS_PATH, encode(self._events.reported()))
+            await self._store.put(PROBLEMS_PATH, encode(self._events.reported()))
 
     async def _paced(self, items: Iterable[T]) -> AsyncIterator[T]:
         """Iterate, and let other tasks run after each slice of work."""

@@ -1,19 +1,20 @@
 """Tells a service whether the groups of its cluster copy its image from this host to their machines."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Collection
 from contextlib import suppress
 
 from skep.controller.clusters.machine_identity import GROUP_TAG
 from skep.controller.clusters.topology import Topology
+from skep.controller.loop.observations import Observations
 from skep.controller.repository.image_digests import settled_image
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import SkepError
 from skep.model.images import alias, is_id, is_of_tag, same_image
 from skep.model.nodes import GROUP_LABEL
 from skep.model.plan import Cause
-from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
-from skep.model.state import Life, Record
+from skep.model.spec import GroupSpec, Kind, WorkloadSpec
+from skep.model.state import Life
 from skep.ports import Engine, HoldsImages, Plugins, can
 from skep.store.documents import spec_of
 
@@ -32,10 +33,8 @@ def lists(group: GroupSpec, image: str) -> bool:
 class GroupImages:
     """Reads `Images` of the stored groups."""
 
-    def __init__(
-        self, catalog: SpecCatalog, topology: Topology, plugins: Plugins, record: Callable[[Key], Awaitable[Record]]
-    ) -> None:
-        self._catalog, self._topology, self._plugins, self._record = catalog, topology, plugins, record
+    def __init__(self, catalog: SpecCatalog, topology: Topology, plugins: Plugins, observations: Observations) -> None:
+        self._catalog, self._topology, self._plugins, self._observations = catalog, topology, plugins, observations
 
     async def is_outdated(
         self, group: GroupSpec, image: str, leaving: Collection[str], healthy: Collection[str]
@@ -65,7 +64,7 @@ class GroupImages:
         """The IDs to which workloads have pinned the group's `Images`, for their current and settled revisions."""
         builds = set()
         for document in await self._catalog.list(Kind.WORKLOAD):
-            record = await self._record(document.key)
+            record = await self._observations.record(document.key)
             pins = (record.image_spec, record.image), (record.settled_image_spec, settled_image(record))
             builds |= {pin for tag, pin in pins if is_id(pin) and lists(group, tag)}
         return sorted(builds)

@@ -3,12 +3,12 @@
 If a drain stops a task that an update has just created, the Swarm counts a failure and pauses the update.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from skep.controller.clusters.machine_identity import image_drift
 from skep.controller.clusters.topology import Topology
+from skep.controller.loop.observations import KeyState, Observations
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.image_digests import has_tag_moved
 from skep.controller.repository.revisions import revision_at, sized_like
@@ -35,15 +35,6 @@ _FOR_PEOPLE = frozenset({NoteKind.ROLL_REFUSED, NoteKind.PAUSED})
 """Obstacles that only the user can clear. Services do not wait for these."""
 
 
-@dataclass(frozen=True, slots=True)
-class KeyState:
-    """A key's last observation, its record, and the error of its last reconcile."""
-
-    seen: LastReconcile | None
-    record: Record
-    trouble: str
-
-
 class Readiness(Protocol):
     """The reasons for a service to wait for its cluster's groups."""
 
@@ -58,20 +49,18 @@ class Readiness(Protocol):
 
 
 class GroupReadiness:
-    """Implements Readiness. Each check calls `standing` for the groups of the cluster."""
+    """Implements Readiness."""
 
     def __init__(
         self,
         topology: Topology,
-        standing: Callable[[Key], Awaitable[KeyState]],
+        observations: Observations,
         clock: Clock,
-        is_draining: Callable[[str], bool] = lambda cluster: False,
         images: GroupImages | None = None,
         wake: Callable[[Key], None] = lambda key: None,
     ) -> None:
-        """`is_draining` tells whether a cluster has an unfinished `skep drain`."""
-        self._is_draining, self._images, self._wake = is_draining, images, wake
-        self._topology, self._standing, self._clock = topology, standing, clock
+        self._topology, self._observations, self._clock = topology, observations, clock
+        self._images, self._wake = images, wake
         self._idle: dict[Key, tuple[int, float]] = {}
 
     async def pending_image(self, cluster: str, image: str, world: Sequence[SpecDocument], *, pins: bool) -> str:
@@ -79,7 +68,7 @@ class GroupReadiness:
         return f"image {image} is not yet loaded on all machines of {', '.join(late)}" if late else ""
 
     async def moves(self, cluster: str, world: Sequence[SpecDocument]) -> str:
-        if self._is_draining(cluster):
+        if self._observations.is_draining(cluster):
             return "a node is being drained (see `skep node ls`)"
         moving = [str(d.key) for d in self._on(cluster, world) if await self._is_moving(d)]
         return f"machines of {', '.join(moving)} are being added, replaced or removed" if moving else ""
@@ -93,7 +82,7 @@ class GroupReadiness:
         spec = spec_of(document.spec)
         if self._images is None or not isinstance(spec, GroupSpec) or not lists(spec, image):
             return False
-        standing = await self._standing(document.key)
+        standing = await self._observations.standing(document.key)
         seen = _seen_of(document, standing)
         drifts = {image_drift(listed) for listed in spec.images if same_image(listed, image)}
         is_noticed = seen is None or any(drifts.intersection(member.drift) for member in seen.observed.members)
@@ -106,7 +95,7 @@ class GroupReadiness:
 
     async def _is_moving(self, document: SpecDocument) -> bool:
         """Whether the group is changing machines. Uses spec and ledger, since its reconcile may be running now."""
-        standing = await self._standing(document.key)
+        standing = await self._observations.standing(document.key)
         if standing.seen is not None and standing.seen.observed.elsewhere:
             return False
         under_way = {e.kind for e in standing.record.ledger.entries}

@@ -1,0 +1,32 @@
+"""What a route can ask about its request: who sent it, and when the server stops."""
+
+import asyncio
+from collections.abc import Coroutine
+from typing import Any, TypeVar
+
+from fastapi import Request
+
+T = TypeVar("T")
+
+
+def who(request: Request) -> str:
+    """The client's identity: `uid 0 (root)`, `127.0.0.1 (insecure HTTP)` or the name in its certificate."""
+    peer: str = request.state.peer
+    return peer
+
+
+def may_change(request: Request) -> bool:
+    """Whether the client may change specs and see their hidden values. False for viewers."""
+    return getattr(request.state, "may_change", False) is True
+
+
+async def until_stop(request: Request, work: Coroutine[Any, Any, T]) -> T | None:
+    """The result of `work`, or None as soon as the server stops. Waiting clients must not delay the shutdown."""
+    stop: asyncio.Event = request.state.stop
+    asked, stopped = asyncio.ensure_future(work), asyncio.ensure_future(stop.wait())
+    try:
+        await asyncio.wait((asked, stopped), return_when=asyncio.FIRST_COMPLETED)
+        return await asked if asked.done() else None
+    finally:
+        asked.cancel()
+        stopped.cancel()

@@ -1,0 +1,58 @@
+"""The routes of the server itself: its status with all objects, and the images that it builds."""
+
+from dataclasses import dataclass
+
+from fastapi import APIRouter, Response
+
+from skep.api.errors import COMMON_ERRORS, json_line, problems
+from skep.api.listing import Listing, only
+from skep.api.schemas import answer, json_array
+from skep.controller.control_plane import ControlPlane, Server
+from skep.model.images import ImageName
+from skep.model.overview import ProblemView
+from skep.model.spec import Kind
+from skep.model.views import Info, KeyView
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """The server's identity, and a snapshot of all objects and problems."""
+
+    server: Info
+    groups: tuple[KeyView, ...]
+    workloads: tuple[KeyView, ...]
+    stacks: tuple[KeyView, ...]
+    problems: tuple[ProblemView, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Image:
+    """The name of the built image on the engine."""
+
+    image: str
+
+
+def status_router(plane: ControlPlane, listing: Listing) -> APIRouter:
+    router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
+
+    @router.get("", response_model=answer(Status), operation_id="status")
+    async def status(fresh: bool = False) -> Response:
+        listed = await plane.status.listed(None, fresh)
+        groups, workloads, stacks = [await listing.parts(kind, only(kind, listed)) for kind in Kind]
+        server = answer(Info).model_validate(plane.server.info).model_dump_json(by_alias=True).encode()
+        last = b',"problems":%b}' % await json_array(await plane.status.problems())
+        return json_line(
+            b'{"server":', server, b',"groups":', *groups, b',"workloads":', *workloads, b',"stacks":', *stacks, last
+        )
+
+    return router
+
+
+def images_router(server: Server) -> APIRouter:
+    router = APIRouter(tags=["status"], responses=COMMON_ERRORS | problems(404, 409, 502))
+
+    @router.post("/{which}", response_model=answer(Image), operation_id="build_image")
+    async def build_image(which: ImageName) -> Image:
+        return Image(await server.build_image(which))
+
+    return router

@@ -1,0 +1,50 @@
+"""The checks that a spec passes before it is stored, whichever command stores it."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from skep.controller.admission.conflicts import ConflictCheck
+from skep.controller.admission.safety import SafetyCheck
+from skep.controller.admission.validation import Validator
+from skep.controller.admission.volume_checks import VolumeChecks
+from skep.controller.repository.specs import SpecCatalog
+from skep.model.errors import RefusedError
+from skep.model.spec import Key, Spec
+from skep.specs.canonical import to_json
+from skep.specs.parse import SourceFile, parse
+
+_INSTEAD = {
+    "apply": "Change the stack file, and run `skep stack deploy -c FILE {stack}`",
+    "delete": "Deploy a file without it, with `skep stack deploy -c FILE {stack} --prune`, or run "
+    "`skep stack rm {stack}`",
+    "roll back": "Run `skep stack rollback {stack}`",
+    "free": "Run `skep stack free {stack}`",
+}
+"""The advice for each command that a stack's workload refuses."""
+
+
+@dataclass(frozen=True, slots=True)
+class Checks:
+    """Each check raises InvalidError or RefusedError with all faults that it finds."""
+
+    catalog: SpecCatalog
+    validator: Validator
+    conflicts: ConflictCheck
+    safety: SafetyCheck
+    volumes: VolumeChecks
+
+    async def validate(self, origin: str, spec: Spec) -> None:
+        """Validate a spec that a command has derived. Faults name `origin` as their file."""
+        await self.validator.check(parse([SourceFile(origin, to_json(spec).decode())]))
+
+    async def refuse_harm(self, specs: Sequence[Spec]) -> None:
+        """Refuse valid specs that would harm other objects or a Swarm."""
+        await self.conflicts.refuse(specs)
+        await self.safety.refuse(specs)
+
+    async def refuse_owned(self, command: str, keys: Collection[Key]) -> None:
+        """Refuse the command if one of the keys is the workload of a stack."""
+        for key in keys:
+            if (document := await self.catalog.get(key)) and (owner := document.owner):
+                advice = _INSTEAD[command].format(stack=owner.stack)
+                raise RefusedError(f"cannot {command} {key}: it is a service of stack {owner.stack}. {advice}")

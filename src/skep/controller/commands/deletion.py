@@ -1,0 +1,54 @@
+"""Finds the objects that a deletion takes with it, or that keep it from happening."""
+
+from collections.abc import Sequence
+
+from skep.controller.admission.checks import Checks
+from skep.controller.clusters.topology import Place, Topology
+from skep.model.errors import RefusedError
+from skep.model.spec import Key, Kind
+from skep.model.state import Role
+from skep.store.documents import spec_of
+
+
+async def to_delete(
+    keys: set[Key], checks: Checks, topology: Topology, *, cascade: bool, dissolve: bool = False
+) -> dict[Key, bool]:
+    """Return the objects to delete, workloads first, each with whether it has hosts that leave their Swarm.
+
+    Refuses if objects would lose their cluster, unless `cascade` is set. A stack deletes its own workloads. Without
+    `dissolve`, a Swarm of hosts outlives its managers' group, and so do the workers that are deleted with it.
+    """
+    await checks.refuse_owned("delete", sorted(keys))
+    others = await checks.catalog.list() if any(key.kind is Kind.GROUP for key in keys) else ()
+    places = topology.places([document for document in others if document.owner is None])
+    hosts = {one.key for one in others if one.key.kind is Kind.GROUP and topology.lender(spec_of(one.spec))}
+    kept = [p for p in places if p.key in keys & hosts and p.role is Role.MANAGER and not dissolve]
+    dependants = _dependants(keys if cascade else keys - {p.key for p in kept}, places)
+    if dependants and not cascade:
+        names = ", ".join(str(p.key) for p in dependants)
+        raise RefusedError(f"the cluster is still used by {names}. Delete these first, or use --cascade")
+    if dissolve:  # these may be waiting to be freed
+        lost = {p.cluster for p in places if p.key in keys & hosts and p.role is Role.MANAGER}
+        dependants += [p for p in places if p.removed and p.key in hosts and p.cluster in lost]
+    leaving = hosts - {p.key for p in places if p.cluster in {one.cluster for one in kept}}
+    return {key: key in leaving for key in groups_last(keys | {p.key for p in dependants})}
+
+
+def groups_last(keys: set[Key]) -> list[Key]:
+    """The order in which objects are deleted or freed."""
+    return sorted(keys, key=lambda key: (key.kind is Kind.GROUP, key.name))
+
+
+def _dependants(keys: set[Key], places: Sequence[Place]) -> list[Place]:
+    """Return the other objects that would lose their cluster if `keys` were deleted.
+
+    Raises RefusedError if a worker group's cluster is unknown. A wrong guess would strand or destroy its machines.
+    """
+    lost = {p.cluster for p in places if p.key in keys and p.role is Role.MANAGER}
+    others = [p for p in places if p.key not in keys and not p.removed]
+    if unclear := [str(p.key) for p in others if lost and p.unclear and p.role is Role.WORKER]:
+        raise RefusedError(
+            f"cannot tell whether the cluster is still used by {', '.join(unclear)}. Set Cluster in each of these "
+            "groups, or delete or free them first"
+        )
+    return [p for p in others if p.cluster in lost]

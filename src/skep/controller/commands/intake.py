@@ -1,0 +1,78 @@
+"""Reads and admits the files of a request. `apply`, `plan` and `check` all begin here."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from skep.controller.admission.checks import Checks
+from skep.controller.admission.volume_checks import DataRequest
+from skep.controller.groups.hosts.backend import HostGroups
+from skep.controller.groups.hosts.checks import HostChecks
+from skep.controller.kinds.handler import Candidate, KindHandler
+from skep.model.errors import Fault, InvalidError
+from skep.model.spec import Key, Kind, Spec
+from skep.model.views import ApplyOptions
+from skep.specs.canonical import hidden_faults
+from skep.specs.parse import ParsedSpec, SourceFile, read
+
+Notes = Mapping[Key, tuple[str, ...]]
+
+
+@dataclass(frozen=True, slots=True)
+class Admitted:
+    """The specs of a request, in the order of its files."""
+
+    parsed: Sequence[ParsedSpec]
+    candidates: Mapping[Key, Candidate]
+
+    @property
+    def specs(self) -> list[Spec]:
+        return [one.spec for one in self.parsed]
+
+    def data(self) -> list[DataRequest]:
+        return [one for kind in Kind for key, its in self.candidates.items() if key.kind is kind for one in its.data()]
+
+
+@dataclass(frozen=True, slots=True)
+class Intake:
+    """Stores nothing. Raises InvalidError or RefusedError with all faults found."""
+
+    kinds: Mapping[Kind, KindHandler]
+    checks: Checks
+    hosts: HostGroups
+
+    async def admit(self, files: Sequence[SourceFile], options: ApplyOptions) -> Admitted:
+        """Parse and validate the files, and check them against existing objects."""
+        parsed, faults = read(files, options.kind)
+        hidden = [(one, hidden_faults(one)) for one in parsed]
+        readable = [one for one, its_faults in hidden if not its_faults]
+        found = [*faults, *(fault for _, its_faults in hidden for fault in its_faults)]
+        specs, candidates = [one.spec for one in readable], {}
+        for one in readable:
+            try:
+                candidates[one.spec.key] = await self.kinds[one.spec.key.kind].admit(one, specs, options)
+            except InvalidError as error:
+                found += [replace(fault, file=one.file) for fault in error.faults]
+        admitted = Admitted(parsed, candidates)
+        of_data = await self.checks.volumes.faults(admitted.data())
+        for one in readable:
+            for fault in of_data.get(one.spec.key, ()):
+                found.append(replace(fault, file=one.file, line=candidates[one.spec.key].line_of(fault.path)))
+        await self.checks.validator.check(readable, found)
+        if not parsed:
+            raise InvalidError([Fault("contains no group or workload", file=f.name) for f in files])
+        await self.checks.refuse_owned("apply", [spec.key for spec in specs])
+        await self.checks.refuse_harm(specs)
+        return admitted
+
+    async def check_images_and_hosts(self, admitted: Admitted, options: ApplyOptions) -> Notes:
+        """Look up images and log in to hosts. Returns the notes of each group of hosts."""
+        parsed = admitted.parsed
+        found = await asyncio.gather(*(admitted.candidates[one.spec.key].image_faults() for one in parsed))
+        if faults := [replace(fault, file=one.file) for one, some in zip(parsed, found, strict=True) for fault in some]:
+            raise InvalidError(faults)
+        return await HostChecks(self.hosts).check(parsed, adopt=options.adopt)
+
+    async def data_notes(self, admitted: Admitted) -> Notes:
+        """Say what the specs mean for data. Call this before they are stored."""
+        return await self.checks.volumes.notes(admitted.data())

@@ -1,0 +1,103 @@
+"""The interface of a kind of object. A new kind implements it, and is listed in `control_plane.py`."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from skep.controller.admission.volume_checks import DataRequest
+from skep.controller.loop.reconciler import Actions
+from skep.controller.loop.worker import KeyReconciler
+from skep.controller.repository.records import RecordRepository
+from skep.model.errors import Fault
+from skep.model.spec import Key, Spec
+from skep.model.state import Deploy, Record, Revision
+from skep.model.views import ApplyOptions, ChangeView, KeyView, PlanView
+from skep.specs.parse import ParsedSpec
+from skep.store.documents import SpecDocument
+
+SWARM_CONTINUES = "a Swarm finishes any service update that it has already started"
+
+
+@dataclass(frozen=True, slots=True)
+class Update:
+    """The checked next revision of an object.
+
+    again: a new generation, even if the spec is unchanged.
+    resolve: look up the image tags again.
+    restores: the generation that a rollback returns to.
+    deploy, outside: a stack's deploy, and the deploy of another tool that enters the history before it.
+    plan: describes the change instead of the differing fields.
+    """
+
+    spec: Spec
+    again: bool = False
+    resolve: bool = False
+    restores: int = 0
+    deploy: Deploy | None = None
+    outside: Revision | None = None
+    plan: PlanView | None = None
+    notes: tuple[str, ...] = ()
+
+
+Write = Callable[[Update], Awaitable[ChangeView]]
+"""Stores an update, records its event and wakes the worker."""
+
+
+class Candidate(Protocol):
+    """A spec of a request that its kind has admitted, with the facts that admission has read."""
+
+    def data(self) -> Sequence[DataRequest]:
+        """The workloads that it would run, for the checks of volumes."""
+
+    def line_of(self, path: str) -> int:
+        """The line of a field in the user's file, or 0."""
+
+    async def image_faults(self) -> list[Fault]:
+        """The faults that only registries can show."""
+
+    async def plan(self, world: Mapping[Key, SpecDocument]) -> PlanView:
+        """The effects of `store`. `world` has the documents as they will be after the request."""
+
+    async def store(self, write: Write, if_generation: int | None) -> ChangeView: ...
+
+
+class KindHandler(Protocol):
+    """Methods that return an `Update` or a plan change nothing. They raise RefusedError if the command cannot work."""
+
+    pause_notes: tuple[str, ...]
+    """The limits of a pause, for its plan."""
+
+    def reconciler(self, records: RecordRepository, actions: Actions) -> KeyReconciler:
+        """Create the kind's reconciler for a term."""
+
+    async def resume_work(self, documents: Sequence[SpecDocument]) -> None:
+        """Finish commands that a crash has interrupted. `documents` are those of all kinds at the term's start."""
+
+    async def admit(self, parsed: ParsedSpec, request: Sequence[Spec], options: ApplyOptions) -> Candidate:
+        """Raises InvalidError. `request` has all specs that are applied together."""
+
+    def with_count(self, spec: Spec, count: int) -> Spec: ...
+
+    def last_release(self, document: SpecDocument, record: Record) -> Revision:
+        """The revision that a rollback returns to by default."""
+
+    async def scaled(self, document: SpecDocument, count: int) -> Update: ...
+    async def retried(self, document: SpecDocument) -> Update: ...
+    async def rolled_back(self, document: SpecDocument, to: int | None) -> Update: ...
+
+    async def free(self, key: Key, forget: Callable[[], Awaitable[SpecDocument]]) -> ChangeView:
+        """Call `forget`, which removes the spec, and release everything else that the object holds."""
+
+    async def plan_rollback(self, document: SpecDocument, to: int | None) -> PlanView: ...
+
+    async def plan_again(self, document: SpecDocument, *, is_retry: bool) -> PlanView:
+        """The effects of a retry, or of the end of a pause."""
+
+    async def plan_deletion(self, document: SpecDocument, *, leave: bool) -> PlanView:
+        """`leave`: the object's hosts leave their Swarm."""
+
+    async def summary(self, document: SpecDocument) -> tuple[KeyView, float | None]:
+        """The object's row in lists, and the monotonic time of its observation, if any."""
+
+    async def describe(self, document: SpecDocument) -> KeyView:
+        """The object's detailed status."""

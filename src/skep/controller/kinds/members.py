@@ -1,0 +1,159 @@
+"""The handling that groups and workloads share: both have members, which the common reconciler keeps."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from random import Random
+
+from skep.controller.admission.checks import Checks
+from skep.controller.admission.preview import EffectPredictor, Preview
+from skep.controller.admission.volume_checks import DataRequest
+from skep.controller.kinds.handler import Candidate, KindHandler, Update, Write
+from skep.controller.loop.backend import Backend
+from skep.controller.loop.late_calls import LateCalls
+from skep.controller.loop.observations import Observations
+from skep.controller.loop.reconciler import Actions, Reconciler
+from skep.controller.operations.nodes import Nodes
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.records import RecordRepository
+from skep.controller.repository.revisions import complete_generations, is_paused_by_user, revision_to, sized_like
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.status.replica_views import Now
+from skep.controller.status.views import after_losses, described, key_view, with_error
+from skep.model.errors import Fault
+from skep.model.phrases import UNOBSERVED
+from skep.model.spec import Key, Kind, Spec
+from skep.model.state import Record, Revision
+from skep.model.views import ApplyOptions, ChangeView, KeyView, PlanView
+from skep.ports import Clock
+from skep.specs.parse import ParsedSpec
+from skep.store.documents import SpecDocument, spec_of
+
+STILL_PAUSED = "rollouts are paused: a new template waits until you resume them"
+
+
+@dataclass(frozen=True, slots=True)
+class KindParts:
+    """The parts of the control plane that handlers use."""
+
+    catalog: SpecCatalog
+    event_log: EventLog
+    observations: Observations
+    checks: Checks
+    predictor: EffectPredictor
+    preview: Preview
+    nodes: Nodes
+    late_calls: LateCalls
+    clock: Clock
+    rng: Random
+
+
+@dataclass(frozen=True, slots=True)
+class MemberCandidate:
+    """Implements Candidate for a spec that needs no facts from its cluster."""
+
+    parts: KindParts
+    parsed: ParsedSpec
+    options: ApplyOptions
+
+    def data(self) -> Sequence[DataRequest]:
+        return ()
+
+    def line_of(self, path: str) -> int:
+        return self.parsed.line_of(path)
+
+    async def image_faults(self) -> list[Fault]:
+        return []
+
+    async def plan(self, world: Mapping[Key, SpecDocument]) -> PlanView:
+        key = self.parsed.spec.key
+        return await self.parts.preview.of_document(world[key], await self.parts.catalog.get(key), [*world.values()])
+
+    async def store(self, write: Write, if_generation: int | None) -> ChangeView:
+        return await write(Update(self.parsed.spec))
+
+
+class MemberKind(KindHandler):
+    """`backend` creates the kind's backend for a term."""
+
+    kind: Kind
+
+    def __init__(self, parts: KindParts, backend: Callable[[int], Backend]) -> None:
+        self._parts, self._backend, self._observations = parts, backend, parts.observations
+
+    def reconciler(self, records: RecordRepository, actions: Actions) -> Reconciler:
+        parts, backend = self._parts, self._backend(records.term)
+        reconciler = Reconciler(
+            backend, parts.catalog, records, parts.event_log, actions, parts.clock, parts.rng, parts.late_calls.hold
+        )
+        self._observations.add(self.kind, reconciler)
+        return reconciler
+
+    async def resume_work(self, documents: Sequence[SpecDocument]) -> None:
+        """The ledger resumes everything."""
+
+    async def admit(self, parsed: ParsedSpec, request: Sequence[Spec], options: ApplyOptions) -> Candidate:
+        return MemberCandidate(self._parts, parsed, options)
+
+    # --- Commands
+
+    def last_release(self, document: SpecDocument, record: Record) -> Revision:
+        return revision_to(document, None, complete_generations(record))
+
+    async def scaled(self, document: SpecDocument, count: int) -> Update:
+        spec = self.with_count(spec_of(document.spec), count)
+        await self._parts.checks.validate("scale", spec)
+        return Update(spec)
+
+    async def retried(self, document: SpecDocument) -> Update:
+        return Update(spec_of(document.spec), again=True)
+
+    async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:
+        """The template of the revision with the present count, if it passes the checks of an apply (W48)."""
+        checks, record = self._parts.checks, await self._observations.record(document.key)
+        await checks.refuse_owned("roll back", [document.key])
+        revision = revision_to(document, to, complete_generations(record))
+        spec = self._restored(spec_of(revision.spec), spec_of(document.spec))
+        await checks.validate(f"generation {revision.generation}", spec)
+        await checks.refuse_harm([spec])
+        return Update(spec, restores=revision.generation)
+
+    def _restored(self, old: Spec, present: Spec) -> Spec:
+        return sized_like(old, present)
+
+    async def free(self, key: Key, forget: Callable[[], Awaitable[SpecDocument]]) -> ChangeView:
+        document = await forget()
+        await self._observations.let_go(key)
+        return ChangeView(str(key), "freed", document.generation)
+
+    # --- Plans
+
+    async def plan_rollback(self, document: SpecDocument, to: int | None) -> PlanView:
+        update = await self.rolled_back(document, to)
+        plan = replace(await self._parts.preview.of_update(document, update.spec), restores=update.restores)
+        return replace(plan, notes=(*plan.notes, STILL_PAUSED)) if is_paused_by_user(document) else plan
+
+    async def plan_again(self, document: SpecDocument, *, is_retry: bool) -> PlanView:
+        return await self._parts.preview.of_update(document, spec_of(document.spec), again=True)
+
+    async def plan_deletion(self, document: SpecDocument, *, leave: bool) -> PlanView:
+        predictor, key, leave = self._parts.predictor, document.key, leave or document.leave
+        effects = await predictor.of_removal(document, leave=leave)
+        return PlanView(str(key), "removed", effects=effects, notes=predictor.lost_data(key, leave=leave))
+
+    # --- Status
+
+    async def summary(self, document: SpecDocument) -> tuple[KeyView, float | None]:
+        reconciler, key = self._observations.reconciler(self.kind), document.key
+        before, record = reconciler.seen(key), await self._observations.record(key)
+        view = key_view(document, record, reconciler.seen(key), self._now(), reconciler.trouble(key))
+        if self._observations.is_standing_by and not document.fault:
+            view = with_error(view, UNOBSERVED, self._now())
+        return view, before.at_s if before else None
+
+    async def describe(self, document: SpecDocument) -> KeyView:
+        state = await self._observations.standing(document.key)
+        view = after_losses((await self.summary(document))[0], self._observations.recent_losses())
+        return await self._parts.nodes.with_machines(await described(view, state.seen, state.record, self._now()))
+
+    def _now(self) -> Now:
+        return Now(self._parts.clock.monotonic_s(), self._parts.clock.wall_s())

@@ -1,0 +1,193 @@
+"""The handler for stacks. The work itself is in `stacks/`."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from skep.controller.admission.preview import OBSERVE_S
+from skep.controller.admission.volume_checks import DataRequest
+from skep.controller.kinds.handler import SWARM_CONTINUES, Candidate, KindHandler, Update, Write
+from skep.controller.kinds.members import KindParts
+from skep.controller.loop.observations import STARTING
+from skep.controller.loop.reconciler import Actions
+from skep.controller.operations.logs.stream import WorkloadLogs
+from skep.controller.repository.records import RecordRepository
+from skep.controller.repository.stack_history import retried, rollback_target, rotated_objects
+from skep.controller.stacks.cluster import StackClusters
+from skep.controller.stacks.images import StackImages
+from skep.controller.stacks.preview import ServicePreview
+from skep.controller.stacks.reconciler import StackReconciler, WorkloadAccess
+from skep.controller.stacks.requests import StackRequests
+from skep.controller.stacks.survey import Survey, Surveyor
+from skep.controller.status.status import Status
+from skep.model.errors import Fault, RefusedError, SkepError, UnavailableError
+from skep.model.spec import Key, Kind, Spec, StackSpec
+from skep.model.state import Deploy, Record, Revision
+from skep.model.views import (
+    ApplyOptions,
+    ChangeView,
+    KeyView,
+    PlanView,
+    ServicePlanView,
+    StackPlanView,
+    StackTotalsView,
+)
+from skep.specs.canonical import to_json
+from skep.specs.parse import ParsedSpec
+from skep.store.documents import SpecDocument
+
+STACK_REMOVED = "removes the stack's networks, configs and secrets, and keeps its volumes"
+
+
+@dataclass(frozen=True, slots=True)
+class _Candidate:
+    requests: StackRequests
+    spec: StackSpec
+    survey: Survey
+    request: Sequence[Spec]
+    options: ApplyOptions
+
+    def data(self) -> Sequence[DataRequest]:
+        return [_data_of(self.survey)]
+
+    def line_of(self, path: str) -> int:
+        """Only the client knows the lines of the stack files."""
+        return 0
+
+    async def image_faults(self) -> list[Fault]:
+        return await self.requests.image_faults(self.survey, self.options)
+
+    async def plan(self, world: Mapping[Key, SpecDocument]) -> PlanView:
+        return await self.requests.plan(self.survey, self.options)
+
+    async def store(self, write: Write, if_generation: int | None) -> ChangeView:
+        async def store(spec: StackSpec, deploy: Deploy, outside: Revision | None) -> ChangeView:
+            return await write(Update(spec, again=True, resolve=self.options.resolve, deploy=deploy, outside=outside))
+
+        return await self.requests.deploy(self.spec, self.request, self.options, if_generation, store)
+
+
+def _data_of(survey: Survey) -> DataRequest:
+    return DataRequest(survey.spec.key, survey.workloads, survey.pruned())
+
+
+class StackKind(KindHandler):
+    """A stack has no members. It owns one workload for each service."""
+
+    pause_notes = (SWARM_CONTINUES,)
+
+    def __init__(
+        self, parts: KindParts, surveyor: Surveyor, images: StackImages, status: Status, logs: WorkloadLogs
+    ) -> None:
+        self._parts, self._catalog, self._status, self._logs = parts, parts.catalog, status, logs
+        services = ServicePreview(parts.catalog, parts.predictor, parts.observations, images)
+        self.requests = StackRequests(parts.catalog, surveyor, surveyor.objects, services, self._redeploy_reasons)
+        self._reconciler: StackReconciler | None = None
+
+    def reconciler(self, records: RecordRepository, actions: Actions) -> StackReconciler:
+        parts, status, one = self._parts, self._status, self.requests.surveyor
+        clusters = StackClusters(one.catalog, one.topology, one.clusters, one.static, one.objects, one.controller)
+        workloads = WorkloadAccess(
+            status.views_of, status.spec_changed, self._logs.keep_last_failure, self.requests.check_rollback
+        )
+        self._reconciler = StackReconciler(
+            parts.catalog, records, parts.event_log, clusters, workloads, parts.clock, parts.rng, parts.late_calls.hold
+        )
+        return self._reconciler
+
+    def _started(self) -> StackReconciler:
+        if self._reconciler is None:
+            raise UnavailableError(STARTING)
+        return self._reconciler
+
+    async def resume_work(self, documents: Sequence[SpecDocument]) -> None:
+        """Free the workloads of the stacks that were freed."""
+        owners = {Key(Kind.STACK, one.owner.stack) for one in documents if one.owner}
+        for stack in sorted(owners - {one.key for one in documents}):
+            await self._started().free_workloads(stack)
+
+    async def admit(self, parsed: ParsedSpec, request: Sequence[Spec], options: ApplyOptions) -> Candidate:
+        spec = parsed.spec
+        assert isinstance(spec, StackSpec)
+        survey = await self.requests.admit(spec, request, adopt=options.adopt)
+        return _Candidate(self.requests, spec, survey, request, options)
+
+    async def _redeploy_reasons(self, spec: StackSpec) -> tuple[str, ...]:
+        """The reasons to deploy a stack again although `spec` is its stored spec."""
+        document = await self._catalog.get(spec.key)
+        if document is None or document.removed or document.spec != to_json(spec):
+            return ()
+        await self._parts.observations.refresh(spec.key)
+        return await self._started().redeploy_reasons(document)
+
+    # --- Commands
+
+    def with_count(self, spec: Spec, count: int) -> Spec:
+        raise _has_no_count(spec.key)
+
+    def last_release(self, document: SpecDocument, record: Record) -> Revision:
+        return rollback_target(document, None)
+
+    async def scaled(self, document: SpecDocument, count: int) -> Update:
+        raise _has_no_count(document.key)
+
+    async def retried(self, document: SpecDocument) -> Update:
+        spec, deploy = retried(document)
+        return Update(spec, again=True, deploy=deploy, outside=await self.requests.outside_deploy(document))
+
+    async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:
+        """A stack also restores its counts and images."""
+        back = await self.requests.admit_rollback(document, to, self._data_faults)
+        return Update(
+            back.spec, True, restores=back.deploy.restores, deploy=back.deploy, outside=back.outside, plan=back.plan
+        )
+
+    async def _data_faults(self, survey: Survey) -> Sequence[Fault]:
+        return (await self._parts.checks.volumes.faults([_data_of(survey)])).get(survey.spec.key, ())
+
+    async def free(self, key: Key, forget: Callable[[], Awaitable[SpecDocument]]) -> ChangeView:
+        document = await forget()
+        await self._parts.observations.let_go(key)
+        if self._reconciler is not None:
+            await self._reconciler.free_workloads(key)
+        return ChangeView(str(key), "freed", document.generation, rotated=rotated_objects(document))
+
+    # --- Plans
+
+    async def plan_rollback(self, document: SpecDocument, to: int | None) -> PlanView:
+        back = await self.requests.admit_rollback(document, to, self._data_faults)
+        return replace(back.plan, changed=(), fields=(), restores=back.deploy.restores)
+
+    async def plan_again(self, document: SpecDocument, *, is_retry: bool) -> PlanView:
+        stack = await self.requests.plan_again(document, *retried(document), is_retry=is_retry)
+        return PlanView(str(document.key), "configured", stack=stack)
+
+    async def plan_deletion(self, document: SpecDocument, *, leave: bool) -> PlanView:
+        members = [one for one in (await self._status.view(document.key)).members if one.life != "unmanaged"]
+        services = tuple(ServicePlanView(one.id, "removed", replicas=one.running) for one in members)
+        notes = (STACK_REMOVED, *await self._kept_volumes(document.key))
+        stack = StackPlanView(services, (), StackTotalsView(removed=len(services)), notes)
+        return PlanView(str(document.key), "removed", stack=stack)
+
+    async def _kept_volumes(self, key: Key) -> Sequence[str]:
+        if not (cluster := (await self._parts.observations.record(key)).made_in):
+            return ()
+        try:
+            async with asyncio.timeout(OBSERVE_S), self.requests.objects.driver(cluster, key.name) as driver:
+                return await driver.kept_volumes()
+        except (SkepError, TimeoutError) as error:
+            return (f"could not list its anonymous volumes: {str(error) or f'no response within {OBSERVE_S:g} s'}",)
+
+    # --- Status
+
+    async def summary(self, document: SpecDocument) -> tuple[KeyView, float | None]:
+        view = await self._started().view(document)
+        return view, self._parts.clock.monotonic_s() - view.observed_age_s
+
+    async def describe(self, document: SpecDocument) -> KeyView:
+        """The reconciler updates a stack's document during a deploy, so it is read again."""
+        return await self._started().view(await self._catalog.require(document.key))
+
+
+def _has_no_count(key: Key) -> RefusedError:
+    return RefusedError(f"a stack has no count. Scale a service with `skep workload scale {key.name}_SERVICE`")

@@ -1,0 +1,68 @@
+"""The handler for workloads, also those that a stack owns."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from skep.controller.admission.volume_checks import DataRequest
+from skep.controller.kinds.handler import SWARM_CONTINUES, Candidate, Update, Write
+from skep.controller.kinds.members import MemberCandidate, MemberKind
+from skep.controller.workloads.swarm.stack_services import is_taken_over
+from skep.model.errors import Fault, InvalidError, RefusedError
+from skep.model.lookups import resolve_fault
+from skep.model.spec import Kind, Spec, WorkloadSpec
+from skep.model.views import ApplyOptions, ChangeView
+from skep.specs.parse import ParsedSpec
+from skep.specs.validation import COUNT_MAX
+from skep.store.documents import SpecDocument, spec_of
+
+
+class _Candidate(MemberCandidate):
+    def data(self) -> Sequence[DataRequest]:
+        return [DataRequest(self.parsed.spec.key, [_workload(self.parsed.spec)])]
+
+    async def image_faults(self) -> list[Fault]:
+        if not self.options.resolve:
+            return []
+        record = await self.parts.observations.reconciler(Kind.WORKLOAD).look_up(_workload(self.parsed.spec))
+        message = resolve_fault(record.unresolved)
+        return [Fault(message, "Image", line=self.line_of("Image"))] if message else []
+
+    async def store(self, write: Write, if_generation: int | None) -> ChangeView:
+        return await write(Update(self.parsed.spec, resolve=self.options.resolve))
+
+
+class WorkloadKind(MemberKind):
+    """A stack's workload can be scaled, retried and paused. All other changes go through its stack."""
+
+    kind = Kind.WORKLOAD
+    pause_notes = (SWARM_CONTINUES,)
+
+    async def admit(self, parsed: ParsedSpec, request: Sequence[Spec], options: ApplyOptions) -> Candidate:
+        return _Candidate(self._parts, parsed, options)
+
+    def with_count(self, spec: Spec, count: int) -> WorkloadSpec:
+        workload = _workload(spec)
+        if workload.mode == "global":
+            raise RefusedError(f"workload {workload.name} is global: it has one container on each node, and no count")
+        return replace(workload, count=count)
+
+    async def scaled(self, document: SpecDocument, count: int) -> Update:
+        key, checks = document.key, self._parts.checks
+        if document.owner and is_taken_over(document, await self._observations.record(key)):
+            raise RefusedError(
+                f"cannot scale {key}: another tool has deployed it, and scaling would undo that deploy. Run "
+                f"`skep stack deploy -c FILE {document.owner.stack}` first, or use `docker service scale`"
+            )
+        spec = self.with_count(spec_of(document.spec), count)
+        if document.owner is None:
+            await checks.validate("scale", spec)
+        elif not 0 <= count <= COUNT_MAX:
+            raise InvalidError([Fault(f"must be between 0 and {COUNT_MAX}", "Count")])
+        elif faults := await checks.volumes.scaling_faults(spec):
+            raise RefusedError("\n".join(faults))
+        return Update(spec, notes=(await checks.volumes.notes([DataRequest(key, [spec])])).get(key, ()))
+
+
+def _workload(spec: Spec) -> WorkloadSpec:
+    assert isinstance(spec, WorkloadSpec)
+    return spec

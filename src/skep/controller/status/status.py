@@ -1,0 +1,189 @@
+"""Answers the queries about objects, clusters, problems and events, from the store and the last reconciles."""
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import Protocol
+
+from skep.controller.aside import aside
+from skep.controller.loop.observations import Observations
+from skep.controller.loop.wakeups import Wakeups
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.revisions import shown_spec
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.status.history_views import history_view
+from skep.controller.status.overview.monitor import Monitor
+from skep.controller.status.overview.readers import Sources
+from skep.controller.status.overview.replicas import ObjectState
+from skep.controller.status.views import ViewCache, after_losses, formed_view, static_view
+from skep.model.errors import NotReadyError
+from skep.model.overview import Overview, ProblemView
+from skep.model.spec import Key, Kind
+from skep.model.state import ClusterState, Event
+from skep.model.views import ClusterView, KeyView, Listed, RevisionView
+from skep.ports import Engines, Secrets, Store
+from skep.store.documents import SpecDocument
+
+
+class Describer(Protocol):
+    """The part of a kind's handler that builds its status (`kinds/handler.py`)."""
+
+    async def summary(self, document: SpecDocument) -> tuple[KeyView, float | None]: ...
+    async def describe(self, document: SpecDocument) -> KeyView: ...
+
+
+class Status:
+    """Raises NotFoundError for an unknown key. `hidden` replaces sensitive values with hashes, for viewers."""
+
+    def __init__(
+        self,
+        store: Store,
+        catalog: SpecCatalog,
+        observations: Observations,
+        kinds: Mapping[Kind, Describer],
+        event_log: EventLog,
+        sources: Sources,
+        engines: Engines,
+        secrets: Secrets,
+        wakeups: Wakeups,
+    ) -> None:
+        self._store, self._catalog, self._observations, self._kinds = store, catalog, observations, kinds
+        self._event_log, self._engines, self._secrets, self._wakeups = event_log, engines, secrets, wakeups
+        self._clusters, self._static, self._clock = sources.clusters, sources.static, sources.clock
+        self._known_versions: set[tuple[str, int]] = set()
+        self.cache = ViewCache(lambda document: kinds[document.key.kind].summary(document), wakeups.wake)
+        self.monitor = Monitor(
+            sources, self.cache.changes, event_log, store, self._object_state, observations, wakeups.wake
+        )
+        wakeups.listeners.append(self.monitor.cluster_changed)
+
+    def spec_changed(self, key: Key) -> None:
+        """Update the overview, and wake the object's worker."""
+        self.cache.changes.add(key)
+        self._wakeups.wake(key)
+
+    async def _catch_up(self) -> None:
+        """On a follower, invalidate the views and summaries of the objects that the leader has written since."""
+        if not self._observations.is_standing_by:
+            return
+        await self._clusters.begin(0)
+        versions = {(one.key, one.version) for prefix in ("spec/", "record/") for one in await self._store.list(prefix)}
+        changed = {Key.parse(path.partition("/")[2]) for path, _ in versions ^ self._known_versions}
+        for document in await self._catalog.list() if changed else ():  # stacks and their workloads show each other
+            if document.key.kind is Kind.STACK or (document.owner and Key(Kind.STACK, document.owner.stack) in changed):
+                changed.add(document.key)
+        keys = sorted(changed, key=str)
+        self.monitor.expect(keys)
+        for key in keys:
+            self.cache.gone(key)
+        self._known_versions = versions
+
+    # --- Objects
+
+    async def listed(self, kind: Kind | None = None, fresh: bool = False) -> Listed:
+        """The cached views, sorted by name, also of objects being deleted. `fresh` reconciles stale objects first."""
+        await self._catch_up()
+        documents = await self._catalog.list(kind)
+        if fresh:
+            await self._observations.refresh(*(d.key for d in documents))
+        return await self._listed(documents)
+
+    async def views(self, kind: Kind | None = None, fresh: bool = False) -> tuple[KeyView, ...]:
+        """Like `listed`, with the age of the observation in each view."""
+        return _with_ages(await self.listed(kind, fresh))
+
+    async def views_of(self, documents: Sequence[SpecDocument]) -> tuple[KeyView, ...]:
+        return _with_ages(await self._listed(documents))
+
+    async def _listed(self, documents: Sequence[SpecDocument]) -> Listed:
+        listed = await self.cache.listed(documents, self._clock.monotonic_s())
+        losses = self._observations.recent_losses() if documents else {}
+        return replace(listed, views=[after_losses(view, losses) for view in listed.views]) if losses else listed
+
+    async def view(self, key: Key) -> KeyView:
+        """The fresh, detailed status of one object."""
+        await self._catch_up()
+        return await self._kinds[key.kind].describe(await self._refreshed(key))
+
+    async def summary(self, key: Key) -> KeyView:
+        """The fresh status, without the details that `view` adds."""
+        view, _ = await self._kinds[key.kind].summary(await self._refreshed(key))
+        return view
+
+    async def _refreshed(self, key: Key) -> SpecDocument:
+        document = await self._catalog.require(key)
+        await self._observations.refresh(key)
+        return document
+
+    async def history(self, key: Key, hidden: bool = False) -> tuple[RevisionView, ...]:
+        """The revisions, newest first."""
+        document, record = await self._catalog.require(key), await self._observations.record(key)
+        hide, values = self._hide(hidden), self._catalog.hidden_values(key)
+        return await aside([one.spec for one in document.history], lambda: history_view(document, record, hide, values))
+
+    async def spec(self, key: Key, hidden: bool = False) -> str:
+        """The stored spec, as canonical JSON."""
+        spec = (await self._catalog.sound(key)).spec
+        hide, values = self._hide(hidden), self._catalog.hidden_values(key)
+        return await aside([spec], lambda: shown_spec(spec, hide, values))
+
+    def _hide(self, hidden: bool) -> Callable[[str], str] | None:
+        return self._secrets.keyed_hash if hidden else None
+
+    # --- Events
+
+    async def events(self, since: int, wait_s: float, key: str = "") -> tuple[Event, ...]:
+        """The events after number `since`, oldest first, optionally of one key. Waits up to `wait_s` for the first."""
+        deadline_s = self._clock.monotonic_s() + wait_s
+        while not (found := await self._events_since(since, key)) and self._clock.monotonic_s() < deadline_s:
+            since = max(since, self._event_log.newest)  # search each event only once
+            await self._clock.sleep(0.1)
+        return found
+
+    async def _events_since(self, since: int, key: str) -> tuple[Event, ...]:
+        if self._observations.is_standing_by:
+            await self._event_log.load()
+        return self._event_log.since(since, key)
+
+    # --- Overview
+
+    async def overview(self, since: str = "", wait_s: float = 0.0) -> Overview:
+        """The changes after the version `since`, or a snapshot if that is unknown. Waits up to `wait_s` for one."""
+        self._observations.require_started()
+        await self._catch_up()
+        return await self.monitor.overview(since, wait_s)
+
+    async def problems(self) -> tuple[ProblemView, ...]:
+        """The current problems, most urgent first."""
+        await self._catch_up()
+        return await self.monitor.problems()
+
+    async def _object_state(self, key: Key) -> ObjectState | None:
+        document = await self._catalog.get(key)
+        if document is None:
+            return None
+        listed = await self.cache.listed([document], self._clock.monotonic_s())
+        stack = await self._catalog.get(Key(Kind.STACK, document.owner.stack)) if document.owner else None
+        record = await self._observations.record(key)
+        return ObjectState(document, record, self._observations.seen(key), listed.views[0], stack)
+
+    # --- Clusters
+
+    async def clusters(self) -> tuple[ClusterView, ...]:
+        """The last known state of all clusters, whether defined in the settings or formed by manager groups."""
+        await self._catch_up()
+        return tuple(await asyncio.gather(*map(self.cluster, await self._clusters.names())))
+
+    async def cluster(self, name: str) -> ClusterView:
+        if self._static.has(name):
+            return static_view(await self._static.sight(name))
+        try:
+            state = await self._clusters.state(name)
+        except NotReadyError:
+            state = ClusterState(name)
+        return await formed_view(state, self._engines)
+
+
+def _with_ages(listed: Listed) -> tuple[KeyView, ...]:
+    aged = zip(listed.views, listed.ages_s, strict=True)
+    return tuple(replace(view, observed_age_s=age_s) for view, age_s in aged)
