@@ -15,6 +15,7 @@ import click
 from skep import __version__
 from skep.model.engine import TlsFiles
 from skep.model.errors import Fault, InvalidError, SkepError
+from skep.model.phrases import CONTAINER_CREATED, CONTAINER_REMOVED, CREATING_MEMBERS, REMOVING_MEMBERS, SPEC_ACCEPTED
 from skep.model.spec import Kind
 from skep.server.daemon import serve
 from skep.settings import ClusterTls, Settings, load
@@ -27,6 +28,8 @@ from skep.system.logs import Line, configure, log
 STARTING = "Starting Swarm cluster state manager..."
 
 _CHANGES = ("created", "configured")
+_COUNTED = {CREATING_MEMBERS: "creating", REMOVING_MEMBERS: "removing"}
+_SINGLE = {CONTAINER_CREATED: "created", CONTAINER_REMOVED: "removed"}
 
 
 def reference_words(line: Line) -> Line:
@@ -40,13 +43,13 @@ def reference_words(line: Line) -> Line:
 
 def _words(line: Line, name: str) -> str:
     """The original wording; empty if there is none."""
-    match line["event"]:
-        case "spec accepted":
-            return f"updating {name} cluster state" if line.get("change") in _CHANGES else ""
-        case "creating members" | "removing members" as event:
-            return f"{event.partition(' ')[0]} {line.pop('count')} {name} containers"
-        case "created a container" | "removed a container" as event:
-            return f"{event.partition(' ')[0]} {name} container: {line.pop('container')}"
+    event = str(line["event"])
+    if event == SPEC_ACCEPTED and line.get("change") in _CHANGES:
+        return f"updating {name} cluster state"
+    if event in _COUNTED:
+        return f"{_COUNTED[event]} {line.pop('count')} {name} containers"
+    if event in _SINGLE:
+        return f"{_SINGLE[event]} {name} container: {line.pop('container')}"
     return ""
 
 
