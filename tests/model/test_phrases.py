@@ -20,14 +20,14 @@ def test_a_phrase_reads_the_fields_that_it_wrote(name: str, last: str) -> None:
     *names, final = re.findall(r"{(\w+)}", phrase.template)
     fields = {one: f"{one}-1" for one in names} | {final: last}
     text = phrase(**fields)
-    assert phrase.read(text) == phrase.find(f"before: {text}") == fields
-    assert not phrase.read(f"before: {text}")
+    assert phrase.read(text) == phrase.find(text) == fields
     assert not phrase.find("something else")
 
 
-def test_a_phrase_is_no_pattern() -> None:
+def test_a_phrase_is_found_within_a_text_but_read_only_as_a_whole() -> None:
     phrase = Phrase("a.b ({x})")
-    assert (phrase.find("a.b (1) (2)"), phrase.find("axb (1)")) == ({"x": "1"}, {})
+    assert phrase.find("so a.b (1) (2)") == {"x": "1"}
+    assert phrase.read("so a.b (1)") == phrase.read("a.b (1).") == phrase.find("axb (1)") == {}
 
 
 def test_a_rollback_blames_the_service_that_failed() -> None:
@@ -73,6 +73,11 @@ def test_the_page_finds_the_time_of_the_next_try() -> None:
     found = re.search(pattern, explain_retry(Note(NoteKind.BACKING_OFF, retry_s=60), 0))
     assert found
     assert found[0] == "1970-01-01T00:01:00Z"
+
+
+def test_the_page_finds_the_command_that_gives_a_link() -> None:
+    [pattern] = re.findall(r"/(.+)/\.exec\(error\.message\)", (files("skep") / "web/main.js").read_text())
+    assert re.findall(pattern, phrases.ask_for_link("no key")) == [("no key", "skep open")]
 
 
 def test_the_texts_of_earlier_releases_are_recognised() -> None:

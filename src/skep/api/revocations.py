@@ -13,6 +13,7 @@ from skep.api.access import Credential
 from skep.api.errors import unauthorized
 from skep.api.problem import Problem, problem_response
 from skep.model.errors import NotFoundError, UnavailableError
+from skep.model.phrases import ask_for_link
 from skep.ports import Store
 
 CERTIFICATES_PATH, LINKS_PATH = "revoked/certificate/", "revoked/links"
@@ -20,7 +21,7 @@ CERTIFICATES_PATH, LINKS_PATH = "revoked/certificate/", "revoked/links"
 CHECK_S = 1.0
 """The interval between checks of a running request. A check reads only this server's copy of the store."""
 
-REVOKED_LINK = "the key is invalid or was revoked: run `skep open` on the server for a link"
+REVOKED_LINK = ask_for_link("the key is invalid or was revoked")
 
 
 @dataclass(frozen=True, slots=True)

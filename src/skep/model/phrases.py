@@ -124,6 +124,17 @@ def cause_of_wait(text: str) -> str:
 DEPLOYED_OUTSIDE = "deployed outside skep"
 """The reason of a revision that records another tool's deploy."""
 
+# --- Responses
+
+SIGN_IN = Phrase("{why}: run `{command}`{where}")
+"""Refuses the web page's key. web/main.js shows the command apart."""
+
+
+def ask_for_link(why: str) -> str:
+    """The usual case of SIGN_IN."""
+    return SIGN_IN(why=why, command="skep open", where=" on the server for a link")
+
+
 # --- Events
 
 EXEC_TITLE = Phrase("exec {session} in {replica} on {node} by {who}")

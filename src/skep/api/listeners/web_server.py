@@ -24,6 +24,7 @@ from skep.api.listeners.web_keys import Grant, WebKeys
 from skep.api.problem import Problem, problem_response
 from skep.api.revocations import REVOKED_LINK
 from skep.model.errors import RefusedError, UnavailableError
+from skep.model.phrases import SIGN_IN, ask_for_link
 from skep.specs.endpoints import loopback_address
 from skep.system.logs import log
 
@@ -185,11 +186,12 @@ class WebServer:
         key, uid = _key_of(scope), connection.uid
         grant = self._keys.verify(key)
         if grant is None:
-            return unauthorized(REVOKED_LINK if key else "a key is required: run `skep open` on the server for a link")
+            return unauthorized(REVOKED_LINK if key else ask_for_link("a key is required"))
         name = "an unknown user" if uid is None else user(uid)
         if self._can_identify_users and grant.uid is not None and uid not in (grant.uid, os.geteuid(), 0):
             command = f"skep open --user {'any' if uid is None else uid}"
-            return unauthorized(f"this link is for {user(grant.uid)}, but you connect as {name}: run `{command}`")
+            why = f"this link is for {user(grant.uid)}, but you connect as {name}"
+            return unauthorized(SIGN_IN(why=why, command=command, where=""))
         if grant.role is not Role.ADMIN and not is_for_viewers(scope.get("method", WEBSOCKET), scope["path"]):
             return _forbidden("this link is read-only: run `skep open` without --viewer for full access")
         scope["state"].update(peer=f"{name} via the web page", may_change=grant.role is Role.ADMIN)

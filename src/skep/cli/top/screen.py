@@ -61,9 +61,9 @@ class Screen:
         if self._typing:
             hints = _hints(("Enter keep", "Esc clear"), width) if width - len(query) > 30 else []
             return spread([(BOLD, "/"), ("", query[-max(1, width - 2) :]), (SELECTED, " ")], hints, width)
-        keys = [one for one in self.page.hints if not (self._state.outage and one in {"l logs", "s shell"})]
+        keys = [one for one in self.page.hints if not (self._state.outage and one.split()[0] in {"l", "s"})]
         if query:
-            keys = ["Esc clear", *(one for one in keys if one != "Esc back")]
+            keys = ["Esc clear", *(one for one in keys if one.split()[0] != "Esc")]
         left = [(SELECTED, f"/{query}"), ("", "  ")] if query else []
         right = _hints(("? help", "q quit"), width)
         return spread(left + _hints(keys, width - width_of(left + right) - 2), right, width)
