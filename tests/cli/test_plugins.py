@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 
 from tests.cli.shell import PROGRAM, Result
-from tests.cli.test_process import ALWAYS, START
 
 
 @pytest.fixture
@@ -227,14 +226,6 @@ def test_plugins_of_other_hosts_are_listed_and_what_is_no_plugin_is_passed_over(
 
 def test_an_empty_folder_is_told(folder: Path) -> None:
     assert skep(folder, "ls").out == f"There are no plugins in {folder}.\n"
-
-
-def test_a_listing_imports_only_its_own(folder: Path) -> None:
-    """Of the standard library only what is written in C."""
-    command = [sys.executable, "-c", START, "plugin", "ls"]
-    run = subprocess.run(command, capture_output=True, env=_environ(folder), timeout=30, check=True)
-    brought = set(run.stderr.decode().split())
-    assert brought - ALWAYS - {"skep.cli.plugins"} == set()
 
 
 def test_stop_suggests_a_similar_name(folder: Path) -> None:

@@ -24,59 +24,16 @@ from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import Running
 from tests.cli.shell import PROGRAM, Shell
 
-START = """
-import io, sys  # only Python 3.13 and older load io at their start
-before = set(sys.modules)
-from skep.cli.main import main
-try:
-    main()
-finally:
-    sys.stderr.write(" ".join(sorted(set(sys.modules) - before)))
-"""
-OWN = ("client", "commands", "main", "output", "tables")
-ALWAYS = {"__future__", "_json", "_socket", "gc", "skep", "skep.blocking_http", "skep.cli"}
-ALWAYS |= {"skep.discovery", "skep.durations", "skep.user_text", *(f"skep.cli.{name}" for name in OWN)}
-"""Of the standard library only what is written in C: its Python modules bring others, and each costs its time."""
+SERVER_CODE = r"skep\.(api|controller|docker|planner|plugins|server|store|model\.views|specs\.compose)\b"
 
 
-@pytest.mark.parametrize(
-    ("line", "more"),
-    [
-        ("status", "status"),
-        ("status -o wide", "status"),
-        ("status -o json", "status"),
-        ("status -o yaml", "status"),
-        ("workload inspect web", "resources apply"),
-        ("version", "status"),
-        ("events", "status"),
-        ("logs", "status resources apply"),
-        ("logs web --since 1h", "status resources apply"),
-        ("cluster ls", "status"),
-        ("group ls", "resources apply"),
-        ("workload describe web", "resources apply workload_logs event_stream itertools"),  # web is not ready
-        ("workload scale web 3", "resources apply"),
-        ("group retry workers", "resources apply"),
-        ("workload rm web --cascade", "resources apply"),
-        ("apply -f FILE", "apply"),
-        ("delete -f FILE", "apply"),
-        ("plan -f FILE", "apply"),
-        ("group commit FILE --pretend", "apply"),
-        ("workload submit FILE", "apply"),
-        ("workload submit web --image skep/web:1", "apply"),
-    ],
-)
-def test_a_command_that_does_not_wait_imports_only_its_own(
-    shell: Shell, front: FrontDouble, tmp_path: Path, line: str, more: str
-) -> None:
-    (tmp_path / "web.json").write_text('{"Name": "web", "Count": 3, "Image": "skep/web:1"}')
-    front.log = [Event(1, 1.0, "workload/web", "Missing", "create service web")]
-    words = line.replace("FILE", str(tmp_path / "web.json")).split()
-    command = [sys.executable, "-c", START, *words]
-    run = subprocess.run(command, capture_output=True, env=shell.environ(), timeout=30, check=False)
-    assert run.returncode == (1 if words[0] == "plan" else 0), run.stderr
-    brought = set(run.stderr.decode().splitlines()[-1].split())
-    assert brought - {f"skep.cli.{name}" for name in more.split()} - {*more.split()} - ALWAYS == set()
-    assert "skep.cli.client" in brought
+@pytest.mark.parametrize("line", ["status", "workload describe web", "apply -f -", "stack ls --help"])
+def test_an_ordinary_command_loads_no_server_code(shell: Shell, line: str) -> None:
+    environ = {"PYTHONVERBOSE": "1"}
+    result = shell.process(*line.split(), given=b'{"Name": "web", "Count": 3}', environ=environ)
+    loaded = re.findall(r"^import '(skep\S*)'", result.err, re.MULTILINE)
+    assert (result.code, "skep.cli.main" in loaded) == (0, True)
+    assert [name for name in loaded if re.match(SERVER_CODE, name)] == []
 
 
 def test_it_reads_standard_input(shell: Shell) -> None:

@@ -2,24 +2,22 @@
 
 from __future__ import annotations
 
+import json
+
 # pathlib is slow to import.
 # ruff: noqa: PTH110, PTH112, PTH122, PTH123
 import os
 import sys
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any
 
+from skep.cli.client import Client
 from skep.cli.commands import STACK_FLAG, STACK_OPTIONS
 from skep.cli.output import INDENT, Failure, Refusal, Table, emit, flush, plain, show
 from skep.model.user_text import decode
-from skep.system.blocking_http import quoted, write_json
+from skep.system.blocking_http import quoted
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-    from typing import Any
-
-    from skep.cli.client import Client
-
-    Change = Mapping[str, Any]
+Change = Mapping[str, Any]
 
 
 # --- Reporting changes
@@ -485,7 +483,7 @@ def _spec(
         "Env": list(map(_variable, environment)),
         "Ports": list(ports),
     }
-    return write_json({part: value for part, value in parts.items() if value not in (None, [])})
+    return json.dumps({part: value for part, value in parts.items() if value not in (None, [])})
 
 
 def _variable(word: str) -> str:

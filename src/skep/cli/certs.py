@@ -6,19 +6,18 @@
 from __future__ import annotations
 
 import os
+import secrets
 import sys
 import time
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
 
 from skep.cli.client import Client, state_dir
 from skep.cli.output import Failure, Refusal, ServerErrors, Table, emit, flush, moment, plain, show
 from skep.system.blocking_http import quoted
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-    from typing import Any
-
-    View = Mapping[str, Any]
+View = Mapping[str, Any]
 
 DAY_S = 86400
 
@@ -127,9 +126,6 @@ def export(name: str, file: str | None, folder: str | None, force: bool, form: s
       skep certs export ann
       skep certs export dashboard /srv/share/dashboard.p12
     """
-    import secrets  # noqa: PLC0415 - slow to import
-    from pathlib import Path  # noqa: PLC0415
-
     path = os.path.abspath(os.path.expanduser(file or f"{name}.p12"))
     password = "-".join(secrets.token_hex(2) for _ in range(6))
     with ServerErrors():
@@ -265,8 +261,6 @@ def _day(seconds: float) -> str:
 
 
 def _open_folder(folder: str | None) -> Any:
-    from pathlib import Path  # noqa: PLC0415 - slow to import
-
     from skep.certificates.folder import CertificateFolder  # noqa: PLC0415 - slow to import
 
     named = os.path.expanduser(folder) if folder else os.path.join(state_dir(os.environ, os.getuid()), "certs")

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from contextlib import closing
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 import click
+from click.shell_completion import get_completion_class
 
 import skep
 from skep.cli.client import Client, find_client
@@ -14,10 +16,6 @@ from skep.cli.commands import ALIASES, COMMANDS, SECTIONS, Command, Parameter
 from skep.cli.output import Failure, plain, say
 from skep.cli.tables import objects
 from skep.system.blocking_http import quoted
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
 
 HELP_WORDS = {
     "group": {"name": "workers", "members": "machines", "kept": " Your own hosts are never destroyed."},
@@ -260,8 +258,6 @@ def completion(shell: str) -> None:
       skep completion zsh > "${fpath[1]}/_skep"
       skep completion fish > ~/.config/fish/completions/skep.fish
     """
-    from click.shell_completion import get_completion_class  # noqa: PLC0415 - only this command needs it
-
     from skep.cli.main import COMPLETES  # noqa: PLC0415
 
     script = get_completion_class(shell)

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
+import json
 import os
-from _socket import AF_UNIX, SOCK_STREAM, socket
-from _thread import allocate_lock, start_new_thread
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from os import PathLike
+from socket import AF_UNIX, SOCK_STREAM, socket
+from typing import Any
 
 from skep.cli.output import ConnectionLost, Failure, NoAccess, NoServer, Refusal, Stale, age
 from skep.system import discovery
-from skep.system.blocking_http import ResponseError, exchange, read_json, write_request
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from os import PathLike
-    from typing import Any
-
-    from skep.system.blocking_http import Response
-
+from skep.system.blocking_http import Response, ResponseError, exchange, write_request
 
 TIMEOUT_S = 30.0
 """Requests only store or read. The server does the slow work afterwards."""
@@ -53,25 +49,6 @@ def stale_age_s(headers: Mapping[bytes, bytes]) -> float | None:
 def _takes_long(path: str) -> bool:
     """Whether a healthy server may need minutes: for a long poll, a build or a recovery."""
     return "wait_s=" in path or path.startswith("/v1/images/") or path.endswith("/recover")
-
-
-class _Notice:
-    """Calls `tell` if its block lasts for NOTICE_S. Avoids `threading`, which is slow to import."""
-
-    def __init__(self, tell: Callable[[], None] | None) -> None:
-        self._tell, self._running = tell, allocate_lock()
-
-    def __enter__(self) -> None:
-        self._running.acquire()
-        if self._tell:
-            start_new_thread(self._watch, (self._tell,))
-
-    def __exit__(self, *_: object) -> None:
-        self._running.release()
-
-    def _watch(self, tell: Callable[[], None]) -> None:
-        if not self._running.acquire(timeout=NOTICE_S):
-            tell()
 
 
 class Client:
@@ -147,9 +124,17 @@ class Client:
         self.note_headers(response.headers)
         return answer
 
-    def waiting(self, path: str) -> _Notice:
-        """A context for the wait for a response."""
-        return _Notice(self._tell_wait if self.tells_waits and not _takes_long(path) else None)
+    @contextmanager
+    def waiting(self, path: str) -> Iterator[None]:
+        """Announce the wait for a response, if the block lasts for NOTICE_S."""
+        notice = threading.Timer(NOTICE_S, self._tell_wait)
+        notice.daemon = True
+        if self.tells_waits and not _takes_long(path):
+            notice.start()
+        try:
+            yield
+        finally:
+            notice.cancel()
 
     def _tell_wait(self) -> None:
         self.tells_waits = False
@@ -228,7 +213,7 @@ class Client:
     def decode(self, status: int, text: bytes) -> Any:
         """Parse the body of a response. Raises Refusal for an error status."""
         try:
-            answer = read_json(text)
+            answer = json.loads(text)
         except ValueError as error:
             raise Failure(f"the process at {self.path} is not a skep server (status {status})") from error
         if status >= 400:

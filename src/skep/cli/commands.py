@@ -6,19 +6,16 @@ else goes to `click_parser`. tests/cli/test_readers.py checks that both parsers 
 
 from __future__ import annotations
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from typing import Any
+from collections.abc import Callable, Mapping
+from typing import Any
 
+from skep.model.durations import GO_UNITS_S, is_decimal, parse_duration
 
 # --- Durations
 
 
 def seconds(text: str) -> float | None:
     """Parse a duration, or return None. Unlike specs, flags also accept days and a plain number of seconds."""
-    from skep.model.durations import GO_UNITS_S, is_decimal, parse_duration  # noqa: PLC0415 - few commands need it
-
     return float(text) if is_decimal(text) else parse_duration(text, GO_UNITS_S | {"d": 86400.0})
 
 

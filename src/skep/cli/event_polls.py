@@ -4,18 +4,13 @@ from __future__ import annotations
 
 import time
 from collections import deque
+from collections.abc import Callable, Iterator
+from typing import Any
 
-from skep.cli.client import OUTAGE_S_MAX, is_outage
+from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
 from skep.cli.output import Failure, NoServer
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from typing import Any
-
-    from skep.cli.client import Client
-
-    Events = list[dict[str, Any]]
+Events = list[dict[str, Any]]
 
 LISTEN_S = 25.0
 """Duration of one long poll."""

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from _socket import SHUT_RDWR, socket
+import json
+from collections.abc import Callable, Iterable, Iterator
+from socket import SHUT_RDWR, socket
+from typing import Any
 
-from skep.cli.client import stale_age_s
-from skep.system.blocking_http import read_json, read_stream, write_request
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-    from typing import Any
-
-    from skep.cli.client import Client
+from skep.cli.client import Client, stale_age_s
+from skep.system.blocking_http import read_stream, write_request
 
 SILENCE_S = 60.0
 """The server sends a heartbeat every 15 s, so a longer silence means that it hangs."""
@@ -26,7 +22,7 @@ class EventStream:
     """
 
     def __init__(
-        self, client: Client, path: str, timeout_s: float = SILENCE_S, parse: Callable[[bytes], Any] = read_json
+        self, client: Client, path: str, timeout_s: float = SILENCE_S, parse: Callable[[bytes], Any] = json.loads
     ) -> None:
         self.last_id = ""
         self.stale_s: float | None = None

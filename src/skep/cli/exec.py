@@ -10,16 +10,13 @@ import signal
 import socket
 import termios
 import tty as terminal_modes
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote
 
+from skep.cli.client import Client
 from skep.cli.output import ConnectionLost, Failure
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from skep.cli.client import Client
 
 STDIN, STDOUT, STDERR = 0, 1, 2
 CHUNK = 64 * 1024

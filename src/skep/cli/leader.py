@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 
+from skep.cli.client import Client
 from skep.cli.output import Failure, Refusal, Table, age, emit, plain, show
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from skep.cli.client import Client
-    from skep.cli.tables import View
+from skep.cli.tables import View
 
 ASK_S = 3.0
 """The time for each of several servers to respond. A frozen one must not hold up the table."""
@@ -70,8 +67,6 @@ def _ask(client: Client, *, takes: bool = False, **options: float) -> View:
 
 
 def _ask_all(servers: Sequence[Client]) -> list[View]:
-    from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415 - slow to import
-
     def ask(server: Client) -> View:
         try:
             return _ask(server, timeout_s=ASK_S)

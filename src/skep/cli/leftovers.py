@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from skep.cli.client import Client
 from skep.cli.output import Failure, NoServer, Table, emit, show
 from skep.cli.plugins import ANSWERING, Plugin, asked, plugins_folder
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-    from typing import Any
-
-    from skep.cli.client import Client
 
 GROUP_TAG, DETACHED_TAG, KIND_TAG = "infrakit.group", "skep.detached", "skep.kind"
 

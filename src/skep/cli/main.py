@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-import gc
 import io
 import os
 import sys
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import click
 
 from skep.cli import commands
+from skep.cli.commands import Command
 from skep.cli.output import Failure, drop_output, flush, printing
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from typing import Any
-
-    from skep.cli.commands import Command
 
 INTERRUPTED = 130
 BROKEN_PIPE = 141
@@ -32,10 +29,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     _replace_closed_streams()
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")  # escape unencodable characters, as stderr does
-    code = _run(sys.argv[1:] if arguments is None else list(arguments))
-    if arguments is None:
-        gc.freeze()  # the process ends now: skip the final garbage collections, a tenth of a command's time
-    sys.exit(code)
+    sys.exit(_run(sys.argv[1:] if arguments is None else list(arguments)))
 
 
 def _replace_closed_streams() -> None:
@@ -64,8 +58,6 @@ def _run(arguments: list[str]) -> int:
 
 def _run_with_click(arguments: list[str]) -> int:
     """Use Click for help, completion, rare spellings and usage errors."""
-    import click  # noqa: PLC0415 - slow to import
-
     from skep.cli import click_parser  # noqa: PLC0415
 
     try:

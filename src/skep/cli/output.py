@@ -1,21 +1,20 @@
-"""Prints errors, tables, JSON and YAML.
-
-JSON and YAML are written here because their libraries are slow to import. ruamel.yaml alone takes longer than a whole
-command.
-"""
+"""Prints errors, tables, JSON and YAML."""
 
 from __future__ import annotations
 
+import json
 import os
 import sys
 import time
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime
+from shutil import get_terminal_size
+from typing import Any, TypeVar
+from unicodedata import combining, east_asian_width
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-    from typing import Any, TypeVar
+from skep.model.errors import SkepError
 
-    Given = TypeVar("Given")
+Given = TypeVar("Given")
 
 
 # --- Errors
@@ -52,13 +51,6 @@ class Refusal(Failure):
     def __init__(self, status: int, body: Mapping[str, Any]) -> None:
         self.status, self.body, self.faults = status, body, len(body.get("faults") or ())
         super().__init__(_text(body))
-
-
-def did_you_mean(name: str, known: Iterable[str]) -> str:
-    """The end of an error about an unknown name, as the server words it."""
-    from skep.model.errors import did_you_mean as suggestion  # noqa: PLC0415 - only errors need it
-
-    return suggestion(name, known)
 
 
 def _text(body: Mapping[str, Any]) -> str:
@@ -198,8 +190,6 @@ def cells(text: str) -> int:
     """Display width in terminal columns."""
     if text.isascii():
         return len(text)
-    from unicodedata import combining, east_asian_width  # noqa: PLC0415 - few texts need them
-
     return sum(0 if combining(one) else 2 if east_asian_width(one) in "WF" else 1 for one in text)
 
 
@@ -256,23 +246,12 @@ def show(table: Table, nothing: str = "") -> list[str]:
     """Format a table for stdout. The text `nothing` replaces an empty table."""
     if nothing and not table.rows:
         return [nothing]
-    return table.lines(_columns(), is_colourful()) if sys.stdout.isatty() else table.lines()
+    return table.lines(get_terminal_size().columns, is_colourful()) if sys.stdout.isatty() else table.lines()
 
 
 def show_whole(table: Table) -> list[str]:
     """Like `show`, but without truncation."""
-    return table.folded(_columns(), is_colourful()) if sys.stdout.isatty() else table.lines()
-
-
-def _columns() -> int:
-    """Terminal width. Avoids shutil, which is slow to import."""
-    told = os.environ.get("COLUMNS", "")
-    if told.isascii() and told.isdigit() and int(told):
-        return int(told)
-    try:
-        return os.get_terminal_size(sys.stdout.fileno()).columns or 80
-    except (OSError, ValueError):
-        return 80
+    return table.folded(get_terminal_size().columns, is_colourful()) if sys.stdout.isatty() else table.lines()
 
 
 def is_colourful() -> bool:
@@ -306,8 +285,6 @@ def localised(text: str) -> str:
     before, mark, after = text.partition(RETRY)
     if not mark or len(after) < ISO_CHARACTERS:
         return text
-    from datetime import datetime  # noqa: PLC0415 - few texts need it
-
     try:
         at_s = datetime.fromisoformat(after[:ISO_CHARACTERS]).timestamp()
     except ValueError:
@@ -331,7 +308,6 @@ def plain(text: str) -> str:
 # --- JSON and YAML
 
 ESCAPES = {'"': '\\"', "\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\b": "\\b", "\f": "\\f"}
-"""Escapes that JSON and YAML share."""
 
 PLAIN = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./ :@,+=()")
 WORDS = frozenset({"true", "false", "null", "yes", "no", "on", "off", "y", "n"})
@@ -343,7 +319,8 @@ KEY_CHARACTERS_MAX = 500
 
 def json_lines(value: Any, *, ascii_only: bool = False) -> list[str]:
     """The lines of `json.dumps(value, indent=2)`, each passed through `printable_json`."""
-    return [printable_json(line, ascii_only=ascii_only) for line in _json_lines(value)]
+    text = json.dumps(value, indent=2, ensure_ascii=False)
+    return [printable_json(line, ascii_only=ascii_only) for line in text.split("\n")]
 
 
 def printable_json(line: str, *, ascii_only: bool = False) -> str:
@@ -361,27 +338,15 @@ def _units(one: str) -> str:
     return "".join(f"\\u{raw[at : at + 4]}" for at in range(0, len(raw), 4))
 
 
-def _json_lines(value: Any) -> list[str]:
-    if isinstance(value, dict) and value:
-        return _enclosed("{", [_headed(f"{_json_text(key)}: ", _json_lines(one)) for key, one in value.items()], "}")
-    if isinstance(value, list | tuple) and value:
-        return _enclosed("[", [_json_lines(one) for one in value], "]")
-    return [_scalar(value, _json_text, _json_float)]
-
-
-def _enclosed(begin: str, parts: list[list[str]], end: str) -> list[str]:
-    for part in parts[:-1]:
-        part[-1] += ","
-    return [begin, *(f"  {line}" for part in parts for line in part), end]
-
-
 def yaml_lines(value: Any) -> list[str]:
     """The value as lines of block-style YAML. Ambiguous strings are quoted."""
     if isinstance(value, dict) and value:
         return [line for key, one in value.items() for line in _yaml_entry(_yaml_text(key), one)]
     if isinstance(value, list | tuple) and value:
         return [line for one in value for line in _hanging_indent("- ", yaml_lines(one))]
-    return [_scalar(value, _yaml_text, _yaml_float)]
+    if isinstance(value, str):
+        return [_yaml_text(value)]
+    return [_yaml_float(value) if isinstance(value, float) else json.dumps(value)]
 
 
 def _yaml_entry(key: str, value: Any) -> list[str]:
@@ -393,26 +358,8 @@ def _yaml_entry(key: str, value: Any) -> list[str]:
     return [f"{key}:", *lines] if isinstance(value, list | tuple) and value else [f"{key}: {lines[0]}"]
 
 
-def _headed(head: str, lines: Sequence[str]) -> list[str]:
-    return [head + lines[0], *lines[1:]]
-
-
 def _hanging_indent(head: str, lines: Sequence[str]) -> list[str]:
     return [head + lines[0], *(f"  {line}" for line in lines[1:])]
-
-
-def _scalar(value: Any, text: Callable[[str], str], number: Callable[[float], str]) -> str:
-    if isinstance(value, str):
-        return text(value)
-    if value is None or isinstance(value, bool):
-        return "null" if value is None else "true" if value else "false"
-    if isinstance(value, float):
-        return number(value)
-    return ("{}" if isinstance(value, dict) else "[]") if isinstance(value, dict | list | tuple) else str(value)
-
-
-def _json_float(value: float) -> str:
-    return {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}.get(repr(value)) or repr(value)
 
 
 def _yaml_float(value: float) -> str:
@@ -420,14 +367,6 @@ def _yaml_float(value: float) -> str:
     text = repr(value)
     pointed = text if "." in text else text.replace("e", ".0e")
     return {"nan": ".nan", "inf": ".inf", "-inf": "-.inf"}.get(text) or pointed
-
-
-def _json_text(text: str) -> str:
-    return f'"{"".join(map(_json_character, text))}"'
-
-
-def _json_character(one: str) -> str:
-    return ESCAPES.get(one) or (one if one >= " " else f"\\u{ord(one):04x}")
 
 
 def _yaml_text(text: str) -> str:
@@ -456,8 +395,8 @@ class ServerErrors:
 
 
 def texts_of(error: BaseException) -> list[str] | None:
-    """The messages of a SkepError or a group of them, otherwise None. Matches the class name to avoid an import."""
+    """The messages of a SkepError or a group of them, otherwise None."""
     if isinstance(error, BaseExceptionGroup):
         parts = [texts_of(one) for one in error.exceptions]
         return None if None in parts else [text for part in parts for text in part or ()]
-    return [str(error)] if "SkepError" in {kind.__name__ for kind in type(error).__mro__} else None
+    return [str(error)] if isinstance(error, SkepError) else None

@@ -7,14 +7,12 @@ from __future__ import annotations
 import os
 import sys
 import time
+from collections.abc import Callable, Iterable, Mapping
+from signal import SIGTERM
 
-from skep.cli.output import Failure, Table, did_you_mean, emit, say, show
+from skep.cli.output import Failure, Table, emit, say, show
+from skep.model.errors import did_you_mean
 from skep.system import discovery
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
 
 # --- Plugin state
 
@@ -288,8 +286,6 @@ def _stop(folder: str, name: str) -> str:
         return f"removed the stale socket of {name}"
     if found.pid <= 0:
         raise Failure(f"cannot identify the process that listens on {found.address}: stop it manually")
-    from signal import SIGTERM  # noqa: PLC0415 - slow to import
-
     try:
         os.kill(found.pid, SIGTERM)
     except ProcessLookupError:

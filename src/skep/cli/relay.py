@@ -13,15 +13,12 @@ import socket
 import struct
 import sys
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from queue import SimpleQueue
+from typing import IO
 
 from skep.system.discovery import DiscoveryError, find_socket, socket_fault
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import IO
 
 GREETING = b"skep-relay "
 """Begins the relay's first line, which ends with its user ID. Earlier lines are from the login shell."""

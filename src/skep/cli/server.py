@@ -7,6 +7,7 @@ import signal
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
+from tomllib import loads
 from typing import Any
 
 import click
@@ -171,8 +172,6 @@ def _origins(settings: Any, flags: Mapping[str, Flag]) -> list[tuple[str, str, s
 
 
 def _in_file(config: str) -> frozenset[str]:
-    from tomllib import loads  # noqa: PLC0415
-
     file = Path(config)
     return frozenset(loads(decode(file.read_bytes()))) if file.exists() else frozenset()
 

@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
+import json
 import math
 import os
 import threading
 import time
+from collections.abc import Callable, Sequence
 from itertools import groupby
 from queue import Empty, SimpleQueue
-from typing import TYPE_CHECKING
+from socket import socket
 
 from skep.cli.client import Client, UnusableError, stale_age_s
 from skep.cli.output import Failure, NoServer
-from skep.system.blocking_http import ResponseError, exchange, read_json, write_request
-
-if TYPE_CHECKING:
-    from _socket import socket
-    from collections.abc import Callable, Sequence
-
-    from skep.system.blocking_http import Response
+from skep.system.blocking_http import Response, ResponseError, exchange, write_request
 
 HEAD_START_S = 1.0
 """After this time the next server is tried as well. The first to respond is used, so a slow one is not ruled out."""
@@ -198,7 +194,7 @@ def _age_s(response: Response) -> float:
 
 def _reached_no_leader(response: Response) -> bool:
     try:
-        return response.status == 503 and read_json(response.body)["reason"] == "NoLeader"
+        return response.status == 503 and json.loads(response.body)["reason"] == "NoLeader"
     except (ValueError, LookupError, TypeError):
         return False
 

@@ -13,16 +13,14 @@ import threading
 import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 from skep.cli import client, relay
 from skep.cli.client import Client, UnusableError
 from skep.cli.output import Failure
 from skep.model import user_text
+from skep.specs.endpoints import SshTarget
 from skep.system import discovery
-
-if TYPE_CHECKING:
-    from skep.specs.endpoints import SshTarget
 
 LOGIN_S = 120.0
 """A login may wait for a passphrase or a second factor. sshd allows this long by default."""

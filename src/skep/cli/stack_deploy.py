@@ -2,26 +2,23 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import sys
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
 from skep.cli.apply import STACK_START, STDIN, store
+from skep.cli.client import Client
 from skep.cli.commands import split_commas
 from skep.cli.output import Failure, plain
 from skep.cli.stack_files import DEFAULT_NAMES, StackRequestFile, is_stack_file, load_stack
 from skep.cli.stacks import check_detach
-from skep.system.blocking_http import read_json, write_json
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from skep.cli.client import Client
-
-    File = dict[str, str]
+File = dict[str, str]
 
 _SPEC_FIELD = re.compile(
     r"""^(?:- +)?(?:Name|(?i:id|image|kind|properties)) *:|^[-\s\[]*{.*?\b(?:ID|[Ii]mage|Kind)["']? *:""", re.M | re.S
@@ -77,7 +74,7 @@ def deploy(
     file = _request_file(split_commas(names), StackFlags(name, **flags))
     body: dict[str, Any] = {"files": [file]}
     if with_registry_auth:
-        stack = read_json(file["text"].encode())
+        stack = json.loads(file["text"])
         body["registryAuth"] = {stack["Name"]: _logins(stack)}
     store(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form, quiet=quiet)
 
@@ -111,7 +108,7 @@ def with_stacks(names: Sequence[str], files: Sequence[File], flags: StackFlags, 
         return list(files)
     for name, paths in _by_stack(list(_sources(names, others, flags.stack)), flags.stack).items():
         if names_only and "$" not in name:
-            specs.append({"name": _label(paths), "text": f'{STACK_START}"Name":{write_json(name)}}}'})
+            specs.append({"name": _label(paths), "text": f'{STACK_START}"Name":{json.dumps(name)}}}'})
         else:
             specs.append(_request_file(paths, flags, stdin))
     return specs

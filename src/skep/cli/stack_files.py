@@ -7,12 +7,13 @@ import os
 import re
 import sys
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from skep.cli.commands import split_commas
 from skep.cli.output import Failure, Refusal, emit, plain
+from skep.model.errors import Fault, InvalidError
 from skep.model.user_text import decode
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -76,7 +77,6 @@ def load_stack(
 
     Prints only the general warnings. The others depend on the plan and on the cluster's kind.
     """
-    from skep.model.errors import InvalidError  # noqa: PLC0415 - slow to import
     from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host  # noqa: PLC0415
     from skep.specs.compose.reader import read_stack  # noqa: PLC0415
 
@@ -132,8 +132,6 @@ def warn_about_plans(files: Sequence[dict[str, str]], results: Sequence[View]) -
 
 def with_lines(refusal: Refusal, files: Sequence[dict[str, str]]) -> Refusal:
     """Add positions to the server's errors about stacks. The server never sees the stack files themselves."""
-    from skep.model.errors import Fault  # noqa: PLC0415 - slow to import
-
     stacks = {file["name"]: file.stack for file in files if isinstance(file, StackRequestFile)}
     faults = [Fault(one["message"], one["path"], one["file"], one["line"]) for one in refusal.body["faults"]]
     located = [stacks[one.file].locate(one) if one.file in stacks else one for one in faults]

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
+import json
+from collections.abc import Iterator, Sequence
+from difflib import SequenceMatcher
+from typing import Any
+
 from skep.cli import tables
 from skep.cli.output import INDENT, Table, localised, moment, plain
-from skep.cli.tables import service_state
-from skep.system.blocking_http import read_json, write_json
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from typing import Any
-
-    from skep.cli.tables import View
-
+from skep.cli.tables import View, service_state
 
 # --- Plans
 
@@ -104,8 +100,6 @@ def field_lines(field: View) -> list[str]:
 
 def _item_lines(name: str, before: Sequence[str], after: Sequence[str]) -> Iterator[str]:
     """A line for each replaced, removed or added item. An item that moves is removed and added."""
-    from difflib import SequenceMatcher  # noqa: PLC0415 - slow to import
-
     for tag, old_start, old_end, new_start, new_end in SequenceMatcher(None, before, after).get_opcodes():
         removed, added = before[old_start:old_end], after[new_start:new_end]
         if len(removed) != len(added):
@@ -137,11 +131,11 @@ def _value(name: str, text: str) -> str:
 def _entries(text: str) -> list[str] | None:
     """The items of a JSON list, with objects as `NAME=VALUE` pairs. None for any other text."""
     try:
-        items = read_json(text.encode()) if text.startswith(("[{", '["')) else None if text else []
+        items = json.loads(text) if text.startswith(("[{", '["')) else None if text else []
     except ValueError:
         return None
     if items and all(isinstance(item, str) for item in items):
-        return [write_json(item) for item in items]
+        return [json.dumps(item) for item in items]
     if items is None or not all(isinstance(item, dict) for item in items):
         return None
     return [" ".join(part for part in _pairs(item) if part not in DEFAULT_PARTS) for item in items]

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import sys
 import time
+from collections.abc import Sequence
+from typing import Any
 
 import skep
 from skep.cli import tables
+from skep.cli.client import Client
 from skep.cli.output import (
     Failure,
     NoAccess,
@@ -14,7 +18,6 @@ from skep.cli.output import (
     Refusal,
     Table,
     age,
-    did_you_mean,
     emit,
     flush,
     is_utf8,
@@ -25,16 +28,9 @@ from skep.cli.output import (
     show,
     soon,
 )
+from skep.cli.tables import View
+from skep.model.errors import did_you_mean
 from skep.system.blocking_http import quoted
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from typing import Any
-
-    from skep.cli.client import Client
-    from skep.cli.tables import View
-
 
 # --- cluster, recover
 
@@ -288,9 +284,7 @@ def _follow(client: Client, key: str, since: tuple[int, float], form: str) -> No
         batch = [found for found in polled if found["atSeconds"] >= earliest_s]
         for found, line in zip(batch, columns.lines(batch), strict=True):
             if form == "json":
-                from json import dumps  # noqa: PLC0415
-
-                say(printable_json(dumps(found, ensure_ascii=False), ascii_only=not is_utf8()))
+                say(printable_json(json.dumps(found, ensure_ascii=False), ascii_only=not is_utf8()))
             elif form == "yaml":
                 say("---")
                 emit(found, form, list)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import sys
+from typing import TYPE_CHECKING
 
 from skep.cli.output import ServerErrors, emit, flush, plain
 from skep.cli.server import Flag, settings_of
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from skep.server.store_commands import Moved
 

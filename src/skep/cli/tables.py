@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any
+
 from skep.cli.output import Table, age, localised, moment, plain, soon
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-    from typing import Any
-
-    View = Mapping[str, Any]
-    Column = tuple[str, Callable[[View], str]]
+View = Mapping[str, Any]
+Column = tuple[str, Callable[[View], str]]
 
 
 # --- States

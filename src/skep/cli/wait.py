@@ -5,6 +5,7 @@ Progress goes to stderr: a live table on a terminal, otherwise one line per chan
 
 from __future__ import annotations
 
+import json
 import math
 import os
 import sys
@@ -13,20 +14,17 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import pairwise, takewhile
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from skep.cli.apply import STACK_START, read_specs
 from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
 from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Stale, Table, localised, moment, plain
 from skep.cli.resources import key_named, similar_name, validate_key
-from skep.cli.tables import objects, rollback_detail, service_state, state_of, troubled_services
+from skep.cli.tables import View, objects, rollback_detail, service_state, state_of, troubled_services
 from skep.model.durations import duration_text
-from skep.system.blocking_http import quoted, read_json
+from skep.system.blocking_http import quoted
 
-if TYPE_CHECKING:
-    from skep.cli.tables import View
-
-    Revision = Mapping[str, Any]
+Revision = Mapping[str, Any]
 
 
 # --- Progress display
@@ -169,7 +167,7 @@ def _result(revision: Revision, count: bool) -> tuple[bool, object]:
 
 def _asked(revision: Revision, count: bool) -> Mapping[str, object]:
     """The revision's count fields if `count`, otherwise the rest of its spec."""
-    spec = read_json(revision["spec"].encode())
+    spec = json.loads(revision["spec"])
     place = spec if "Name" in spec else spec["Properties"]["Allocation"]
     counts = {name: place.pop(name) for name in ("Count", "Size", "LogicalIDs") if name in place}
     return counts if count else spec
@@ -460,7 +458,7 @@ def wait(
 
 def _keys_in(client: Client, files: Sequence[Mapping[str, str]]) -> list[str]:
     specs = [file for file in files if not file["text"].startswith(STACK_START)]
-    stacks = [f"stack/{read_json(file['text'].encode())['Name']}" for file in files if file not in specs]
+    stacks = [f"stack/{json.loads(file['text'])['Name']}" for file in files if file not in specs]
     return [*(client.post("/v1/check", {"files": specs}) if specs else ()), *stacks]
 
 

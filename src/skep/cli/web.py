@@ -1,9 +1,13 @@
 """`skep open`: prints a link to the web page and opens it in a browser."""
 
+import html
 import os
 import pwd
 import sys
+import tempfile
+import webbrowser
 from contextlib import suppress
+from pathlib import Path
 
 from skep.cli.client import Client
 from skep.cli.output import Failure, Refusal, emit, flush
@@ -95,11 +99,6 @@ def _open_browser(url: str, socket_path: str) -> bool:
     has_desktop = any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY"))) and "SUDO_UID" not in os.environ
     if not has_desktop and not os.environ.get("BROWSER"):
         return False
-    import html  # noqa: PLC0415 - slow to import
-    import tempfile  # noqa: PLC0415
-    import webbrowser  # noqa: PLC0415
-    from pathlib import Path  # noqa: PLC0415
-
     path = Path(socket_path).absolute().with_name(REDIRECT_FILE)
     page = f'<!doctype html><title>skep</title><meta http-equiv="refresh" content="0;url={html.escape(url)}">\n'
     os.environ.pop("TERM", None)  # excludes text browsers, which cannot run the page

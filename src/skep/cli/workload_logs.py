@@ -2,24 +2,23 @@
 
 from __future__ import annotations
 
+import json
+import re
+import select
 import sys
+import threading
 import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import datetime
 from itertools import groupby
+from typing import Any, TextIO
 
-from skep.cli.client import OUTAGE_S_MAX, is_outage
+from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
 from skep.cli.event_stream import EventStream
 from skep.cli.output import INDENT, Failure, NoServer, Refusal, cut, is_colourful, moment, plain, printing
 from skep.cli.resources import path_of
-from skep.system.blocking_http import write_json
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-    from typing import Any, TextIO
-
-    from skep.cli.client import Client
-
-    Line = Mapping[str, str]
+Line = Mapping[str, str]
 
 RECONNECT_S = 0.5
 RECONNECTS_MAX = 40
@@ -73,7 +72,7 @@ def print_logs(
                 _notify(f"no container of {name} has started{'; waiting' if follow else ''}. See `skep status`")
             printer.add_sources(data)
         elif kind == "lines" and form == "json":
-            _write(sys.stdout, [write_json(line) for line in data])
+            _write(sys.stdout, [json.dumps(line) for line in data])
         elif kind == "lines":
             printer.print(data)
         elif kind == "warning":
@@ -85,9 +84,6 @@ def print_logs(
 
 def parse_time_ns(text: str) -> int:
     """Parse a Unix time, or a date with an optional time and zone. The default zone is local. Raises ValueError."""
-    import re  # noqa: PLC0415 - slow to import
-    from datetime import datetime  # noqa: PLC0415
-
     if unix := re.fullmatch(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?", text):
         seconds, fraction = int(unix[1]), unix[2]
     elif date := re.fullmatch(r"(\d{4}-\d\d-\d\d)(?:[T ]([\d:]+)(?:\.(\d{1,9}))?)?(Z|[+-]\d\d:\d\d)?", text):
@@ -100,8 +96,6 @@ def parse_time_ns(text: str) -> int:
 
 def _close_with_stdout(stream: EventStream) -> None:
     """Close the stream when the reader of stdout exits. Otherwise `| head` would wait for the next line."""
-    import select  # noqa: PLC0415 - only --follow needs them
-    import threading  # noqa: PLC0415
 
     def watch() -> None:
         poller = select.poll()
@@ -171,8 +165,6 @@ def without_controls(text: str, keep_colours: bool = False) -> str:
     """Remove escape sequences and control characters except tabs, so that a container cannot control the terminal."""
     if text.isprintable():
         return text
-    import re  # noqa: PLC0415 - slow to import
-
     text = re.sub(_CONTROLS, r"\g<colour>" if keep_colours else "", text.rstrip("\r").replace("\r", " "))
     return text + RESET if "\x1b" in text else text
 

@@ -1,23 +1,21 @@
-"""Parses and writes durations such as `1m30s`. Imports nothing, because the command line must start fast."""
+"""Parses and writes durations such as `1m30s`."""
+
+import math
+import re
 
 GO_UNITS_S = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 """The units of Go, Docker and InfraKit. `ms` must come before `m`."""
 
+_DECIMAL = r"[0-9]+(?:\.[0-9]+)?"
+
 
 def parse_duration(text: str, units_s: dict[str, float] = GO_UNITS_S) -> float | None:
     """Seconds in one or more pairs of a number and a unit, or None if the text is invalid."""
-    parts_s, at = [], 0
-    while at < len(text):
-        start = at
-        while at < len(text) and text[at] in "0123456789.":
-            at += 1
-        number = text[start:at]
-        unit = next((unit for unit in units_s if text.startswith(unit, at)), None)
-        if unit is None or not is_decimal(number):
-            return None
-        parts_s.append(float(number) * units_s[unit])
-        at += len(unit)
-    return sum(parts_s) if parts_s and sum(parts_s) < float("inf") else None
+    pair = f"({_DECIMAL})({'|'.join(units_s)})"
+    if not re.fullmatch(f"(?:{pair})+", text):
+        return None
+    seconds = sum(float(number) * units_s[unit] for number, unit in re.findall(pair, text))
+    return seconds if math.isfinite(seconds) else None
 
 
 def duration_text(seconds: float) -> str:
@@ -29,4 +27,4 @@ def duration_text(seconds: float) -> str:
 
 def is_decimal(text: str) -> bool:
     """Whether the text is a number such as `90` or `0.5`, without sign or exponent."""
-    return text.isascii() and all(part.isdigit() for part in text.split(".", 1))
+    return re.fullmatch(_DECIMAL, text) is not None

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 _MARKS = ((b"\xff\xfe\0\0", "utf-32"), (b"\0\0\xfe\xff", "utf-32"), (b"\xff\xfe", "utf-16"), (b"\xfe\xff", "utf-16"))
 
 NO_BREAK_SPACES = "\xa0\u2007\u202f"
@@ -25,8 +27,6 @@ def no_break_line(text: str) -> int:
 
     This only guesses at the syntax, so use it to explain a syntax error.
     """
-    import re  # noqa: PLC0415 - slow to import
-
     odd = f"[{NO_BREAK_SPACES}]"
     tokens = re.finditer(rf"""(?P<space>(?<!\w){odd}|{odd}(?!\w))|"[^"\n]*+"|'[^'\n]*+'|(?<!\S)#.*""", text)
     return next((text.count("\n", 0, token.start()) + 1 for token in tokens if token["space"]), 0)

@@ -1,4 +1,4 @@
-"""The program as a process: what it imports, its ends, its terminal, and the programs that it talks to."""
+"""The program as a process: its ends, its terminal, and the programs that it talks to."""
 
 import json
 import os
@@ -17,52 +17,6 @@ from skep.infrakit.cli.client import plugins_folder
 from skep.system.folders import plugins_folder as plugins_folder_of_programs
 from tests.infrakit.cli.command_line import PROGRAM, TIME, process
 from tests.infrakit.cli.plugin_double import PluginDouble
-
-START = """
-import sys
-before = set(sys.modules)
-from skep.infrakit.cli.main import main
-try:
-    main()
-finally:
-    sys.stderr.write(" ".join(sorted(set(sys.modules) - before)))
-"""
-OWN = ("client", "documents", "json_text", "log", "main", "plugins")
-ALWAYS = {"__future__", "_json", "_socket", "skep", "skep.blocking_http", "skep.discovery", "skep.infrakit"}
-ALWAYS |= {"skep.user_text", "skep.infrakit.cli", *(f"skep.infrakit.cli.{name}" for name in OWN)}
-"""Of the standard library only what is written in C: its Python modules bring others, and each costs its time."""
-
-
-@pytest.mark.parametrize(
-    "line",
-    [
-        "version",
-        "plugin ls",
-        "group ls",
-        "group describe cattle",
-        "group commit FILE",
-        "instance describe --name instance-file",
-        "flavor validate FILE --name flavor-vanilla",
-    ],
-)
-def test_a_command_imports_only_its_own(
-    group: PluginDouble, instance: PluginDouble, flavor: PluginDouble, tmp_path: Path, line: str
-) -> None:
-    (tmp_path / "g.json").write_text('{"ID":"cattle"}')
-    for plugin, method in (
-        (group, "Group.InspectGroups"),
-        (group, "Group.DescribeGroup"),
-        (group, "Group.CommitGroup"),
-        (instance, "Instance.DescribeInstances"),
-        (flavor, "Flavor.Validate"),
-    ):
-        plugin.answers[method] = "{}"
-    words = line.replace("FILE", str(tmp_path / "g.json")).split()
-    run = subprocess.run([sys.executable, "-c", START, *words], capture_output=True, timeout=30, check=False)
-    assert run.returncode == 0, run.stderr
-    brought = set(run.stderr.decode().split())
-    assert brought - ALWAYS == set()
-    assert "skep.infrakit.cli.main" in brought
 
 
 def test_programs_and_command_line_look_in_the_same_place(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -6,12 +6,10 @@ from __future__ import annotations
 
 import os
 import sys
+from shutil import get_terminal_size
 
+from skep.cli.client import Client
 from skep.cli.output import Failure, Refusal, emit, say
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from skep.cli.client import Client
 
 PIPE_WIDTH = 120
 
@@ -51,8 +49,6 @@ def _show(client: Client, once: bool, form: str) -> None:
 
 
 def _print_once(client: Client, styled: bool) -> None:
-    from shutil import get_terminal_size
-
     from skep.cli.top.screen import complete_frame
     from skep.cli.top.state import Overview, State
     from skep.cli.top.terminal import Printer, supports_unicode

@@ -6,23 +6,17 @@ Both command lines use it. Servers use `skep.infrakit.rpc_client`, which is too 
 from __future__ import annotations
 
 import os
+import socket
 import sys
-from _socket import AF_UNIX, SO_PEERCRED, SOCK_STREAM, SOL_SOCKET, socket
+from collections.abc import Mapping
+from ssl import VERIFY_X509_STRICT, create_default_context
 from time import monotonic
+from typing import Any
 
 from skep.infrakit.cli.json_text import NULL, Number, members, read, string
-from skep.infrakit.cli.log import Failure
+from skep.infrakit.cli.log import Failure, Log
 from skep.system import discovery
 from skep.system.blocking_http import ResponseError, exchange
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from socket import socket as TcpSocket  # noqa: N812
-    from typing import Any
-
-    from skep.infrakit.cli.log import Log
-
 
 CONNECT_S = 10.0
 """Detects a dead host. Calls have no timeout, because creating a machine can take long."""
@@ -133,15 +127,17 @@ class BlockingClient:
             raise Failure(f"{self.name} answered with HTTP status {status}: {told}")
         return answer.decode(errors="replace")
 
-    def _connected(self) -> socket:
+    def _connected(self) -> socket.socket:
         address, name = self._address, self.name
         if "://" in address:
             return _connect_tcp(name, address, self._connect_s or CONNECT_S)
-        connection = socket(AF_UNIX, SOCK_STREAM)
+        connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         try:
             connection.settimeout(self._connect_s)
             connection.connect(address)
-            self.pid = int.from_bytes(connection.getsockopt(SOL_SOCKET, SO_PEERCRED, 12)[:4], sys.byteorder)
+            self.pid = int.from_bytes(
+                connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)[:4], sys.byteorder
+            )
             return connection
         except (ConnectionRefusedError, FileNotFoundError) as error:
             connection.close()
@@ -222,10 +218,8 @@ def list_plugins(log: Log) -> list[discovery.Endpoint]:
 # --- Remote plugins
 
 
-def _connect_tcp(name: str, address: str, timeout_s: float) -> TcpSocket:
+def _connect_tcp(name: str, address: str, timeout_s: float) -> socket.socket:
     """Connect to `tcp://host:port`, or raise Failure."""
-    import socket  # noqa: PLC0415 - few plugins are on another host
-
     host, has_port, port = address.partition("://")[2].partition("/")[0].rpartition(":")
     if not has_port or not port.isdigit():
         raise Failure(f"{name} has the invalid address {address}: expected tcp://host:port")
@@ -237,9 +231,7 @@ def _connect_tcp(name: str, address: str, timeout_s: float) -> TcpSocket:
     return _secured(connection, host) if address.lower().startswith("https:") else connection
 
 
-def _secured(connection: TcpSocket, host: str) -> TcpSocket:
-    from ssl import VERIFY_X509_STRICT, create_default_context  # noqa: PLC0415 - slow to import
-
+def _secured(connection: socket.socket, host: str) -> socket.socket:
     context = create_default_context()
     context.verify_flags &= ~VERIFY_X509_STRICT  # the default from Python 3.13 on: CAs need a key usage then
     try:

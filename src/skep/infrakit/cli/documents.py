@@ -6,6 +6,10 @@ from __future__ import annotations
 # ruff: noqa: PTH122, PTH123
 import os
 import sys
+from typing import Any, TypeAlias
+
+from ruamel.yaml import YAML
+from ruamel.yaml.error import MarkedYAMLError, YAMLError
 
 from skep.infrakit.cli.json_text import NULL, WHITE, Number, compact, members, read, string, strings
 from skep.infrakit.cli.log import Failure
@@ -19,15 +23,11 @@ from skep.model.user_text import (
     space_hint,
 )
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any, TypeAlias
-
-    Node: TypeAlias = Any
-    """A node of ruamel's: `id` is its kind, `value` its content."""
+Node: TypeAlias = Any
+"""A node of ruamel's: `id` is its kind, `value` its content."""
 
 
-YAML = (".yaml", ".yml")
+YAML_SUFFIXES = (".yaml", ".yml")
 
 
 def read_document(name: str) -> str:
@@ -50,11 +50,11 @@ def _as_json(text: str, name: str) -> str:
         return text
     except Failure:
         suffix = os.path.splitext(name)[1].lower()
-        if suffix not in YAML and (suffix == ".json" or text.strip(WHITE)[:1] in {"", "{", "["}):
+        if suffix not in YAML_SUFFIXES and (suffix == ".json" or text.strip(WHITE)[:1] in {"", "{", "["}):
             raise
 
         found = json_of_yaml(text)
-        if suffix not in YAML and found[0] not in "{[":
+        if suffix not in YAML_SUFFIXES and found[0] not in "{[":
             raise
         return found
 
@@ -169,9 +169,6 @@ INFINITE = frozenset({"inf", "-inf", "nan"})
 
 def json_of_yaml(text: str) -> str:
     """Convert to JSON, keeping the spelling of numbers where possible. Raises Failure for invalid input."""
-    from ruamel.yaml import YAML  # noqa: PLC0415 - slow to import
-    from ruamel.yaml.error import MarkedYAMLError, YAMLError  # noqa: PLC0415
-
     try:
         return _Writer().write(YAML(typ="safe", pure=True).compose(text))
     except MarkedYAMLError as error:

@@ -1,20 +1,16 @@
 """Reads and writes JSON as Go does, keeping key order and the spelling of numbers and strings.
 
-Uses the C scanner of `json` directly, because `json` is slow to import. Syntax errors have the texts of Go's
-encoding/json, which InfraKit prints (infrakit-compat.md 1.2).
+Syntax errors have the texts of Go's encoding/json, which InfraKit prints (infrakit-compat.md 1.2).
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from json import JSONDecoder
+from typing import Any
+
 from skep.infrakit.cli.log import Failure, quoted
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from typing import Any
-
-    Scan = Callable[[str, int], tuple[Any, int]]
-
 
 WHITE = " \t\r\n"
 NULL = "null"
@@ -33,38 +29,15 @@ def _refuse(name: str) -> object:
     raise ValueError(f"{name} is no JSON")
 
 
-class _Rules:
-    """Scanner options: reject NaN and Infinity, and keep numbers as text."""
-
-    strict = True
-    object_hook = object_pairs_hook = None
-    parse_float = parse_int = Number
-    parse_constant = _refuse
-
-
-def _scanner() -> Scan:
-    try:
-        from _json import make_scanner  # noqa: PLC0415
-
-        return make_scanner(_Rules)  # type: ignore[arg-type]
-    except (ImportError, AttributeError, TypeError):  # no compatible C scanner
-        from json import JSONDecoder  # noqa: PLC0415
-
-        return JSONDecoder(parse_float=Number, parse_int=Number, parse_constant=_refuse).raw_decode
-
-
-_scan = _scanner()
+_scan = JSONDecoder(parse_float=Number, parse_int=Number, parse_constant=_refuse).raw_decode
 
 
 def read(text: str) -> Any:
     """Parse JSON, with each number as a Number. Raises Failure with Go's text."""
-    try:
+    with suppress(ValueError, RecursionError):
         value, end = _scan(text, _white(text, 0))
         if _white(text, end) == len(text):
             return value
-    except (StopIteration, ValueError, RecursionError, SystemError):
-        pass  # SystemError: the scanner's own error class is in `json`, which is not loaded
-
     raise Failure(syntax_error(text) or "exceeded max depth")
 
 

@@ -5,11 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import time
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
+from collections.abc import Callable
 
 FATAL, WARNING, DEBUG = 1, 3, 5
 LEVEL_MAX = 5

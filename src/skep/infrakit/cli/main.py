@@ -9,10 +9,11 @@ from __future__ import annotations
 import io
 import os
 import sys
+from csv import reader
+from typing import TYPE_CHECKING
 
 from skep.infrakit.cli.log import Failure, Log, drop_output, flush, say
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
     from typing import Any
@@ -46,8 +47,6 @@ def split(text: str) -> tuple[str, ...]:
     """Split at commas. Text with quotes is parsed as CSV."""
     if '"' not in text:
         return tuple(text.split(",")) if text else ()
-    from csv import reader  # noqa: PLC0415 - slow to import
-
     return tuple(next(reader([text]), ()))
 
 

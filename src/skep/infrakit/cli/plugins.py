@@ -5,12 +5,13 @@ Tables keep InfraKit's exact layout, because scripts split them at the tabs (inf
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from skep.infrakit.cli.client import field, list_plugins, text
 from skep.infrakit.cli.documents import group_spec, instance_spec, read_document
 from skep.infrakit.cli.json_text import NULL, compact, elements, indented, members, read, string, strings
 from skep.infrakit.cli.log import Failure, escaped, say
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
