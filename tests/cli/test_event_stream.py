@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from skep.cli.client import Client
-from skep.cli.event_stream import EventStream, split_events
+from skep.cli.event_stream import EventStream
 from skep.cli.output import ConnectionLost, NoServer, Refusal
 from skep.system import blocking_http
 from tests.api.running import Running
@@ -39,10 +39,11 @@ def scripted(path: Path, *responses: bytes) -> Iterator[list[bytes]]:
         served.result()
 
 
-def test_events_may_be_split_at_any_byte() -> None:
+def test_events_may_be_split_at_any_byte(tmp_path: Path) -> None:
     text = b'id: 1\ndata: {"a": 1}\n\nevent: gap\ndata: 2\n\nid: 3\ndata'
-    found = list(split_events(bytes([byte]) for byte in text))
-    assert found == [{b"id": b"1", b"data": b'{"a": 1}'}, {b"event": b"gap", b"data": b"2"}]
+    stream = EventStream(Client(tmp_path / "s"), "/stream")
+    with scripted(tmp_path / "s", chunked(*(bytes([byte]) for byte in text), b"")):
+        assert (list(stream), stream.last_id) == ([("message", {"a": 1}), ("gap", 2)], "1")
 
 
 def test_a_broken_stream_resumes_after_the_last_whole_event(tmp_path: Path) -> None:

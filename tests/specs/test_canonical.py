@@ -30,7 +30,6 @@ from skep.model.spec import (
 )
 from skep.specs.canonical import from_json, is_same, to_json
 from skep.specs.parse import SourceFile, parse
-from skep.system.blocking_http import read_json
 
 NAMES = st.from_regex(r"[a-zA-Z0-9]([-_.a-zA-Z0-9]{0,10}[a-zA-Z0-9])?", fullmatch=True)
 TEXTS = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), max_size=8)
@@ -155,7 +154,7 @@ def test_the_canonical_text_is_a_document_that_people_may_write(spec: Spec) -> N
 @given(SPECS)
 def test_what_inspect_prints_is_the_same_spec_when_it_is_applied(spec: Spec) -> None:
     text = to_json(spec)
-    value = read_json(text)
+    value = json.loads(text)
     for name, lines in (("a.json", json_lines(value)), ("a.yaml", yaml_lines(value))):
         (parsed,) = parse([SourceFile(name, "\n".join(lines))])
         assert is_same(to_json(parsed.spec), text)

@@ -11,11 +11,11 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
+from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.commands import STACK_FLAG, STACK_OPTIONS
 from skep.cli.output import INDENT, Failure, Refusal, Table, emit, flush, plain, show
 from skep.model.user_text import decode
-from skep.system.blocking_http import quoted
 
 Change = Mapping[str, Any]
 

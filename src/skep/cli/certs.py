@@ -13,9 +13,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from skep.cli.api_requests import quoted
 from skep.cli.client import Client, state_dir
 from skep.cli.output import Failure, Refusal, ServerErrors, Table, emit, flush, moment, plain, show
-from skep.system.blocking_http import quoted
 
 View = Mapping[str, Any]
 

@@ -11,11 +11,11 @@ import click
 from click.shell_completion import get_completion_class
 
 import skep
+from skep.cli.api_requests import quoted
 from skep.cli.client import Client, find_client
 from skep.cli.commands import ALIASES, COMMANDS, SECTIONS, Command, Parameter
 from skep.cli.output import Failure, plain, say
 from skep.cli.tables import objects
-from skep.system.blocking_http import quoted
 
 HELP_WORDS = {
     "group": {"name": "workers", "members": "machines", "kept": " Your own hosts are never destroyed."},

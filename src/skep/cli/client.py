@@ -11,9 +11,11 @@ from os import PathLike
 from socket import AF_UNIX, SOCK_STREAM, socket
 from typing import Any
 
+from skep.cli.api_requests import api_request
 from skep.cli.output import ConnectionLost, Failure, NoAccess, NoServer, Refusal, Stale, age
+from skep.model.durations import is_decimal
 from skep.system import discovery
-from skep.system.blocking_http import Response, ResponseError, exchange, write_request
+from skep.system.blocking_http import Request, Response, ResponseError, exchange
 
 TIMEOUT_S = 30.0
 """Requests only store or read. The server does the slow work afterwards."""
@@ -38,12 +40,12 @@ def is_outage(error: Failure) -> bool:
     return error.status == 503 if isinstance(error, Refusal) else isinstance(error, NoServer | ConnectionLost | Stale)
 
 
-def stale_age_s(headers: Mapping[bytes, bytes]) -> float | None:
+def stale_age_s(headers: Mapping[str, str]) -> float | None:
     """The age of a response that no leader has given. None for a current response."""
-    if b"skep-stale" not in headers:
+    if "skep-stale" not in headers:
         return None
-    text = headers[b"skep-stale"]
-    return float(text) if text.replace(b".", b"", 1).isdigit() else 0.0
+    text = headers["skep-stale"]
+    return float(text) if is_decimal(text) else 0.0
 
 
 def _takes_long(path: str) -> bool:
@@ -119,7 +121,7 @@ class Client:
         """Raises NoServer, Refusal or ConnectionLost, or a plain Failure for errors that waiting does not mend."""
         is_read = method == "GET" or path.partition("?")[0].endswith(("/v1/check", "/plan"))
         with self.waiting(path):
-            response = self._exchange(write_request(method, path, body), is_read, timeout_s)
+            response = self._exchange(api_request(method, path, body), is_read, timeout_s)
         answer = self.decode(response.status, response.body)
         self.note_headers(response.headers)
         return answer
@@ -140,7 +142,7 @@ class Client:
         self.tells_waits = False
         Failure(f"still waiting for the server at {self.path}, which may be busy or waiting for a leader").show()
 
-    def _exchange(self, request: bytes, is_read: bool, timeout_s: float) -> Response:
+    def _exchange(self, request: Request, is_read: bool, timeout_s: float) -> Response:
         connection = self.connect(timeout_s)
         try:
             return exchange(connection, request)
@@ -149,9 +151,9 @@ class Client:
         finally:
             connection.close()
 
-    def note_headers(self, headers: Mapping[bytes, bytes]) -> None:
+    def note_headers(self, headers: Mapping[str, str]) -> None:
         """Update `source`, and report a stale response."""
-        age_s, leader = stale_age_s(headers), headers.get(b"skep-leader")
+        age_s, leader = stale_age_s(headers), headers.get("skep-leader")
         self.source = leader, age_s is None
         if age_s is None:
             return

@@ -7,8 +7,9 @@ from collections.abc import Callable, Iterable, Iterator
 from socket import SHUT_RDWR, socket
 from typing import Any
 
+from skep.cli.api_requests import api_request
 from skep.cli.client import Client, stale_age_s
-from skep.system.blocking_http import read_stream, write_request
+from skep.system.blocking_http import ResponseError, Stream
 
 SILENCE_S = 60.0
 """The server sends a heartbeat every 15 s, so a longer silence means that it hangs."""
@@ -35,7 +36,7 @@ class EventStream:
         try:
             if not self.closed:
                 yield from self._read(connection)
-        except (OSError, ValueError) as error:
+        except (OSError, ResponseError, ValueError) as error:
             if not self.closed:
                 raise self._client.failure(error, self._timeout_s) from error
         finally:
@@ -52,34 +53,30 @@ class EventStream:
 
     def _read(self, connection: socket) -> Iterator[tuple[str, Any]]:
         asked = {"Accept": "text/event-stream"} | ({"Last-Event-ID": self.last_id} if self.last_id else {})
-        connection.sendall(write_request("GET", self._path, headers=asked))
+        request = api_request("GET", self._path, headers=asked)
+        receive = self._client.receiver(connection, self._timeout_s)
         with self._client.waiting(self._path):
-            status, headers, parts = read_stream(self._client.receiver(connection, self._timeout_s))
-        self.stale_s = stale_age_s(headers)
-        if status == 503:
+            response = Stream(connection, request, receive)
+        self.stale_s = stale_age_s(response.headers)
+        if response.status == 503:
             self._client.move_on()
-        if status >= 400:
-            self._client.decode(status, b"".join(parts))
-        self._client.note_headers(headers)
-        for fields in split_events(parts):
+        if response.status >= 400:
+            self._client.decode(response.status, response.read())
+        self._client.note_headers(response.headers)
+        for fields in split_events(response.lines()):
             if b"id" in fields:
                 self.last_id = fields[b"id"].decode()
             if b"data" in fields:
                 yield fields.get(b"event", b"message").decode(), self._parse(fields[b"data"])
 
 
-def split_events(parts: Iterable[bytes]) -> Iterator[dict[bytes, bytes]]:
+def split_events(lines: Iterable[bytes]) -> Iterator[dict[bytes, bytes]]:
     """The fields of each complete event. The server writes each field on one line."""
-    pending = b""
     fields: dict[bytes, bytes] = {}
-    for part in parts:
-        # A snapshot has megabytes, and other threads wait during each copy. Searching by offset needs only one.
-        data, start = pending + part, 0
-        while (end := data.find(b"\n", start)) >= 0:
-            if end == start:
-                yield fields
-                fields = {}
-            elif (colon := data.find(b":", start, end)) >= 0:
-                fields[data[start:colon]] = data[colon + 1 + data.startswith(b" ", colon + 1) : end]
-            start = end + 1
-        pending = data[start:]
+    for line in lines:
+        if line == b"\n":
+            yield fields
+            fields = {}
+        elif (colon := line.find(b":")) >= 0:
+            # A snapshot has megabytes, and other threads wait during each copy. A slice needs only one.
+            fields[line[:colon]] = line[colon + 1 + line.startswith(b" ", colon + 1) : -1]

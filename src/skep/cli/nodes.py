@@ -6,11 +6,11 @@ import sys
 import time
 
 from skep.cli import tables
+from skep.cli.api_requests import quoted
 from skep.cli.client import Client, is_outage
 from skep.cli.output import Failure, Table, emit, flush, plain, say, show_whole
 from skep.cli.tables import View
 from skep.model.durations import duration_text
-from skep.system.blocking_http import quoted
 
 OUTAGE_S_MAX = 60.0
 """Time allowed for a server restart or a leader election while waiting for a drain."""

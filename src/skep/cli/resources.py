@@ -6,12 +6,12 @@ import sys
 from collections.abc import Callable, Iterable
 
 from skep.cli import tables
+from skep.cli.api_requests import quoted
 from skep.cli.apply import report_changes, with_query, with_reason
 from skep.cli.client import Client
 from skep.cli.output import Failure, Table, emit, plain, show, show_whole
 from skep.cli.tables import View
 from skep.model.errors import did_you_mean
-from skep.system.blocking_http import quoted
 
 NO_STACKS = "skep manages no stacks. Run `skep stack deploy -c FILE NAME`, with --adopt if the stack already runs."
 

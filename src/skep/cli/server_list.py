@@ -12,9 +12,10 @@ from itertools import groupby
 from queue import Empty, SimpleQueue
 from socket import socket
 
+from skep.cli.api_requests import api_request
 from skep.cli.client import Client, UnusableError, stale_age_s
 from skep.cli.output import Failure, NoServer
-from skep.system.blocking_http import Response, ResponseError, exchange, write_request
+from skep.system.blocking_http import Request, Response, ResponseError, exchange
 
 HEAD_START_S = 1.0
 """After this time the next server is tried as well. The first to respond is used, so a slow one is not ruled out."""
@@ -28,7 +29,7 @@ SECOND_OPINION_S = 2.0
 QUIET_S = 2.0
 """After this silence in a read, the client checks that the server is still alive."""
 
-PROBE = write_request("GET", "/healthz", headers={"Connection": "keep-alive"})
+PROBE = api_request("GET", "/healthz", headers={"Connection": "keep-alive"})
 """Precedes each request on its connection. The kernel accepts connections for a frozen process, and TLS 1.3 reports a
 rejected certificate only after the handshake. A change that was sent to such a server could not be sent again."""
 
@@ -114,7 +115,7 @@ class ServerList(Client):
         first = self._servers.index(self._current) + (self._current is self._frozen)
         return self._servers[first:] + self._servers[:first]
 
-    def _exchange(self, request: bytes, is_read: bool, timeout_s: float) -> Response:
+    def _exchange(self, request: Request, is_read: bool, timeout_s: float) -> Response:
         """Try each server until one has a leader. Otherwise return the response with the newest data."""
         left, errors = self._in_order(), dict[Client, Exception]()
         responses: dict[Client, Response] = {}

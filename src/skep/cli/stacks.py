@@ -6,12 +6,12 @@ import sys
 from typing import Any
 
 from skep.cli import stack_tables, tables
+from skep.cli.api_requests import quoted
 from skep.cli.apply import FILES_TIMEOUT_S, report_changes, report_plans, with_query, with_reason
 from skep.cli.client import Client
 from skep.cli.output import Failure, Refusal, emit, flush, plain, say, show, show_whole
 from skep.cli.resources import path_of, volume_tables
 from skep.cli.tables import View
-from skep.system.blocking_http import quoted
 
 
 def name_unmanaged(client: Client) -> None:

@@ -10,6 +10,7 @@ from typing import Any
 
 import skep
 from skep.cli import tables
+from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.output import (
     Failure,
@@ -30,7 +31,6 @@ from skep.cli.output import (
 )
 from skep.cli.tables import View
 from skep.model.errors import did_you_mean
-from skep.system.blocking_http import quoted
 
 # --- cluster, recover
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.output import Failure, Table, emit, flush, plain, show_whole
 from skep.cli.tables import View
-from skep.system.blocking_http import quoted
 
 CHANGE_S = 180.0
 """The server asks every node for its volumes, and waits for containers to stop before it deletes one."""

@@ -16,13 +16,13 @@ from dataclasses import dataclass, replace
 from itertools import pairwise, takewhile
 from typing import Any, Protocol
 
+from skep.cli.api_requests import quoted
 from skep.cli.apply import STACK_START, read_specs
 from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
 from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Stale, Table, localised, moment, plain
 from skep.cli.resources import key_named, similar_name, validate_key
 from skep.cli.tables import View, objects, rollback_detail, service_state, state_of, troubled_services
 from skep.model.durations import duration_text
-from skep.system.blocking_http import quoted
 
 Revision = Mapping[str, Any]
 

@@ -1,6 +1,6 @@
 """Blocking JSON-RPC client for plugins, with InfraKit's error texts (infrakit-compat.md 2.1 to 2.3).
 
-Both command lines use it. Servers use `skep.infrakit.rpc_client`, which is too slow to import for a command.
+Both command lines use it. It passes JSON on as text, because InfraKit keeps the spelling of numbers and strings.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Any
 from skep.infrakit.cli.json_text import NULL, Number, members, read, string
 from skep.infrakit.cli.log import Failure, Log
 from skep.system import discovery
-from skep.system.blocking_http import ResponseError, exchange
+from skep.system.blocking_http import Request, ResponseError, exchange
 
 CONNECT_S = 10.0
 """Detects a dead host. Calls have no timeout, because creating a machine can take long."""
@@ -26,6 +26,8 @@ HANDSHAKE_S = 15.0
 
 HANDSHAKES = ("Plugin.Implements", "Handshake.Implements", "Handshake.Hello")
 """One method for each generation of InfraKit, oldest first."""
+
+HEADERS = {"Host": "a", "User-Agent": "infrakit", "Content-Type": "application/json", "Connection": "close"}
 
 COMPANIONS = (".pid", ".lock")
 """Files that skep and later InfraKit versions put next to a socket."""
@@ -106,14 +108,10 @@ class BlockingClient:
         return _result(answer)
 
     def _exchange(self, body: bytes, timeout_s: float | None) -> str:
-        head = (
-            "POST / HTTP/1.1\r\nHost: a\r\nUser-Agent: infrakit\r\n"
-            f"Content-Length: {len(body)}\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n"
-        )
         connection = self._connected()
         connection.settimeout(timeout_s)
         try:
-            response = exchange(connection, head.encode() + body)
+            response = exchange(connection, Request("POST", "/", HEADERS, body))
             status, answer = response.status, response.body
         except TimeoutError as error:
             raise Failure(f"{self.name} did not respond within {timeout_s:g} s") from error
