@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.status import state_of
+from skep.cli.commands.clusters import state_of
 from skep.model.views import ClusterView, EngineView
 from tests.api.bodies import as_json
 from tests.api.front_double import FrontDouble

@@ -8,7 +8,7 @@ import pytest
 from ruamel.yaml import YAML
 
 from skep import __version__
-from skep.cli.commands import COMMANDS, Command
+from skep.cli.command_table import COMMANDS, Command
 from skep.model.errors import NotReadyError, RefusedError
 from skep.model.overview import Attention, ProblemView
 from skep.model.spec import Key

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
+from skep.cli.describe import description
 from skep.cli.output import Table
-from skep.cli.resources import description
 from skep.cli.tables import replicas, state_of
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.revisions import begin

@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import certs, leader, nodes, plugins, stack_tables, status, tables, volumes
-from skep.cli.commands import COMMANDS
+from skep.cli import stack_tables, tables
+from skep.cli.command_table import COMMANDS
+from skep.cli.commands import certs, leader, nodes, plugins, status, volumes
 from skep.cli.output import Table
 from skep.cli.tables import PROBLEM_STATES
 from skep.model.plan import NoteKind

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from skep.cli.client import Client
+from skep.cli.errors import ConnectionLost, NoServer, Refusal
 from skep.cli.event_stream import EventStream
-from skep.cli.output import ConnectionLost, NoServer, Refusal
 from skep.system import blocking_http
 from tests.api.running import Running
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.apply import read_files
-from skep.cli.output import Failure
+from skep.cli.errors import Failure
+from skep.cli.spec_files import read_files
 from tests.cli.shell import PROGRAM, Shell
 from tests.other_user import as_somebody_else
 

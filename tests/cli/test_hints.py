@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from skep.cli.click_parser import COMMAND_HINTS
+from skep.cli.parser import COMMAND_HINTS
 from tests.api.front_double import FrontDouble
 from tests.cli.shell import Shell, exit_code
 

@@ -28,7 +28,7 @@ def cloud(tmp_path: Path) -> Iterator[Cloud]:
 
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr("skep.cli.plugins.ASK_S", 60.0)
+    monkeypatch.setattr("skep.cli.commands.plugins.ASK_S", 60.0)
     monkeypatch.setenv("INFRAKIT_PLUGINS_DIR", str(tmp_path / "p"))
     return tmp_path / "p"
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.click_parser import offered
+from skep.cli.completion import offered
 from skep.model.errors import NotFoundError
 from skep.model.spec import Key
 from skep.model.views import ClusterView, DrainEffectView, MemberView, NodeListView

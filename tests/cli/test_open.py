@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import web
+from skep.cli.commands import web
 from tests.api.front_double import FrontDouble
 from tests.api.web_running import WebRunning, web_running
 from tests.cli.shell import Shell

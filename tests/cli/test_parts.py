@@ -5,10 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.client import socket_path, state_dir
-from skep.cli.commands import seconds
-from skep.cli.output import Failure, ServerErrors, Table, age, localised, moment
+from skep.cli.client import state_dir
+from skep.cli.errors import Failure, ServerErrors
+from skep.cli.find_server import socket_path
+from skep.cli.output import Table, age, localised, moment
 from skep.cli.tables import ADVICE, PROBLEM_STATES, READY, REASON_STATES, REPLICAS
+from skep.cli.values import seconds
 from skep.controller.control_plane import UNOBSERVED
 from skep.model.errors import RefusedError, UnavailableError
 from skep.planner.explain.messages import UNCOUNTED, UNREADABLE, UNSEEN

@@ -143,7 +143,7 @@ def test_what_is_named_twice_is_started_and_stopped_once(folder: Path) -> None:
 
 OUTRUN = f"""#!{sys.executable}
 import subprocess, sys, time
-from skep.cli.plugins import ANSWERING, Plugin, plugins_folder
+from skep.cli.commands.plugins import ANSWERING, Plugin, plugins_folder
 name = sys.argv[2]
 program = sys.executable.rpartition("/")[0] + "/infrakit-flavor-vanilla"
 subprocess.Popen([program, "--name", name], start_new_session=True)

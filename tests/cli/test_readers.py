@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.cli import click_parser, commands
-from skep.cli.commands import COMMANDS, Command, Parameter
+from skep.cli import command_table, parser
+from skep.cli.command_table import COMMANDS, Command, Parameter
 from skep.cli.main import run
 from skep.model.spec import Key
 from skep.model.state import Event
@@ -72,7 +72,7 @@ def _attached(flag: str, text: str) -> str:
 def _by_click(words: list[str]) -> tuple[Command, dict[str, Any]] | None:
     """None where Click has something to say itself."""
     try:
-        return click_parser.read(words)
+        return parser.read(words)
     except (click.ClickException, click.exceptions.Exit):
         return None
 
@@ -80,10 +80,10 @@ def _by_click(words: list[str]) -> tuple[Command, dict[str, Any]] | None:
 @pytest.mark.parametrize("row", QUICK, ids=lambda row: " ".join(row.path))
 @pytest.mark.parametrize("line", [_full, _short])
 def test_every_command_is_read_quickly_and_as_click_does(row: Command, line: Any) -> None:
-    found = commands.read(line(row))
+    found = command_table.read(line(row))
     assert found is not None
     assert found[0] is row
-    assert found == click_parser.read(line(row))
+    assert found == parser.read(line(row))
 
 
 @pytest.mark.parametrize("row", QUICK, ids=lambda row: " ".join(row.path))
@@ -91,8 +91,10 @@ def test_values_that_are_written_with_their_flag_are_read_quickly_too(row: Comma
     for one in row.parameters:
         for flag in () if one.switch else one.flags:
             words = [*_short(row), _attached(flag, _text(one))]
-            assert commands.read(words) == click_parser.read(words) == commands.read([*_short(row), flag, _text(one)])
-            assert commands.read(words) is not None
+            assert (
+                command_table.read(words) == parser.read(words) == command_table.read([*_short(row), flag, _text(one)])
+            )
+            assert command_table.read(words) is not None
 
 
 @st.composite
@@ -113,7 +115,7 @@ def _lines(draw: st.DrawFn) -> list[str]:
 
 @given(words=_lines())
 def test_what_is_read_quickly_is_what_click_would_read(words: list[str]) -> None:
-    found = commands.read(words)
+    found = command_table.read(words)
     assert found is None or found == _by_click(words)
 
 
@@ -143,7 +145,7 @@ def test_what_is_read_quickly_is_what_click_would_read(words: list[str]) -> None
     ],
 )
 def test_what_is_unusual_is_left_to_click(words: list[str]) -> None:
-    assert commands.read(words) is None
+    assert command_table.read(words) is None
 
 
 @pytest.mark.parametrize(
@@ -156,7 +158,7 @@ def test_what_is_unusual_is_left_to_click(words: list[str]) -> None:
     ],
 )
 def test_odd_spellings_mean_the_same(odd: str, plain: str) -> None:
-    assert click_parser.read(odd.split()) == commands.read(plain.split())
+    assert parser.read(odd.split()) == command_table.read(plain.split())
 
 
 @pytest.mark.parametrize("name", ["web", "workers", "workload/web"])
@@ -177,7 +179,7 @@ def test_both_readers_lead_to_the_same_output_and_exit_code(
         words = [value if word == "web" else word for word in _short(row)]
         words += ["--socket", str(server.path)] if row.client else []
         ends = []
-        for reader in (commands.read, click_parser.read):
+        for reader in (command_table.read, parser.read):
             front.shown = {Key.parse(view.key): view for view in (GROUP, replace(WORKLOAD, converged=True))}
             found = reader(words)
             assert found is not None
@@ -190,7 +192,7 @@ def test_both_readers_lead_to_the_same_output_and_exit_code(
 @pytest.mark.parametrize("row", COMMANDS, ids=lambda row: " ".join(row.path))
 def test_every_command_has_help_with_an_example_that_fits(row: Command, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(click.exceptions.Exit):
-        click_parser.read([*row.path, "--help"])
+        parser.read([*row.path, "--help"])
     shown = capsys.readouterr().out
     assert f"skep {' '.join(row.path)}" in shown.split("Example")[1]
     assert "{" not in shown.split("Options:")[0].split("\n", 1)[1].replace("${fpath[1]}", "")
@@ -202,7 +204,7 @@ def test_every_command_has_help_with_an_example_that_fits(row: Command, capsys: 
 )
 def test_what_is_missing_is_wrong_usage(row: Command) -> None:
     with pytest.raises(click.MissingParameter) as raised:
-        click_parser.read([*row.path])
+        parser.read([*row.path])
     assert raised.value.exit_code == (row.failure_code or 2)
 
 

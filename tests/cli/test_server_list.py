@@ -13,10 +13,12 @@ from pathlib import Path
 import pytest
 
 from skep.api.peers import gateway
-from skep.cli import event_polls, server_list, wait, workload_logs
-from skep.cli.client import UNKNOWN_OUTCOME, find_client
+from skep.cli import event_polls, server_list, wait
+from skep.cli.client import UNKNOWN_OUTCOME
+from skep.cli.commands import workload_logs
+from skep.cli.errors import ConnectionLost, Failure
 from skep.cli.event_stream import EventStream
-from skep.cli.output import ConnectionLost, Failure
+from skep.cli.find_server import find_client
 from skep.cli.top.feed import Feed
 from skep.cli.top.screen import Screen
 from skep.cli.top.text import text_of
@@ -39,7 +41,7 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     """A busy host must not make a live server miss a time limit."""
     monkeypatch.setattr(server_list, "CONNECT_S", DEADLINE_S)
     monkeypatch.setattr(server_list, "SECOND_OPINION_S", DEADLINE_S)
-    monkeypatch.setattr("skep.cli.leader.ASK_S", DEADLINE_S)
+    monkeypatch.setattr("skep.cli.commands.leader.ASK_S", DEADLINE_S)
     monkeypatch.setattr(server_list, "HEAD_START_S", DEADLINE_S)
     monkeypatch.setattr(event_polls, "RETRY_S", 0)
     monkeypatch.setattr(wait, "POLL_S", 0)
@@ -333,7 +335,7 @@ def test_leader_has_a_row_for_each_server(tmp_path: Path, monkeypatch: pytest.Mo
 def test_leader_names_faults_between_servers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, other: dict[str, str], code: int, remark: str
 ) -> None:
-    monkeypatch.setattr("skep.cli.leader.SETTLE_S", 0)
+    monkeypatch.setattr("skep.cli.commands.leader.SETTLE_S", 0)
     view = FOLLOWER | {"leader": "a", "address": "a:7538", "storeAgeSeconds": 0}
     with scripted(tmp_path / "a", response(view)), scripted(tmp_path / "b", response(view | other)):
         result = skep((tmp_path / "a", tmp_path / "b"), "leader")

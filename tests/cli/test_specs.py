@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.apply import with_option_names
+from skep.cli.commands.apply import with_option_names
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, Kind
 from skep.model.views import Caller, ChangeView

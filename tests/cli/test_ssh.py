@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from skep.cli import server_list, ssh_client
-from skep.cli.client import find_client
-from skep.cli.output import Failure, NoServer
+from skep.cli.errors import Failure, NoServer
+from skep.cli.find_server import find_client
 from skep.model.state import Event
 from tests.api.front_double import FrontDouble
 from tests.api.running import DEADLINE_S, Running, running

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.output import Failure
-from skep.cli.stack_files import is_stack_file, load_stack
+from skep.cli.errors import Failure
+from skep.cli.stack_files import is_stack_file
+from skep.cli.stack_reader import load_stack
 from tests.cli.shell import PROGRAM, Result
 from tests.specs.compose.reading import container, web
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli import click_parser, commands, stack_files, stack_tables, tables, wait
+from skep.cli import command_table, parser, stack_files, stack_tables, tables, wait
 from skep.controller.kinds.stack import STACK_REMOVED
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, StackSpec
@@ -111,7 +111,7 @@ def _services(spec: object) -> str:
     ],
 )
 def test_dockers_spellings_work(docker: str, plain: str) -> None:
-    assert click_parser.read(["stack", *docker.split()]) == commands.read(["stack", *plain.split()])
+    assert parser.read(["stack", *docker.split()]) == command_table.read(["stack", *plain.split()])
 
 
 @pytest.mark.parametrize("command", ["stack deploy -c stack.yml shop", "apply -f stack.yml --stack shop"])

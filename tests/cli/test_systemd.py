@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.server import quoted, systemd_unit
+from skep.cli.commands.systemd_unit import quoted, systemd_unit
 from tests.cli.shell import Shell
 
 DOCKERS = {"DOCKER_HOST": "unix:///x.sock", "DOCKER_CONTEXT": "far", "DOCKER_TLS_VERIFY": "", "DOCKER_TLS": ""}

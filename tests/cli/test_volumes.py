@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.click_parser import offered
+from skep.cli.completion import offered
 from skep.model.spec import Key
 from skep.model.views import MemberView
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeView

@@ -13,10 +13,11 @@ from typing import Any
 import pytest
 
 from skep.cli.client import Client
-from skep.cli.commands import duration
-from skep.cli.output import Failure, NoServer
+from skep.cli.commands.wait import wait
+from skep.cli.errors import Failure, NoServer
 from skep.cli.tables import advice
-from skep.cli.wait import Goal, judge, rival, wait, wait_for
+from skep.cli.values import duration
+from skep.cli.wait import Goal, judge, rival, wait_for
 from skep.model.durations import duration_text
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType

@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import workload_logs
 from skep.cli.client import Client
-from skep.cli.commands import log_start
+from skep.cli.commands import workload_logs
+from skep.cli.errors import Refusal
 from skep.cli.event_stream import EventStream
-from skep.cli.output import Refusal
+from skep.cli.values import log_start
 from skep.model.errors import UnavailableError
 from skep.model.logs import SECOND_NS
 from skep.model.spec import Key

@@ -1,9 +1,15 @@
 """Builds the paths, bodies and headers of requests to the API."""
 
+from __future__ import annotations
+
 import json
+
+# pathlib is slow to import.
 from collections.abc import Mapping
+from typing import Any
 from urllib.parse import quote
 
+from skep.cli.errors import Failure
 from skep.system.blocking_http import Request
 
 
@@ -18,3 +24,23 @@ def api_request(method: str, path: str, body: object = None, headers: Mapping[st
     if body is None:
         return Request(method, path, fields)
     return Request(method, path, {**fields, "Content-Type": "application/json"}, json.dumps(body).encode())
+
+
+def with_reason(body: dict[str, Any], why: str, if_generation: int | None = None) -> dict[str, Any]:
+    """Add `--why` and `--if-generation` to a request body, if given."""
+    condition = {} if if_generation is None else {"ifGeneration": if_generation}
+    return {**body, **condition, "why": why} if why else {**body, **condition}
+
+
+def with_query(path: str, why: str, *others: str) -> str:
+    """Append `others` and `--why` to the path as a query string."""
+    query = "&".join(part for part in (*others, f"why={quoted(why)}" if why else "") if part)
+    return f"{path}?{query}" if query else path
+
+
+def path_of(kind: str, name: str) -> str:
+    """The object's API path. Rejects an empty name, which usually comes from an unset shell variable."""
+    name = name.removeprefix(f"{kind}/")
+    if not name:
+        raise Failure(f"the name of the {kind} is empty")
+    return f"/v1/{kind}s/{quoted(name)}"

@@ -12,7 +12,8 @@ from socket import AF_UNIX, SOCK_STREAM, socket
 from typing import Any
 
 from skep.cli.api_requests import api_request
-from skep.cli.output import ConnectionLost, Failure, NoAccess, NoServer, Refusal, Stale, age
+from skep.cli.errors import ConnectionLost, Failure, NoAccess, NoServer, Refusal, Stale
+from skep.cli.output import age
 from skep.model.durations import is_decimal
 from skep.system import discovery
 from skep.system.blocking_http import Request, Response, ResponseError, exchange
@@ -223,34 +224,9 @@ class Client:
         return answer
 
 
-# --- Finding the socket
-
-
-def find_client(options: Mapping[str, Any], environ: Mapping[str, str] = os.environ) -> Client:
-    """The client for a command's connection options. Any flag overrides SKEP_SERVER, which overrides SKEP_SOCKET."""
-    servers, socket, folder = (options.get(name) for name in ("server", "socket", "state_dir"))
-    if servers is not None and (socket or folder):
-        raise Failure(f"--server and {'--socket' if socket else '--state-dir'} cannot be combined")
-    if servers is None and not socket and not folder:
-        servers = environ.get("SKEP_SERVER") or None
-    if servers is None:
-        return Client(socket_path(socket, folder, environ))
-    from skep.cli.server_list import named_servers  # noqa: PLC0415 - slow to import
-
-    return named_servers(servers, options.get("cert_path") or environ.get("SKEP_CERT_PATH", ""))
-
-
 def state_dir(environ: Mapping[str, str], uid: int) -> str:
     """`$SKEP_STATE_DIR`, else /var/lib/skep for root, else `$XDG_STATE_HOME/skep`."""
     try:
         return discovery.state_dir(environ, uid)
     except discovery.DiscoveryError as error:
         raise Failure(str(error)) from error
-
-
-def socket_path(socket: str | None, folder: str | None, environ: Mapping[str, str] = os.environ) -> str:
-    """The socket on this host. Raises Failure if skep.toml is invalid or unreadable."""
-    try:
-        return discovery.find_socket(socket, folder, environ)
-    except discovery.DiscoveryError as error:
-        raise Failure(f"{error}; name the socket with --socket or SKEP_SOCKET") from error

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
-from skep.cli.output import Failure, NoServer
+from skep.cli.errors import Failure, NoServer
 
 Events = list[dict[str, Any]]
 

@@ -10,15 +10,16 @@ from typing import Any
 
 import click
 
-from skep.cli import commands
-from skep.cli.commands import Command
-from skep.cli.output import Failure, drop_output, flush, printing
+from skep.cli import command_table
+from skep.cli.command_table import Command
+from skep.cli.completion import COMPLETES
+from skep.cli.errors import Failure
+from skep.cli.output import drop_output, flush, printing
 
 INTERRUPTED = 130
 BROKEN_PIPE = 141
 """The shell's exit code for a process killed by SIGPIPE."""
 INTERNAL = 70
-COMPLETES = "_SKEP_COMPLETE"
 
 RUN_THERE = "For another host, log in and run it there."
 STARTS_A_SERVER = (("serve",), ("systemd-unit",))
@@ -42,7 +43,7 @@ def _replace_closed_streams() -> None:
 
 def _run(arguments: list[str]) -> int:
     try:
-        found = None if COMPLETES in os.environ else commands.read(arguments)
+        found = None if COMPLETES in os.environ else command_table.read(arguments)
         return _run_with_click(arguments) if found is None else run(*found)
     except KeyboardInterrupt:
         return INTERRUPTED
@@ -58,12 +59,12 @@ def _run(arguments: list[str]) -> int:
 
 def _run_with_click(arguments: list[str]) -> int:
     """Use Click for help, completion, rare spellings and usage errors."""
-    from skep.cli import click_parser  # noqa: PLC0415
+    from skep.cli import parser  # noqa: PLC0415
 
     try:
         if COMPLETES in os.environ:
-            printing(lambda: click_parser.complete(arguments))
-        return run(*printing(lambda: click_parser.read(arguments)))
+            printing(lambda: parser.complete(arguments))
+        return run(*printing(lambda: parser.read(arguments)))
     except click.exceptions.Exit as error:
         return error.exit_code
     except click.ClickException as error:
@@ -98,9 +99,9 @@ def _call(command: Command, values: dict[str, Any]) -> int | None:
     if not command.client:
         _refuse_another_host(command, values)
         return command.load()(**command.fixed, **values)
-    from skep.cli.client import find_client  # noqa: PLC0415 - only clients of the server need it
+    from skep.cli.find_server import find_client  # noqa: PLC0415 - only clients of the server need it
 
-    options = {one.name: values.pop(one.name) for one in commands.CONNECTION}
+    options = {one.name: values.pop(one.name) for one in command_table.CONNECTION}
     if options["no_color"]:
         os.environ["NO_COLOR"] = "1"  # rich reads this variable too
     client = find_client(options)

@@ -4,61 +4,18 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from shutil import get_terminal_size
 from typing import Any, TypeVar
 from unicodedata import combining, east_asian_width
 
-from skep.model.errors import SkepError
+from skep.cli.errors import Failure
 
 Given = TypeVar("Given")
-
-
-# --- Errors
-
-
-class Failure(Exception):  # noqa: N818 - a message for the user
-    """Printed to stderr as `skep: …`; exits 1 unless the command says otherwise."""
-
-    def show(self) -> None:
-        """Print the message without control characters."""
-        text = "".join(one if one.isprintable() or one == "\n" else " " for one in str(self))
-        sys.stderr.write(f"skep: {text}\n")
-
-
-class NoServer(Failure):
-    """No server could be reached. No change was sent."""
-
-
-class NoAccess(Failure):
-    """This user may not open the server's socket. A server may be running."""
-
-
-class ConnectionLost(Failure):
-    """The connection closed or timed out before the response was complete. The request may have taken effect."""
-
-
-class Stale(Failure):
-    """The response is from a time when a server last led, and the command needs current data."""
-
-
-class Refusal(Failure):
-    """The server returned an error. `status` is the HTTP status, `faults` the number of validation errors."""
-
-    def __init__(self, status: int, body: Mapping[str, Any]) -> None:
-        self.status, self.body, self.faults = status, body, len(body.get("faults") or ())
-        super().__init__(_text(body))
-
-
-def _text(body: Mapping[str, Any]) -> str:
-    faults = body.get("faults") or ()
-    text = str(body.get("error", "the server gave no reason"))
-    if len(faults) < 2:
-        return text
-    return f"{len(faults)} errors, nothing was changed:\n{text}"
 
 
 # --- Tables and text
@@ -380,23 +337,20 @@ def _yaml_character(one: str) -> str:
     return f"\\U{ord(one):08x}"
 
 
-# --- Errors from server code
+RESET = "\x1b[0m"
+
+_CONTROLS = (
+    r"(?P<colour>\x1b\[[0-9;:]*m)"
+    r"|\x1b\[[0-?]*[ -/]*[@-~]"  # cursor movement and other control sequences
+    r"|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)"  # window title, clipboard and links
+    r"|[\x00-\x08\x0a-\x1f\x7f-\x9f]"
+    r"|[\u202a-\u202e\u2066-\u2069]"  # overrides of the writing direction
+)
 
 
-class ServerErrors:
-    """Context manager that turns a SkepError into a Failure. A class, because contextlib is slow to import."""
-
-    def __enter__(self) -> None:
-        pass
-
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        if isinstance(error, Exception) and (texts := texts_of(error)) is not None:
-            raise Failure("\n".join(texts)) from error
-
-
-def texts_of(error: BaseException) -> list[str] | None:
-    """The messages of a SkepError or a group of them, otherwise None."""
-    if isinstance(error, BaseExceptionGroup):
-        parts = [texts_of(one) for one in error.exceptions]
-        return None if None in parts else [text for part in parts for text in part or ()]
-    return [str(error)] if isinstance(error, SkepError) else None
+def without_controls(text: str, keep_colours: bool = False) -> str:
+    """Remove escape sequences and control characters except tabs, so that a container cannot control the terminal."""
+    if text.isprintable():
+        return text
+    text = re.sub(_CONTROLS, r"\g<colour>" if keep_colours else "", text.rstrip("\r").replace("\r", " "))
+    return text + RESET if "\x1b" in text else text

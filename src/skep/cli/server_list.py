@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import math
-import os
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -14,7 +13,7 @@ from socket import socket
 
 from skep.cli.api_requests import api_request
 from skep.cli.client import Client, UnusableError, stale_age_s
-from skep.cli.output import Failure, NoServer
+from skep.cli.errors import Failure, NoServer
 from skep.system.blocking_http import Request, Response, ResponseError, exchange
 
 HEAD_START_S = 1.0
@@ -32,32 +31,6 @@ QUIET_S = 2.0
 PROBE = api_request("GET", "/healthz", headers={"Connection": "keep-alive"})
 """Precedes each request on its connection. The kernel accepts connections for a frozen process, and TLS 1.3 reports a
 rejected certificate only after the handshake. A change that was sent to such a server could not be sent again."""
-
-FORMS = "ssh://USER@HOST, https://HOST:PORT or unix://PATH"
-
-
-def named_servers(text: str, cert_path: str) -> Client:
-    """The client for a comma-separated list of servers. Raises Failure for invalid addresses and certificates."""
-    names = list(dict.fromkeys(filter(None, map(str.strip, text.split(",")))))
-    if not names:
-        raise Failure(f"--server names no server: use {FORMS}, separated by commas")
-    servers = [_server(name, cert_path) for name in names]
-    return servers[0] if len(servers) == 1 and servers[0].is_local else ServerList(servers, cert_path)
-
-
-def _server(name: str, cert_path: str) -> Client:
-    if name.startswith("https://"):
-        from skep.cli.tls_client import TlsClient  # noqa: PLC0415 - ssl is slow to import
-
-        return TlsClient(name, cert_path)
-    if name.startswith("ssh://"):
-        from skep.cli.ssh_client import SshClient  # noqa: PLC0415 - subprocess is slow to import
-
-        return SshClient(name)
-    path = name.removeprefix("unix://")
-    if "://" in path or not path or (path == name and "/" not in path):
-        raise Failure(f"{name!r} is not a server's address: use {FORMS} in --server")
-    return Client(os.path.expanduser(path))  # noqa: PTH111 - pathlib is slow to import
 
 
 class ServerList(Client):

@@ -17,7 +17,7 @@ from typing import IO
 
 from skep.cli import client, relay
 from skep.cli.client import Client, UnusableError
-from skep.cli.output import Failure
+from skep.cli.errors import Failure
 from skep.model import user_text
 from skep.specs.endpoints import SshTarget
 from skep.system import discovery

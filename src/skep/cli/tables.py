@@ -423,3 +423,22 @@ def events(found: Iterable[Mapping[str, Any]]) -> Table:
     """A line for each event."""
     rows = tuple((str(e["seq"]), moment(e["atSeconds"]), e["key"], e["reason"], e["message"]) for e in found)
     return Table(("SEQ", "TIME", "KEY", "REASON", "MESSAGE"), rows)
+
+
+def engines(view: View) -> Table:
+    """A line for each engine of a cluster."""
+    rows = tuple(
+        (
+            one["name"],
+            one["endpoint"],
+            one["kind"],
+            one["hostname"],
+            one["version"],
+            one["apiVersion"],
+            one["operatingSystem"],
+            one["state"],
+            one["error"],
+        )
+        for one in view["engines"]
+    )
+    return Table(("ENGINE", "ENDPOINT", "KIND", "HOSTNAME", "VERSION", "API", "SYSTEM", "STATE", "DETAIL"), rows)

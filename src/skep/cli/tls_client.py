@@ -10,7 +10,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from skep.cli.client import Client, UnusableError
-from skep.cli.output import Failure
+from skep.cli.errors import Failure
 
 FILES = ("ca.pem", "cert.pem", "key.pem")
 

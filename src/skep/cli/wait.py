@@ -17,11 +17,10 @@ from itertools import pairwise, takewhile
 from typing import Any, Protocol
 
 from skep.cli.api_requests import quoted
-from skep.cli.apply import STACK_START, read_specs
 from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
-from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Stale, Table, localised, moment, plain
-from skep.cli.resources import key_named, similar_name, validate_key
-from skep.cli.tables import View, objects, rollback_detail, service_state, state_of, troubled_services
+from skep.cli.errors import ConnectionLost, Failure, NoServer, Refusal, Stale
+from skep.cli.output import Table, localised, moment, plain
+from skep.cli.tables import View, objects, service_state, state_of, troubled_services
 from skep.model.durations import duration_text
 
 Revision = Mapping[str, Any]
@@ -287,7 +286,7 @@ def _with_output(
 
     Containers of earlier releases are left out. After a rollback, the release of interest is the awaited one.
     """
-    from skep.cli.workload_logs import last_outputs  # noqa: PLC0415 - only a failure needs it
+    from skep.cli.last_output import last_outputs  # noqa: PLC0415 - only a failure needs it
 
     keys = {line.key for line in messages if line.word not in {"Replaced", "Removed", "Removing"}}
     goals_of = {name: goal for goal in wanted if goal.key in keys for name in _troubled(views[goal.key])}
@@ -426,57 +425,3 @@ def _failure(line: Line) -> str:
     if line.word == "RolledBack" and line.key.startswith("stack/"):
         return f"{line.key} was rolled back, because {line.detail}"
     return f"{line.key} failed: {line.text}"
-
-
-# --- The wait command
-
-
-def wait(
-    client: Client,
-    keys: tuple[str, ...],
-    gone: bool,
-    timeout_s: float,
-    names: tuple[str, ...] = (),
-    stack: str | None = None,
-) -> None:
-    """Wait until groups, workloads and stacks are ready.
-
-    KEY is group/ID, workload/NAME, stack/NAME, or a unique name. If an object is being deleted, waits until it is gone.
-    Exits 0 on success. On failure or timeout, prints the reason and exits 1.
-
-    \b
-    Examples:
-      skep wait workload/web
-      skep wait managers workers web --timeout 5m
-      skep wait workload/old --gone
-      skep wait -f stack.yml --stack shop
-    """
-    files = read_specs(names, {"stack": stack}, names_only=True)
-    views = first_views(client, timeout_s)
-    wait_for(client, _goals(views, (*keys, *_keys_in(client, files)), gone), timeout_s)
-
-
-def _keys_in(client: Client, files: Sequence[Mapping[str, str]]) -> list[str]:
-    specs = [file for file in files if not file["text"].startswith(STACK_START)]
-    stacks = [f"stack/{json.loads(file['text'])['Name']}" for file in files if file not in specs]
-    return [*(client.post("/v1/check", {"files": specs}) if specs else ()), *stacks]
-
-
-def _goals(views: Mapping[str, View], keys: tuple[str, ...], gone: bool) -> list[Goal]:
-    named = list(
-        dict.fromkeys(validate_key(key) if "/" in key else key_named(views.values(), key) or key for key in keys)
-    )
-    if gone:
-        return [Goal(key, 0, gone=True) for key in named]
-    missing = [key for key in named if key not in views]
-    if missing:
-        hints = (similar_name(views.values(), key) for key in missing)
-        hint = next(filter(None, hints), "; to wait for a deletion, add --gone")
-        raise Failure(f"there is no {', no '.join(missing)}{hint}")
-    return [Goal(key, _awaited_generation(views[key]), gone=views[key]["removed"]) for key in named]
-
-
-def _awaited_generation(view: View) -> int:
-    """If skep has rolled a stack back, the wait is for the failed deploy, so that it does not report a success."""
-    is_rolled_back = view["kind"] == "stack" and rollback_detail(view)
-    return int(view["generation"]) - bool(is_rolled_back and view["observedGeneration"] == view["generation"])

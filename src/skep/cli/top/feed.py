@@ -8,10 +8,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from skep.cli import resources, status
 from skep.cli.client import NO_LEADER, Client
+from skep.cli.commands import objects, status
+from skep.cli.errors import Failure
 from skep.cli.event_stream import EventStream
-from skep.cli.output import Failure, plain
+from skep.cli.output import plain
 from skep.cli.top.state import Item, Overview, State, Subject, sanitize
 
 SILENCE_S = 12.0
@@ -155,9 +156,9 @@ class Feed:
         if kind == "cluster":
             views = [view for view in self._client.get("/v1/clusters") if view["name"] == name]
             return [line for view in views for line in status.engines(view).folded(width)]
-        view = self._client.get(resources.path_of(kind, name))
-        output = resources.failure_output(self._client, view)[1:]
+        view = self._client.get(objects.path_of(kind, name))
+        output = objects.failure_output(self._client, view)[1:]
         if kind == "workload":
             view["members"] = []  # the page has a live list of replicas
-        lines = resources.description(view, lambda table: table.folded(width))
+        lines = objects.description(view, lambda table: table.folded(width))
         return [*output, "", *lines] if output else lines

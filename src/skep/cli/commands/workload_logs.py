@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import json
-import re
 import select
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from datetime import datetime
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import Any, TextIO
 
+from skep.cli.api_requests import path_of
 from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
+from skep.cli.errors import Failure, NoServer, Refusal
 from skep.cli.event_stream import EventStream
-from skep.cli.output import INDENT, Failure, NoServer, Refusal, cut, is_colourful, moment, plain, printing
-from skep.cli.resources import path_of
+from skep.cli.output import RESET, is_colourful, plain, printing, without_controls
 
 Line = Mapping[str, str]
 
@@ -82,18 +81,6 @@ def print_logs(
     return code
 
 
-def parse_time_ns(text: str) -> int:
-    """Parse a Unix time, or a date with an optional time and zone. The default zone is local. Raises ValueError."""
-    if unix := re.fullmatch(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?", text):
-        seconds, fraction = int(unix[1]), unix[2]
-    elif date := re.fullmatch(r"(\d{4}-\d\d-\d\d)(?:[T ]([\d:]+)(?:\.(\d{1,9}))?)?(Z|[+-]\d\d:\d\d)?", text):
-        day, clock, fraction, zone = date.groups("")
-        seconds = int(datetime.fromisoformat(f"{day}T{clock or '00'}{zone}").timestamp())
-    else:
-        raise ValueError(text)
-    return seconds * 10**9 + int((fraction or "").ljust(9, "0"))
-
-
 def _close_with_stdout(stream: EventStream) -> None:
     """Close the stream when the reader of stdout exits. Otherwise `| head` would wait for the next line."""
 
@@ -150,23 +137,6 @@ def _write(file: TextIO, lines: Sequence[str]) -> None:
 
 PALETTE = (36, 33, 32, 35, 34, 96, 93, 92, 95, 94)
 """ANSI colours of replicas. Red is left out, because it would suggest an error."""
-RESET = "\x1b[0m"
-
-_CONTROLS = (
-    r"(?P<colour>\x1b\[[0-9;:]*m)"
-    r"|\x1b\[[0-?]*[ -/]*[@-~]"  # cursor movement and other control sequences
-    r"|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)"  # window title, clipboard and links
-    r"|[\x00-\x08\x0a-\x1f\x7f-\x9f]"
-    r"|[\u202a-\u202e\u2066-\u2069]"  # overrides of the writing direction
-)
-
-
-def without_controls(text: str, keep_colours: bool = False) -> str:
-    """Remove escape sequences and control characters except tabs, so that a container cannot control the terminal."""
-    if text.isprintable():
-        return text
-    text = re.sub(_CONTROLS, r"\g<colour>" if keep_colours else "", text.rstrip("\r").replace("\r", " "))
-    return text + RESET if "\x1b" in text else text
 
 
 class _Printer:
@@ -203,44 +173,3 @@ class _Printer:
             return text
         prefix = f"{self._labels[line['replica'], line['node']]:<{self._width}} |"
         return f"\x1b[{self._colours[line['replica']]}m{prefix}{RESET} {text}" if colour else f"{prefix} {text}"
-
-
-# --- The last output of a failed container
-
-LAST_LINES = 10
-LAST_LINE_WIDTH = 500
-LAST_LINES_TIMEOUT_S = 3.0
-"""The output only adds to a report, so an unreachable node must not hold that report up."""
-
-
-def last_output(client: Client, workload: str, since_s: float = 0.0) -> list[str]:
-    """A paragraph with the last lines of the container that failed last. Empty if it has written none since that Unix
-    time, or on any error."""
-    path = f"{path_of('workload', workload)}/logs?failed=true&tail={LAST_LINES}&since={int(since_s)}"
-    try:
-        events = list(EventStream(client, path, LAST_LINES_TIMEOUT_S))
-    except Failure:
-        return []
-    lines = [line for kind, data in events if kind == "lines" for line in data]
-    if not lines:
-        return []
-    replica, node, id = (plain(lines[-1][field]) for field in ("replica", "node", "id"))
-    written = moment(parse_time_ns(lines[-1]["time"]) // 10**9)
-    return [
-        "",
-        f"Last output of the failed container of {replica} on {node} ({written}):",
-        *(INDENT + cut(without_controls(line["text"]).expandtabs(), LAST_LINE_WIDTH) for line in lines),
-        *([f"To see all of it, run `skep workload logs {workload}.{id}`."] if id else []),
-    ]
-
-
-def last_outputs(
-    client: Client, workloads: Sequence[str], since_s: Callable[[str], float] = lambda _: 0.0
-) -> Iterator[str]:
-    """The `last_output` of each workload. When the time is up, names the command for the remaining ones."""
-    deadline_s = time.monotonic() + LAST_LINES_TIMEOUT_S
-    for workload in workloads:
-        if time.monotonic() < deadline_s:
-            yield from last_output(client, workload, since_s(workload))
-        else:
-            yield f"For the output of {workload}, run `skep workload logs {workload}`."

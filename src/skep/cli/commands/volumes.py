@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.output import Failure, Table, emit, flush, plain, show_whole
+from skep.cli.errors import Failure
+from skep.cli.output import Table, emit, flush, plain, show_whole
 from skep.cli.tables import View
 
 CHANGE_S = 180.0

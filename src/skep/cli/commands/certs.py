@@ -15,7 +15,8 @@ from typing import Any
 
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client, state_dir
-from skep.cli.output import Failure, Refusal, ServerErrors, Table, emit, flush, moment, plain, show
+from skep.cli.errors import Failure, Refusal, ServerErrors
+from skep.cli.output import Table, emit, flush, moment, plain, show
 
 View = Mapping[str, Any]
 

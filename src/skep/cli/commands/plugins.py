@@ -10,7 +10,8 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from signal import SIGTERM
 
-from skep.cli.output import Failure, Table, emit, say, show
+from skep.cli.errors import Failure
+from skep.cli.output import Table, emit, say, show
 from skep.model.errors import did_you_mean
 from skep.system import discovery
 

@@ -6,11 +6,13 @@ import sys
 from typing import Any
 
 from skep.cli import stack_tables, tables
-from skep.cli.api_requests import quoted
-from skep.cli.apply import FILES_TIMEOUT_S, report_changes, report_plans, with_query, with_reason
+from skep.cli.api_requests import path_of, quoted, with_query, with_reason
+from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
-from skep.cli.output import Failure, Refusal, emit, flush, plain, say, show, show_whole
-from skep.cli.resources import path_of, volume_tables
+from skep.cli.describe import volume_tables
+from skep.cli.errors import Failure, Refusal
+from skep.cli.output import emit, flush, plain, say, show, show_whole
+from skep.cli.spec_files import FILES_TIMEOUT_S
 from skep.cli.tables import View
 
 
@@ -90,7 +92,7 @@ def _description(client: Client, view: View) -> list[str]:
     for table in (tables.conditions(view), found, *volume_tables(view)):
         lines += ["", *show_whole(table)] if table.rows else []
     if troubled := tables.troubled_services(view):
-        from skep.cli.workload_logs import last_outputs  # noqa: PLC0415 - only a failure needs it
+        from skep.cli.last_output import last_outputs  # noqa: PLC0415 - only a failure needs it
 
         lines += last_outputs(client, troubled)
     return lines
@@ -108,7 +110,7 @@ def logs(client: Client, name: str, selected: tuple[str, ...], **options: Any) -
       skep stack logs shop --follow --tail 20
       skep stack logs shop web db --since 10m
     """
-    from skep.cli.workload_logs import print_logs  # noqa: PLC0415 - only this command needs it
+    from skep.cli.commands.workload_logs import print_logs  # noqa: PLC0415 - only this command needs it
 
     return print_logs(client, _path(name, "logs", selected), ", ".join(selected) or name, **options)
 

@@ -9,47 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from skep.model.durations import GO_UNITS_S, is_decimal, parse_duration
-
-# --- Durations
-
-
-def seconds(text: str) -> float | None:
-    """Parse a duration, or return None. Unlike specs, flags also accept days and a plain number of seconds."""
-    return float(text) if is_decimal(text) else parse_duration(text, GO_UNITS_S | {"d": 86400.0})
-
-
-def _is_number(text: str) -> bool:
-    return text.isascii() and text.isdigit()
-
-
-def duration(text: str) -> float:
-    """Parse a duration into seconds, or raise ValueError."""
-    found_s = seconds(text)
-    if found_s is None:
-        raise ValueError(f"{text!r} is not a duration such as 90s, 5m or 1h30m")
-    return found_s
-
-
-def since(text: str) -> tuple[int, float]:
-    """Parse an event number or a duration into (number, seconds). The unused part is 0."""
-    if _is_number(text):
-        return int(text), 0.0
-    ago_s = seconds(text)
-    if ago_s is None:
-        raise ValueError(f"{text!r} is neither an event number nor a duration such as 10m")
-    return 0, ago_s
-
-
-def log_start(text: str) -> tuple[int, float | None]:
-    """Parse a time or a duration into (Unix nanoseconds, seconds ago). As in Docker, a plain number is a Unix time."""
-    from skep.cli.workload_logs import parse_time_ns  # noqa: PLC0415 - only this command needs it
-
-    try:
-        return (0, duration(text)) if text[-1:].islower() else (parse_time_ns(text), None)
-    except ValueError:
-        raise ValueError(f"{text!r} is neither a duration such as 10m nor a time such as 2026-01-02T15:04:05") from None
-
+from skep.cli.values import count, days, duration, log_start, since, tail
 
 # --- Declarations
 
@@ -153,7 +113,7 @@ class Command:
         """Import the function on demand. The function returns an exit code or None."""
         module, name = self.function.split(":")
         # __import__ avoids the cost of importing importlib.
-        function: Callable[..., int | None] = getattr(__import__(f"skep.cli.{module}", fromlist=[name]), name)
+        function: Callable[..., int | None] = getattr(__import__(f"skep.cli.commands.{module}", fromlist=[name]), name)
         return function
 
 
@@ -183,33 +143,6 @@ PLAN_FAILED = 255
 
 EXEC_FAILED = 125
 """As in `docker run`. Lower codes belong to the command."""
-
-DAYS_MAX = 36_500
-"""A hundred years. More is probably a typo."""
-
-
-def count(text: str) -> int:
-    """Parse a non-negative integer, or raise ValueError."""
-    if not _is_number(text):
-        raise ValueError(f"{text!r} must be a whole number, 0 or greater")
-    return int(text)
-
-
-def tail(text: str) -> int | None:
-    """Parse a number of lines, or raise ValueError. None stands for all lines."""
-    return None if text in {"all", "-1"} else count(text)
-
-
-def days(text: str) -> int:
-    """Parse a certificate's validity in days, or raise ValueError."""
-    if not (_is_number(text) and 1 <= int(text) <= DAYS_MAX):
-        raise ValueError(f"{text!r} must be from 1 to {DAYS_MAX} days")
-    return int(text)
-
-
-def split_commas(values: tuple[str, ...]) -> list[str]:
-    """Split the values of an option that also accepts lists, as in `-c base.yml,production.yml`."""
-    return [part for value in values for part in value.split(",")]
 
 
 def _output_option(*forms: str) -> Parameter:
@@ -472,7 +405,7 @@ def _resource_commands(kind: str, named: str, removal: str) -> tuple[Command, ..
         ("free", "free", (name, WHY, *WAITS, OUTPUT)),
         (removal, "delete", (name, CASCADE, *[DISSOLVE] * (kind == "group"), IF_GENERATION, WHY, *WAITS, OUTPUT)),
     )
-    return tuple(Command(f"{kind} {one}", f"resources:{does}", *has, fixed={"kind": kind}) for one, does, has in rows)
+    return tuple(Command(f"{kind} {one}", f"objects:{does}", *has, fixed={"kind": kind}) for one, does, has in rows)
 
 
 def _stack_commands() -> tuple[Command, ...]:
@@ -490,7 +423,7 @@ def _stack_commands() -> tuple[Command, ...]:
         Command("stack deploy", "stack_deploy:deploy", STACK_NAME, STACK_FILES, *STACK_OPTIONS, *DEPLOY, *changes),
         Command(
             "stack render",
-            "stack_files:render",
+            "stack_deploy:render",
             STACK_FILES,
             STACK_NAME,
             ENV_FILES,
@@ -499,18 +432,18 @@ def _stack_commands() -> tuple[Command, ...]:
             OUTPUT_SPEC,
             client=False,
         ),
-        Command("stack ls", "resources:ls", OUTPUT_WIDE, fixed=fixed),
+        Command("stack ls", "objects:ls", OUTPUT_WIDE, fixed=fixed),
         Command("stack services", "stacks:services", STACK, services, only_names, OUTPUT),
         Command("stack ps", "stacks:ps", STACK, services, only_ids, no_trunc, OUTPUT),
         Command("stack describe", "stacks:describe", STACK, OUTPUT),
         Command("stack logs", "stacks:logs", STACK, services, *LOG_OPTIONS),
-        Command("stack inspect", "resources:inspect", STACK, OUTPUT_SPEC, fixed=fixed),
+        Command("stack inspect", "objects:inspect", STACK, OUTPUT_SPEC, fixed=fixed),
         Command("stack history", "stacks:history", STACK, all_changes, OUTPUT),
         Command("stack rollback", "stacks:rollback", STACK, to, DRY_RUN, NO_PROGRESS, *changes),
-        Command("stack retry", "resources:retry", STACK, WHY, *WAITS, OUTPUT, fixed=fixed),
-        Command("stack pause", "resources:pause", STACK, WHY, OUTPUT, fixed=fixed),
-        Command("stack resume", "resources:resume", STACK, WHY, *WAITS, OUTPUT, fixed=fixed),
-        Command("stack free", "resources:free", STACK, WHY, *WAITS, OUTPUT, fixed=fixed),
+        Command("stack retry", "objects:retry", STACK, WHY, *WAITS, OUTPUT, fixed=fixed),
+        Command("stack pause", "objects:pause", STACK, WHY, OUTPUT, fixed=fixed),
+        Command("stack resume", "objects:resume", STACK, WHY, *WAITS, OUTPUT, fixed=fixed),
+        Command("stack free", "objects:free", STACK, WHY, *WAITS, OUTPUT, fixed=fixed),
         Command("stack rm", "stacks:rm", stacks, DETACH, *changes),
     )
 
@@ -536,7 +469,7 @@ COMMANDS = (
     Command("plan", "apply:plan", FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, OUTPUT, failure_code=PLAN_FAILED),
     Command("delete", "apply:delete", FILES, STACK_FLAG, CASCADE, ORPHAN, DISSOLVE, IF_GENERATION, WHY, *WAITS, OUTPUT),
     Command("status", "status:status", OUTPUT_WIDE),
-    Command("top", "top.command:top", ONCE, OUTPUT),
+    Command("top", "top:top", ONCE, OUTPUT),
     Command(
         "open",
         "web:open_page",
@@ -577,14 +510,14 @@ COMMANDS = (
     ),
     Command(
         "logs",
-        "status:logs",
+        "events:logs",
         Parameter("key", metavar="[KEY]", required=False, default="", completes="key"),
         FOLLOW,
         SINCE,
         OUTPUT,
     ),
     Command("exec", "exec:exec_command", *EXEC, failure_code=EXEC_FAILED, passes_on="command", runs_command=True),
-    Command("events", "status:events", FOLLOW, SINCE, OUTPUT),
+    Command("events", "events:events", FOLLOW, SINCE, OUTPUT),
     Command(
         "group commit",
         "apply:commit",
@@ -606,22 +539,22 @@ COMMANDS = (
     Command("drain", "nodes:drain", NODE, NODE_CLUSTER, WHY_FOR_EVENT, *DRAIN, OUTPUT),
     Command("activate", "nodes:activate", NODE, NODE_CLUSTER, WHY_FOR_EVENT, OUTPUT),
     *_volume_commands(),
-    Command("cluster ls", "status:cluster_ls", OUTPUT),
+    Command("cluster ls", "clusters:cluster_ls", OUTPUT),
     Command(
         "cluster accept",
-        "status:cluster_accept",
+        "clusters:cluster_accept",
         Parameter("name", metavar="NAME", completes="cluster"),
         Parameter("swarm", metavar="SWARM_ID"),
         WHY_FOR_EVENT,
         OUTPUT,
     ),
-    Command("cluster export", "status:cluster_export", Parameter("name", metavar="NAME", completes="cluster")),
+    Command("cluster export", "clusters:cluster_export", Parameter("name", metavar="NAME", completes="cluster")),
     Command(
-        "cluster describe", "status:cluster_describe", Parameter("name", metavar="NAME", completes="cluster"), OUTPUT
+        "cluster describe", "clusters:cluster_describe", Parameter("name", metavar="NAME", completes="cluster"), OUTPUT
     ),
     Command(
         "recover",
-        "status:recover",
+        "clusters:recover",
         Parameter("name", metavar="CLUSTER", completes="cluster"),
         SURVIVOR,
         CONFIRMED,
@@ -693,11 +626,11 @@ COMMANDS = (
     ),
     Command("certs revoked", "certs:revoked", OUTPUT),
     Command("certs ls", "certs:ls", FOLDER, CHECK, OUTPUT, client=False),
-    Command("config check", "server:check", OPTIONAL_FILES, STACK_FLAG, OUTPUT_WIDE, client=False, settings=True),
-    Command("image", "status:image", Parameter("which", choices=("node", "example")), OUTPUT),
-    Command("serve", "server:serve", client=False, settings=True),
-    Command("systemd-unit", "server:systemd_unit", client=False, settings=True),
-    Command("down", "server:down", OUTPUT, client=False, settings=True),
+    Command("config check", "config:check", OPTIONAL_FILES, STACK_FLAG, OUTPUT_WIDE, client=False, settings=True),
+    Command("image", "image:image", Parameter("which", choices=("node", "example")), OUTPUT),
+    Command("serve", "serve:serve", client=False, settings=True),
+    Command("systemd-unit", "systemd_unit:systemd_unit", client=False, settings=True),
+    Command("down", "serve:down", OUTPUT, client=False, settings=True),
     Command("backup", "backup:back_up", FILE, OUTPUT, client=False, settings=True),
     Command("restore", "backup:restore", FILE, FORCE, OUTPUT, client=False, settings=True),
     Command(
@@ -711,7 +644,7 @@ COMMANDS = (
         settings=True,
     ),
     Command("version", "status:version", OUTPUT),
-    Command("completion", "click_parser:completion", Parameter("shell", choices=("bash", "zsh", "fish")), client=False),
+    Command("completion", "completion:completion", Parameter("shell", choices=("bash", "zsh", "fish")), client=False),
 )
 
 SECTIONS = {

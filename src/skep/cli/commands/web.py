@@ -10,7 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from skep.cli.client import Client
-from skep.cli.output import Failure, Refusal, emit, flush
+from skep.cli.errors import Failure, Refusal
+from skep.cli.output import emit, flush
 
 REDIRECT_FILE = "web-open.html"
 LOGIN_UID_FILE = "/proc/self/loginuid"

@@ -5,8 +5,9 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from skep.cli.output import ServerErrors, emit, flush, plain
-from skep.cli.server import Flag, settings_of
+from skep.cli.errors import ServerErrors
+from skep.cli.output import emit, flush, plain
+from skep.cli.settings_flags import Flag, settings_of
 
 if TYPE_CHECKING:
     from skep.server.store_commands import Moved

@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from skep.cli.client import Client
-from skep.cli.output import Failure, Refusal, Table, age, emit, plain, show
+from skep.cli.errors import Failure, Refusal
+from skep.cli.output import Table, age, emit, plain, show
 from skep.cli.tables import View
 
 ASK_S = 3.0

@@ -8,7 +8,8 @@ import time
 from skep.cli import tables
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client, is_outage
-from skep.cli.output import Failure, Table, emit, flush, plain, say, show_whole
+from skep.cli.errors import Failure
+from skep.cli.output import Table, emit, flush, plain, say, show_whole
 from skep.cli.tables import View
 from skep.model.durations import duration_text
 

@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from skep.cli.client import state_dir
-from skep.cli.output import ServerErrors, emit
-from skep.cli.server import Flag, settings_of
+from skep.cli.errors import ServerErrors
+from skep.cli.output import emit
+from skep.cli.settings_flags import Flag, settings_of
 
 
 def back_up(file: str, form: str, **flags: Flag) -> None:

@@ -2,20 +2,13 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Mapping
-from contextlib import closing
 from typing import Any, NoReturn
 
 import click
-from click.shell_completion import get_completion_class
 
 import skep
-from skep.cli.api_requests import quoted
-from skep.cli.client import Client, find_client
-from skep.cli.commands import ALIASES, COMMANDS, SECTIONS, Command, Parameter
-from skep.cli.output import Failure, plain, say
-from skep.cli.tables import objects
+from skep.cli.command_table import ALIASES, COMMANDS, SECTIONS, Command, Parameter
+from skep.cli.completion import offered
 
 HELP_WORDS = {
     "group": {"name": "workers", "members": "machines", "kept": " Your own hosts are never destroyed."},
@@ -158,7 +151,7 @@ class TableCommand(click.Command):
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
         if not self.row.settings:
             return super().get_params(ctx)
-        from skep.cli.server import flags  # noqa: PLC0415 - slow to import
+        from skep.cli.settings_flags import flags  # noqa: PLC0415 - slow to import
 
         return [*flags(), *super().get_params(ctx)]
 
@@ -236,64 +229,3 @@ def _cli() -> None:
 cli = click.command(
     cls=TableGroup, path=(), context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100}
 )(_cli)
-
-
-# --- Shell completion
-
-ASK_S = 0.5
-"""Timeout for completing names. It is short because the user is waiting at the prompt."""
-
-REPLICAS_ASK_S = 2.0
-"""The server may take a second to refresh a workload's replicas."""
-
-
-def completion(shell: str) -> None:
-    """Print the shell completion script.
-
-    The script completes commands, options, and the names of groups, workloads, stacks and clusters.
-
-    \b
-    Examples:
-      skep completion bash > /etc/bash_completion.d/skep
-      skep completion zsh > "${fpath[1]}/_skep"
-      skep completion fish > ~/.config/fish/completions/skep.fish
-    """
-    from skep.cli.main import COMPLETES  # noqa: PLC0415
-
-    script = get_completion_class(shell)
-    assert script is not None, "the table names shells that Click knows"
-    say(script(cli, {}, "skep", COMPLETES).source())
-
-
-def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
-    """Names of this kind (group, workload, key, cluster) with the prefix `begun`. Empty if no server responds."""
-    try:
-        with closing(find_client(values)) as client:
-            client.on_stale = lambda _: None
-            client.stop_prompts()
-            if kind == "service":
-                stacks = [view for view in client.get("/v1/stacks", ASK_S) if view["name"] == values.get("name")]
-                names = [plain(member["slot"]) for view in stacks for member in view["members"]]
-            else:
-                names = _replica_names(client, begun) if kind == "replica" else _names(client, kind)
-        return sorted(name for name in names if name.startswith(begun))
-    except Failure:
-        return []
-
-
-def _names(client: Client, kind: str) -> list[str]:
-    if kind in ("node", "volume"):
-        return [plain(one["name"]) for one in client.get(f"/v1/{kind}s", ASK_S)[f"{kind}s"]]
-    if kind == "key":
-        return [view["key"] for view in objects(client.get("/v1/status", ASK_S))]
-    return [view["name"] for view in client.get(f"/v1/{kind}s", ASK_S)]
-
-
-def _replica_names(client: Client, begun: str) -> list[str]:
-    """Workloads and, after a dot, their replicas. The replicas of a global workload are named after their nodes."""
-    workloads, workload = _names(client, "workload"), begun.partition(".")[0]
-    if "." not in begun or workload not in workloads:
-        return workloads
-    rows = client.get(f"/v1/workloads/{quoted(workload)}", REPLICAS_ASK_S)["members"]
-    names = {f"{workload}.{row['node']}" if row["slot"] == workload else row["slot"] for row in rows}
-    return [name for name in names if re.fullmatch(r"[\w.-]+", name)]

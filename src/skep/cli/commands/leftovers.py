@@ -6,8 +6,9 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from skep.cli.client import Client
-from skep.cli.output import Failure, NoServer, Table, emit, show
-from skep.cli.plugins import ANSWERING, Plugin, asked, plugins_folder
+from skep.cli.commands.plugins import ANSWERING, Plugin, asked, plugins_folder
+from skep.cli.errors import Failure, NoServer
+from skep.cli.output import Table, emit, show
 
 GROUP_TAG, DETACHED_TAG, KIND_TAG = "infrakit.group", "skep.detached", "skep.kind"
 

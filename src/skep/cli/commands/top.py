@@ -9,7 +9,8 @@ import sys
 from shutil import get_terminal_size
 
 from skep.cli.client import Client
-from skep.cli.output import Failure, Refusal, emit, say
+from skep.cli.errors import Failure, Refusal
+from skep.cli.output import emit, say
 
 PIPE_WIDTH = 120
 

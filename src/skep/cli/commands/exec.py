@@ -16,7 +16,7 @@ from typing import Any
 from urllib.parse import quote
 
 from skep.cli.client import Client
-from skep.cli.output import ConnectionLost, Failure
+from skep.cli.errors import ConnectionLost, Failure
 
 STDIN, STDOUT, STDERR = 0, 1, 2
 CHUNK = 64 * 1024

@@ -1,0 +1,227 @@
+"""Commands that send specs: `apply`, `plan`, `delete`, `group commit` and `workload submit`."""
+
+from __future__ import annotations
+
+import json
+
+# pathlib is slow to import.
+import os
+from typing import Any
+
+from skep.cli.api_requests import with_reason
+from skep.cli.changes import report_changes
+from skep.cli.client import Client
+from skep.cli.errors import Failure, Refusal
+from skep.cli.spec_files import _planned, post_files, read_files, read_specs, store
+
+# --- Commands
+
+
+def apply(
+    client: Client,
+    names: tuple[str, ...],
+    adopt: bool,
+    resolve: bool,
+    if_generation: int | None,
+    why: str,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+    **stack_flags: Any,
+) -> None:
+    """Create or update groups, workloads and stacks from files.
+
+    The files may contain groups and workloads in any order, or be Docker stack files. The command returns once the
+    specs are stored. Add --wait to wait until everything is ready.
+
+    \b
+    Examples:
+      skep apply -f examples/quickstart.yaml --wait
+      skep apply -f groups/ -f web.json --why "scale up for the sale"
+      cat web.yaml | skep apply -f -
+      skep apply -f web.yaml --if-generation 4
+      skep apply -f stack.yml --stack shop --adopt
+    """
+    body = {"files": read_specs(names, stack_flags), "adopt": adopt, "resolve": resolve}
+    changes = post_files(client, "/v1/apply", with_reason(body, why, if_generation))
+    report_changes(client, changes, wait, timeout_s, form, summed=True)
+
+
+def plan(client: Client, names: tuple[str, ...], adopt: bool, resolve: bool, form: str, **stack_flags: Any) -> int:
+    """Show the changes that apply would make.
+
+    Changes nothing. Exits 0 if there are no changes, 1 if there are changes, and 255 on errors.
+
+    \b
+    Examples:
+      skep plan -f examples/quickstart.yaml
+      skep plan -f groups/ -o json
+      skep plan -f web.yaml --adopt
+      skep plan -f stack.yml --stack shop --prune
+    """
+    plans = _planned(client, {"files": read_specs(names, stack_flags), "adopt": adopt, "resolve": resolve}, form)
+    return 1 if any(one["change"] != "unchanged" or one["actions"] for one in plans) else 0
+
+
+def delete(
+    client: Client,
+    names: tuple[str, ...],
+    stack: str | None,
+    cascade: bool,
+    orphan: bool,
+    dissolve: bool,
+    if_generation: int | None,
+    why: str,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+) -> None:
+    """Delete the groups, workloads and stacks named in files.
+
+    Stacks and workloads are deleted first, then workers, then managers. With --orphan, skep stops managing the
+    containers and machines and leaves them running, as `skep workload free` and `skep group free` do.
+
+    Your own hosts keep their Swarm if you delete their managers' group. With --dissolve they leave it, and its
+    services, secrets and configs are lost.
+
+    \b
+    Examples:
+      skep delete -f examples/quickstart.yaml --wait
+      skep delete -f managers.yaml --cascade
+      skep delete -f web.yaml --orphan
+      skep delete -f stack.yml --stack shop
+    """
+    body = {"files": read_specs(names, {"stack": stack}, names_only=True), "cascade": cascade, "orphan": orphan}
+    body |= {"dissolve": True} if dissolve else {}  # older servers refuse the field
+    changes = client.post("/v1/delete", with_reason(body, why, if_generation))
+    nothing = "Nothing to delete: the objects in these files do not exist."
+    report_changes(client, changes, wait, timeout_s, form, nothing)
+
+
+def commit(
+    client: Client,
+    kind: str,
+    file: str,
+    pretend: bool,
+    adopt: bool,
+    if_generation: int | None,
+    why: str,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+) -> None:
+    """Create or update groups from a file.
+
+    Works like `skep apply`, but FILE may contain only groups. Use - to read stdin.
+
+    \b
+    Examples:
+      skep group commit workers.json --pretend
+      skep group commit workers.json --wait
+    """
+    body = {"files": read_files([file]), "kind": kind}
+    store(client, body, pretend, adopt, if_generation, why, wait, timeout_s, form)
+
+
+# --- workload submit
+
+
+COMMAND_LINE = "the command line"
+"""File name of a spec that is built from options."""
+
+_OPTIONS = (
+    ("Name: ", "NAME: "),
+    ("Image: ", "--image: "),
+    ("Count: ", "--count: "),
+    ("Cluster: ", "--cluster: "),
+    ("Env", "--env: Env"),
+    ("Ports", "--publish: Ports"),
+    ("", f"{COMMAND_LINE}: "),
+)
+"""Maps spec fields to options in error messages."""
+
+
+def submit(
+    client: Client,
+    source: str,
+    image: str | None,
+    count: int | None,
+    cluster: str | None,
+    environment: tuple[str, ...],
+    ports: tuple[str, ...],
+    pretend: bool,
+    adopt: bool,
+    resolve: bool,
+    if_generation: int | None,
+    why: str,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+) -> None:
+    """Create or update a workload.
+
+    Pass a FILE that contains only workloads (- reads stdin), or a NAME with --image. The options --count, --cluster,
+    --env and --publish require --image. --env NAME takes the value from your environment, which keeps it out of the
+    shell's history.
+
+    An update replaces the whole spec, so omitted options such as --count return to their defaults.
+
+    \b
+    Examples:
+      skep workload submit web.json --wait
+      skep workload submit web --image nginx --count 5
+      skep workload submit web --image nginx --publish 80 --env GREETING=hello
+      skep workload submit web.json --resolve --why "nginx:latest was updated"
+    """
+    options = {"--count": count, "--cluster": cluster, "--env": environment, "--publish": ports}
+    if image is None:
+        alone = [flag for flag, value in options.items() if value not in {None, ()}]
+        if alone:
+            raise Failure(f"{', '.join(alone)} can only be used with --image, not with a spec file")
+        files = _files(source)
+    else:
+        files = [{"name": COMMAND_LINE, "text": _spec(source, image, count, cluster, environment, ports)}]
+    try:
+        asked = {"resolve": True} if resolve else {}
+        body = {"files": files, "kind": "workload", **asked}
+        store(client, body, pretend, adopt, if_generation, why, wait, timeout_s, form)
+    except Refusal as error:
+        raise Failure(with_option_names(str(error))) from error
+
+
+def with_option_names(faults: str) -> str:
+    """Rewrite validation errors to name options instead of lines and fields."""
+    for part, option in _OPTIONS:
+        faults = faults.replace(f"{COMMAND_LINE}:1: {part}", option)
+    return faults
+
+
+def _files(source: str) -> list[dict[str, str]]:
+    try:
+        return read_files([source])
+    except Failure as error:
+        raise Failure(f"{error}; without a file: skep workload submit NAME --image IMAGE") from error
+
+
+def _spec(
+    name: str, image: str, count: int | None, cluster: str | None, environment: tuple[str, ...], ports: tuple[str, ...]
+) -> str:
+    """Build the workload's spec as JSON. The server validates it."""
+    parts = {
+        "Name": name,
+        "Image": image,
+        "Count": 1 if count is None else count,
+        "Cluster": cluster,
+        "Env": list(map(_variable, environment)),
+        "Ports": list(ports),
+    }
+    return json.dumps({part: value for part, value in parts.items() if value not in (None, [])})
+
+
+def _variable(word: str) -> str:
+    """A name without a value takes this process's value. Skipping an unset one would remove it from the workload."""
+    if "=" in word or not word:
+        return word
+    if word not in os.environ:
+        raise Failure(f"--env {word}: the variable is not set; export it, or write --env {word}=VALUE")
+    return f"{word}={os.environ[word]}"

@@ -1,0 +1,179 @@
+"""The `cluster` commands, and `recover`."""
+
+from __future__ import annotations
+
+from skep.cli import tables
+from skep.cli.api_requests import quoted
+from skep.cli.client import Client
+from skep.cli.errors import Failure, Refusal
+from skep.cli.output import Table, emit, plain, say, show
+from skep.cli.tables import View, engines
+from skep.model.errors import did_you_mean
+
+
+def cluster_ls(client: Client, form: str) -> None:
+    """List all clusters.
+
+    A cluster is either declared in the settings or formed by a group of managers.
+
+    \b
+    Examples:
+      skep cluster ls
+      skep cluster ls -o json
+    """
+    views = client.get("/v1/clusters")
+    nothing = "There are no clusters: add one with `skep serve --cluster NAME=URL`, or apply a group of managers."
+    emit(views, form, lambda: show(clusters(views, _nodes(client)["nodes"]), nothing))
+
+
+def cluster_describe(client: Client, name: str, form: str) -> None:
+    """Show a cluster, its engines and its nodes.
+
+    \b
+    Example:
+      skep cluster describe production
+    """
+    views = client.get("/v1/clusters")
+    found = [view for view in views if view["name"] == name]
+    if not found:
+        names = [view["name"] for view in views]
+        hint = did_you_mean(name, names) or f"; known: {', '.join(names) or 'none'}"
+        raise Failure(f"there is no cluster {name}{hint}")
+    cluster = found[0]
+    if cluster["kind"] == "swarm":
+        listed = _nodes(client, name)
+        cluster |= {"nodes": listed["nodes"], "nodesError": "; ".join(listed["errors"])}
+    emit(cluster, form, lambda: [*_description(cluster), *_node_lines(cluster)])
+
+
+def cluster_accept(client: Client, name: str, swarm: str, why: str, form: str) -> None:
+    """Run a cluster's workloads and stacks on a new Swarm.
+
+    skep remembers the ID of each Swarm in its settings, and waits if only another one responds. `skep status` then
+    prints this command with the new ID. Volumes and secrets do not move to the new Swarm.
+
+    \b
+    Example:
+      skep cluster accept prod 8x1kq3v0m2ehw7n4c5dzr9tfa
+    """
+    view = client.post(f"/v1/clusters/{quoted(name)}/accept", {"swarm": swarm, "why": why})
+    emit(view, form, lambda: [plain(f"Cluster {name} is now Swarm {swarm}. skep creates its services there.")])
+
+
+def cluster_export(client: Client, name: str) -> None:
+    """Print a Swarm's nodes as groups of hosts.
+
+    Apply the file with --adopt to manage the nodes over SSH. Nothing restarts.
+
+    \b
+    Example:
+      skep cluster export prod > machines.yaml
+      skep apply -f machines.yaml --adopt
+    """
+    say(*client.get(f"/v1/clusters/{quoted(name)}/export")["text"].splitlines())
+
+
+def _nodes(client: Client, cluster: str = "") -> View:
+    """List the nodes. A refusal, as from an older server, becomes an error in the list."""
+    try:
+        listed: View = client.get(f"/v1/nodes?cluster={quoted(cluster)}")
+    except Refusal as refusal:
+        return {"nodes": [], "errors": [f"cannot list the nodes: {refusal}"]}
+    return listed
+
+
+def _node_lines(cluster: View) -> list[str]:
+    if "nodes" not in cluster:
+        return []
+    return ["", plain(cluster["nodesError"])] if cluster["nodesError"] else ["", *show(tables.nodes(cluster["nodes"]))]
+
+
+RECOVER_S = 120.0
+"""Managers without a leader block requests for up to 20 s, and the surviving manager must stop its tasks."""
+
+
+def recover(client: Client, name: str, manager: str, confirmed: bool, why: str, form: str) -> None:
+    """Recover a Swarm that has lost its quorum.
+
+    A Swarm accepts no changes without a majority of its managers, though its containers keep running. If the lost
+    managers still have their disks, start them instead: the Swarm then recovers by itself.
+
+    This command makes one surviving manager the only manager. Its group then creates new ones. Without --yes, it only
+    shows the plan. It fails if the Swarm still has a quorum.
+
+    \b
+    Examples:
+      skep recover managers
+      skep recover managers --from 10.20.0.11 --yes
+    """
+    body = {"manager": manager, "confirmed": confirmed, "why": why}
+    view = client.post(f"/v1/clusters/{quoted(name)}/recover", body, RECOVER_S)
+    emit(view, form, lambda: _recovery(view))
+
+
+def _recovery(view: View) -> list[str]:
+    cluster, manager, group = plain(view["cluster"]), plain(view["manager"]), plain(view["group"])
+    if view["recovered"]:
+        then = f"{group} creates new managers: skep wait {group}" if group else JOIN_BY_HAND
+        return [f"The Swarm {cluster} was recovered from {manager}. {then}"]
+    return [
+        f"The Swarm {cluster} has lost the majority of its {view['managers']} managers. Recovery from {manager}:",
+        f"- {f'{group} creates new managers, one after the other' if group else JOIN_BY_HAND}",
+        "- workers, services, networks, secrets and configs stay, and containers on workers keep running",
+        f"- containers of services on {manager} are replaced",
+        f"- the last changes are lost if {manager} did not receive them",
+        "If a lost manager still has its disk, start its machine instead: the Swarm then recovers by itself.",
+        f"Nothing was changed. To recover, run: skep recover {cluster} --from {manager} --yes",
+    ]
+
+
+JOIN_BY_HAND = "other managers have to join again: docker swarm leave --force, then docker swarm join"
+"""For a Swarm from the settings, which has no group that creates managers."""
+
+
+def clusters(views: list[View], nodes: list[View]) -> Table:
+    """A line for each cluster."""
+    rows = tuple(
+        (
+            view["name"],
+            view["kind"],
+            ",".join(engine["endpoint"] for engine in view["engines"]),
+            state_of(view),
+            _node_count([node["availability"] for node in nodes if node["cluster"] == view["name"]]),
+            ",".join(dict.fromkeys(engine["version"] for engine in view["engines"] if engine["version"])),
+        )
+        for view in views
+    )
+    return Table(("NAME", "KIND", "ENDPOINTS", "STATE", "NODES", "VERSION"), rows)
+
+
+def _node_count(availabilities: list[str]) -> str:
+    """Format as `3` or `3 (1 drained)`."""
+    others = ", ".join(f"{availabilities.count(word)} {word}" for word in sorted(set(availabilities) - {"active"}))
+    return f"{len(availabilities)} ({others})" if others else str(len(availabilities) or "")
+
+
+def state_of(view: View) -> str:
+    """The worst state among the engines, with a count if their states differ."""
+    if view["partitioned"]:
+        return "partitioned"
+    found = [engine["state"] for engine in view["engines"]]
+    for word in ("lost", "silent", "unknown", "answering"):
+        if word in found:
+            return word if found.count(word) == len(found) else f"{word} {found.count(word)}/{len(found)}"
+    return "unknown"
+
+
+PARTITIONED = "most engines became unreachable at once; assuming a network partition, so no more are declared lost"
+
+
+def _description(view: View) -> list[str]:
+    state = state_of(view)
+    pairs = (
+        ("Name", view["name"]),
+        ("Kind", view["kind"]),
+        ("Origin", view["origin"]),
+        ("State", f"{state}: {PARTITIONED}" if view["partitioned"] else state),
+    )
+    table = engines(view)
+    return [f"{name + ':':<12}{plain(value)}" for name, value in pairs] + (["", *show(table)] if table.rows else [])

@@ -1,0 +1,26 @@
+"""The command `completion`."""
+
+from __future__ import annotations
+
+from click.shell_completion import get_completion_class
+
+from skep.cli.output import say
+from skep.cli.parser import cli
+
+
+def completion(shell: str) -> None:
+    """Print the shell completion script.
+
+    The script completes commands, options, and the names of groups, workloads, stacks and clusters.
+
+    \b
+    Examples:
+      skep completion bash > /etc/bash_completion.d/skep
+      skep completion zsh > "${fpath[1]}/_skep"
+      skep completion fish > ~/.config/fish/completions/skep.fish
+    """
+    from skep.cli.completion import COMPLETES  # noqa: PLC0415
+
+    script = get_completion_class(shell)
+    assert script is not None, "the table names shells that Click knows"
+    say(script(cli, {}, "skep", COMPLETES).source())

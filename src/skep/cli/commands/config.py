@@ -1,0 +1,120 @@
+"""The command `config check`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from tomllib import loads
+from typing import Any
+
+from skep.cli.client import Client
+from skep.cli.errors import Failure, NoServer, Refusal, texts_of
+from skep.cli.find_server import socket_path
+from skep.cli.output import Table, emit, show
+from skep.cli.settings_flags import Flag, _check_store, given, settings_of
+from skep.cli.spec_files import post_files, read_specs
+from skep.model.user_text import decode
+
+DEFAULT = "default"
+
+
+def check(names: tuple[str, ...], stack: str | None, form: str, **flags: Flag) -> None:
+    """Validate the server's settings, and specs with -f.
+
+    Changes nothing. If there are errors, prints them all and exits 1. Otherwise lists the settings that you set and
+    their sources; -o wide adds the defaults. If a server is running, it also validates the specs with their plugins.
+
+    \b
+    Examples:
+      skep config check
+      skep config check -o wide --parallel 20
+      skep config check -f groups/ -f web.json
+    """
+    faults: list[str] = []
+    settings = _collect_errors(lambda: settings_of(flags), faults)
+    if settings and settings.store.kind != "sqlite":
+        _collect_errors(lambda: _check_store(settings), faults)
+    keys, asked = _checked_specs(names, stack, str(settings.socket) if settings else socket_path(None, None), faults)
+    if faults:
+        raise Failure("\n".join(([f"{len(faults)} errors:"] if len(faults) > 1 else []) + faults))
+    rows = _origins(settings, flags)
+    found = {
+        "settings": [{"name": name, "value": value, "from": origin} for name, value, origin in rows],
+        "specs": keys,
+        "asked": asked,
+    }
+    emit(
+        found, form, lambda: _lines(rows if form == "wide" else [row for row in rows if row[2] != DEFAULT], keys, asked)
+    )
+
+
+def _collect_errors(act: Callable[[], Any], faults: list[str]) -> Any:
+    """Return the result of `act`. If it fails, add its errors to `faults` and return None."""
+    try:
+        return act()
+    except Exception as error:
+        texts = [str(error)] if isinstance(error, Failure) else texts_of(error)
+        if texts is None:
+            raise
+        faults += [line for text in texts for line in text.splitlines()]
+        return None
+
+
+def _checked_specs(names: tuple[str, ...], stack: str | None, socket: str, faults: list[str]) -> tuple[list[str], bool]:
+    """Validate locally, then on the server if one runs. Return the keys and whether a server was asked."""
+    if not names:
+        return [], False
+    files = _collect_errors(lambda: read_specs(names, {"stack": stack}), faults)
+    keys = _collect_errors(lambda: _parsed(files), faults) if files is not None else None
+    if keys is None:
+        return [], False
+    try:
+        return post_files(Client(socket), "/v1/check", {"files": files}), True
+    except NoServer:
+        return keys, False
+    except Refusal as error:
+        faults += str(error).splitlines()[1 if error.faults > 1 else 0 :]
+    except Failure as error:
+        faults.append(str(error))
+    return [], True
+
+
+def _parsed(files: list[dict[str, str]]) -> list[str]:
+    from skep.specs.parse import SourceFile, parse  # noqa: PLC0415 - half a second of imports
+
+    sources = [SourceFile(file["name"], file["text"]) for file in files]
+    return [str(one.spec.key) for one in parse(sources, asked=True)]
+
+
+def _origins(settings: Any, flags: Mapping[str, Flag]) -> list[tuple[str, str, str]]:
+    """Name, value and source of every setting."""
+    from skep.settings import SETTINGS  # noqa: PLC0415
+
+    flagged, filed = given(flags), _in_file(str(settings.config))
+    rows = []
+    for row in SETTINGS:
+        value = getattr(settings, row.name)
+        in_file = bool(value) and "clusters" in filed if row.repeated else row.name in filed
+        places = ((row.name in flagged, row.flag), (os.environ.get(row.env), row.env), (in_file, str(settings.config)))
+        found = [place for is_given, place in places if is_given] or [DEFAULT]
+        # Repeatable settings merge all sources. For other settings, the first source wins.
+        rows.append((row.name, _shown(value), ", ".join(found) if row.repeated else found[0]))
+    return rows
+
+
+def _in_file(config: str) -> frozenset[str]:
+    file = Path(config)
+    return frozenset(loads(decode(file.read_bytes()))) if file.exists() else frozenset()
+
+
+def _shown(value: object) -> str:
+    return " ".join(map(str, value)) if isinstance(value, tuple) else str(value)
+
+
+def _lines(rows: list[tuple[str, str, str]], keys: list[str], asked: bool) -> list[str]:
+    lines = show(Table(("SETTING", "VALUE", "FROM"), tuple(rows)), "The settings are valid: all are defaults.")
+    if not keys:
+        return lines
+    by = "" if asked else " (no server is running, so plugins did not check them)"
+    return [*lines, "", f"The specs are valid{by}: {', '.join(keys)}."]

@@ -1,0 +1,111 @@
+"""The commands `events` and `logs`."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from typing import Any
+
+from skep.cli import tables
+from skep.cli.api_requests import quoted
+from skep.cli.client import Client
+from skep.cli.output import emit, flush, is_utf8, moment, plain, printable_json, say, show
+
+
+def events(client: Client, follow: bool, since: tuple[int, float], form: str) -> None:
+    """List events, oldest first.
+
+    \b
+    Examples:
+      skep events --since 10m
+      skep events --follow
+      skep events --since 120 -o json
+    """
+    if follow:
+        _follow(client, "", since, form)
+        return
+    found = _read(client, "", since)
+    emit(found, form, lambda: show(tables.events(found), "No events found."))
+
+
+def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form: str) -> None:
+    """Show skep's decisions and their reasons.
+
+    Prints one line per event, oldest first. KEY selects one object: group/ID, workload/NAME, stack/NAME,
+    cluster/NAME, or a unique name. For the output of containers, use `skep workload logs` or `skep stack logs`.
+
+    \b
+    Examples:
+      skep logs workload/web
+      skep logs web --follow
+      skep logs --since 10m
+    """
+    from skep.cli.keys import event_key, warn_if_misspelt  # noqa: PLC0415
+
+    named = event_key(client, key) if key else ""
+    found = [] if follow else _read(client, named, since)
+    is_misspelt = not follow and not found and "/" in key and warn_if_misspelt(client, key)
+    needs_hint = named.startswith(("workload/", "stack/")) if named else sys.stdout.isatty() and sys.stderr.isatty()
+    if form == "table" and needs_hint and not is_misspelt:
+        command = "skep " + plain(named or "workload/NAME").replace("/", " logs ", 1)
+        sys.stderr.write(f"These are skep's decisions. For the output of containers, run `{command}`.\n")
+    if follow:
+        _follow(client, named, since, form)
+        return
+    emit(found, form, lambda: _EventColumns().lines(found))
+
+
+def _read(client: Client, key: str, since: tuple[int, float]) -> list[dict[str, Any]]:
+    number, ago_s = since
+    earliest_s = time.time() - ago_s if ago_s else 0.0
+    return [one for one in _select(client, key, client.get(_query(key, number))) if one["atSeconds"] >= earliest_s]
+
+
+def _follow(client: Client, key: str, since: tuple[int, float], form: str) -> None:
+    """Print events as they happen, until interrupted."""
+    from skep.cli.event_polls import poll_events  # noqa: PLC0415 - only --follow needs it
+
+    columns, (number, ago_s) = _EventColumns(), since
+    earliest_s = time.time() - ago_s if ago_s else 0.0
+    for polled in poll_events(client, number, lambda after: _query(key, after), lambda all: _select(client, key, all)):
+        batch = [found for found in polled if found["atSeconds"] >= earliest_s]
+        for found, line in zip(batch, columns.lines(batch), strict=True):
+            if form == "json":
+                say(printable_json(json.dumps(found, ensure_ascii=False), ascii_only=not is_utf8()))
+            elif form == "yaml":
+                say("---")
+                emit(found, form, list)
+            else:
+                say(line)
+        flush()
+
+
+def _query(key: str, number: int) -> str:
+    return f"/v1/events?since={number}" + (f"&key={quoted(key)}" if key and not key.startswith("stack/") else "")
+
+
+def _select(client: Client, key: str, found: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """For a stack, keep its own events and those of its present and former services. The server filters other keys."""
+    kind, _, name = key.partition("/")
+    if kind != "stack":
+        return found
+    others = {view["key"] for view in client.get("/v1/workloads") if view["stack"] != name}
+    services = {one["key"] for one in found if one["key"].startswith(f"workload/{name}_")} - others
+    return [one for one in found if one["key"] == key or one["key"] in services]
+
+
+class _EventColumns:
+    """Aligns events. With --follow, a later event can widen a column, which then stays wide."""
+
+    def __init__(self) -> None:
+        self._widths = {"key": 24, "reason": len("RevisionFailed")}
+
+    def lines(self, found: list[dict[str, Any]]) -> list[str]:
+        for column, width in self._widths.items():
+            self._widths[column] = max([width, *(len(one[column]) for one in found)])
+        return [self._line(one) for one in found]
+
+    def _line(self, event: dict[str, Any]) -> str:
+        padded = (event[column].ljust(width) for column, width in self._widths.items())
+        return "  ".join((moment(event["atSeconds"]), *padded, plain(event["message"])))

@@ -1,0 +1,23 @@
+"""The command `image`."""
+
+from __future__ import annotations
+
+from skep.cli.client import Client
+from skep.cli.output import Table, emit, show
+
+IMAGE_S = 900.0
+"""A node image is built in seconds from the host's own engine; a pull over a slow line takes minutes."""
+
+
+def image(client: Client, which: str, form: str) -> None:
+    """Build the node or example image without a registry.
+
+    The image is built on this host's engine. `node` is the image for machines and contains a Docker Engine. `example`
+    is the web server that the examples use.
+
+    \b
+    Example:
+      skep image node
+    """
+    made = client.post(f"/v1/images/{which}", timeout_s=IMAGE_S)
+    emit(made, form, lambda: show(Table(("IMAGE",), ((made["image"],),))))

@@ -1,0 +1,49 @@
+"""Commands that take the server's settings: `serve`, `config check`, `systemd-unit` and `down`."""
+
+from __future__ import annotations
+
+import signal
+
+from skep.cli.errors import ServerErrors
+from skep.cli.output import Table, emit, show
+from skep.cli.settings_flags import Flag, settings_of
+
+
+def serve(**flags: Flag) -> None:
+    """Run the skep server.
+
+    The server keeps groups and workloads in line with their specs, and serves the API that the other commands use. Only
+    one server can use a state directory at a time.
+
+    \b
+    Examples:
+      skep serve
+      skep serve --state-dir /srv/skep
+    """
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the server handles it
+    from skep.server.daemon import serve as run  # noqa: PLC0415 - the whole server
+
+    with ServerErrors():
+        run(settings_of(flags))
+
+
+# --- down
+
+
+def down(form: str, **flags: Flag) -> None:
+    """Remove everything that this controller created.
+
+    Removes its machines, networks, volumes, containers and services from this host's engine and from the clusters in
+    the settings, and deletes all specs. Objects are found by their labels. Your own hosts are only freed. Stop all
+    servers first. If any engine is unreachable, nothing is removed.
+
+    \b
+    Example:
+      skep down
+    """
+    from skep.server.daemon import tear_down  # noqa: PLC0415 - slow to import
+
+    with ServerErrors():
+        removed = tear_down(settings_of(flags))
+    table = Table(("REMOVED",), tuple((one,) for one in removed))
+    emit(list(removed), form, lambda: show(table, "There was nothing to remove."))

@@ -1,0 +1,102 @@
+"""Turns stack files into requests, for `skep stack deploy` and for the commands that take `-f`."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from skep.cli.client import Client
+from skep.cli.commands.stacks import check_detach
+from skep.cli.output import emit, plain
+from skep.cli.spec_files import _request_file, store
+from skep.cli.stack_files import StackFlags
+from skep.cli.stack_reader import _print_remaining, load_stack
+from skep.cli.values import split_commas
+
+if TYPE_CHECKING:
+    pass
+
+
+def deploy(
+    client: Client,
+    names: tuple[str, ...],
+    name: str | None,
+    with_registry_auth: bool,
+    adopt: bool,
+    dry_run: bool,
+    quiet: bool,
+    detach: bool,
+    if_generation: int | None,
+    why: str,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+    **flags: Any,
+) -> None:
+    """Create or update a stack from stack files.
+
+    Takes the same files and flags as `docker stack deploy`. NAME defaults to `name` in the file. The command prints the
+    changes and returns. With --wait, it exits 0 only when all services are ready and all jobs have completed.
+    Alias: up.
+
+    \b
+    Examples:
+      skep stack deploy -c stack.yml shop --wait
+      skep stack deploy -c stack.yml -c production.yml shop --dry-run
+      skep stack deploy -c stack.yml shop --adopt
+      skep stack deploy -c stack.yml shop --prune --rollback-on-failure --wait
+    """
+    check_detach(detach, wait)
+    file = _request_file(split_commas(names), StackFlags(name, **flags))
+    body: dict[str, Any] = {"files": [file]}
+    if with_registry_auth:
+        stack = json.loads(file["text"])
+        body["registryAuth"] = {stack["Name"]: _logins(stack)}
+    store(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form, quiet=quiet)
+
+
+def _logins(stack: dict[str, Any]) -> dict[str, str]:
+    """This user's login for each image of a stack document. Each registry is looked up once."""
+    import asyncio  # noqa: PLC0415 - slow to import
+
+    from skep.docker.registry_auth import credentials, registry_of  # noqa: PLC0415
+
+    folder = Path(os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"))  # noqa: PTH111 - never raises
+    images = [one["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] for one in stack.get("Services", {}).values()]
+    by_registry = {registry_of(image): image for image in images}
+    found = {registry: asyncio.run(credentials(folder, image)) for registry, image in by_registry.items()}
+    for complaint in sorted({one.complaint for one in found.values() if one.complaint}):
+        print(f"skep: warning: {plain(complaint)}", file=sys.stderr)
+    return {image: header for image in images if (header := found[registry_of(image)].header)}
+
+
+def render(
+    names: tuple[str, ...],
+    name: str | None,
+    env_files: tuple[str, ...],
+    profiles: tuple[str, ...],
+    compose: bool,
+    form: str,
+) -> None:
+    """Validate stack files and print their Engine API requests.
+
+    Prints the networks, configs, secrets and services as `docker stack deploy` would send them. Needs no server and no
+    Docker, so the IDs of configs and secrets are placeholders. NAME defaults to `name` in the file. Warnings go to
+    stderr.
+
+    The output includes the values of secrets, in base64, and of variables. Keep it out of CI logs.
+
+    \b
+    Examples:
+      skep stack render -c stack.yml shop
+      skep stack render -c stack.yml -c production.yml shop -o yaml
+      skep stack render -c . --env-file production.env shop > /dev/null
+    """
+    from skep.specs.compose.reader import create_requests  # noqa: PLC0415 - slow to import
+
+    stack = load_stack(split_commas(names), name, env_files=env_files, profiles=profiles, compose=compose)
+    _print_remaining(stack, stack.warnings)
+    emit(create_requests(stack.contents), form, list)

@@ -1,0 +1,107 @@
+"""The commands `status`, `events`, `logs`, `cluster`, `recover`, `version` and `image`."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+
+import skep
+from skep.cli import tables
+from skep.cli.client import Client
+from skep.cli.errors import NoAccess, NoServer
+from skep.cli.output import Table, age, emit, plain, show, soon
+from skep.cli.tables import View
+
+
+def status(client: Client, form: str) -> None:
+    """Show the status of all groups, stacks and workloads.
+
+    Problems follow the table, sorted by who acts next, each with its cause and its next step.
+
+    With -o wide, also lists all machines. To list the containers of a workload, use `skep workload describe`.
+
+    \b
+    Examples:
+      skep status
+      skep status -o wide
+      skep status -o json
+    """
+    found = client.get("/v1/status?fresh=true")
+    emit(found, form, lambda: _status_lines(found, wide=form == "wide"))
+
+
+def _status_lines(found: View, wide: bool) -> list[str]:
+    server = found["server"]
+    views = tables.objects(found)
+    engine = server["engine"] or "none on this host"
+    head = [f"skep {server['version']}, controller {server['controller']}, engine {engine}", ""]
+    ready = {view["name"] for view in found["workloads"] if view["converged"]}
+    problems = _problem_lines(found.get("problems", ()), ready, wide)  # an older server reports none
+    if not views:
+        return [*head, "No groups or workloads yet. Create some with `skep apply -f FILE`.", *problems]
+    lines = [*head, *show(tables.keys(views, tables.WIDE if wide else tables.STATUS))]
+    members = tables.members(found["groups"])
+    return [*lines, "", *show(members), *problems] if wide and members.rows else lines + problems
+
+
+HEADINGS = {"needs-you": "Needs you", "under-way": "Under way", "on-purpose": "On purpose"}
+
+SHOWN = 10
+"""Problems under each heading, and services of each problem, unless the output is wide."""
+
+
+NODE_IS_UP = ("NodeDraining", "NodeDrained", "NodePaused", "NodeRecovering")
+"""Problems that affect services without making their replicas unreachable."""
+
+
+def _problem_lines(problems: Sequence[View], ready: set[str], wide: bool) -> list[str]:
+    lines, limit = [], None if wide else SHOWN
+    for attention, heading in HEADINGS.items():
+        if found := [problem for problem in problems if problem["attention"] == attention]:
+            lines += ["", f"{heading}:", *(line for one in found[:limit] for line in _problem(one, ready, limit))]
+            if limit and len(found) > limit:
+                lines.append(f"  and {len(found) - limit} more: skep status -o wide")
+    return lines
+
+
+def _problem(problem: View, ready: set[str], limit: int | None) -> list[str]:
+    """`ready` names the workloads that the table shows as Ready. A Swarm notices a failed machine later than skep."""
+    now_s = time.time()
+    services = [] if problem["kind"] == "workload" else problem["services"]
+    more = f" and {len(services) - limit} more" if limit and len(services) > limit else ""
+    if ready.intersection(services) and problem["reason"] not in NODE_IS_UP:
+        more += " (READY above still counts the unreachable replicas)"
+    is_yours = problem["attention"] != "under-way"
+    pairs = (
+        ("Detail", problem["error"]),
+        ("Affects", ", ".join(services[:limit]) + more),
+        ("Next", _step(problem["next"], problem["nextAtSeconds"], now_s)),
+        ("Then", _step(problem["then"], problem["thenAtSeconds"], now_s)),
+        ("To do", problem["advice"] if is_yours else ""),
+        ("Command", problem["command"] if is_yours else ""),
+    )
+    lasted = age(max(0.0, now_s - problem["sinceSeconds"]))
+    title = plain(f"{problem['kind']}/{problem['name']}: {problem['cause']} (for {lasted})")
+    return [f"  {title}", *(f"    {name + ':':<9}{plain(value)}" for name, value in pairs if value)]
+
+
+def _step(text: str, at_s: float, now_s: float) -> str:
+    return f"{text} {soon(at_s - now_s, at_s)}" if at_s > now_s else text
+
+
+def version(client: Client, form: str) -> None:
+    """Show the versions of client and server.
+
+    \b
+    Example:
+      skep version
+    """
+    try:
+        server = client.get("/v1/status")["server"]["version"]
+    except NoServer:
+        server = ""
+    except NoAccess as error:
+        error.show()
+        server = ""
+    rows = (("client", skep.__version__), ("server", server))
+    emit(dict(rows), form, lambda: show(Table(("COMPONENT", "VERSION"), rows)))

@@ -1,0 +1,110 @@
+"""The command `systemd-unit`."""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+
+from skep.cli.errors import ServerErrors
+from skep.cli.output import say
+from skep.cli.settings_flags import Flag, _check_store, given, settings_of
+from skep.system.discovery import SYSTEM_STATE_DIR
+
+UNIT = """\
+# Written by `skep systemd-unit`.
+{install}
+[Unit]
+Description=skep keeps Docker Swarms and containers as they are described
+Wants=network-online.target
+After=network-online.target docker.service
+# Never stop restarting: the engine or the network may come up late.
+StartLimitIntervalSec=0
+
+[Service]
+Type=notify
+ExecStart={command}
+ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
+Restart=always
+RestartSec=5
+UMask=0077
+# Stop the server first: it may need its ssh connections to finish.
+KillMode=mixed
+TimeoutStopSec=20
+
+[Install]
+WantedBy={target}
+"""
+
+INSTALL_FOR_SYSTEM = """\
+# Save this file as /etc/systemd/system/skep.service, then run:
+#   systemctl daemon-reload && systemctl enable --now skep"""
+
+INSTALL_FOR_USER = """\
+# Save this file as ~/.config/systemd/user/skep.service, then run:
+#   systemctl --user daemon-reload && systemctl --user enable --now skep
+# A user's unit runs only while the user is logged in. To start it at boot and keep it running, also run:
+#   loginctl enable-linger"""
+
+ENGINE_VARIABLES = ("DOCKER_HOST", "DOCKER_CONTEXT")
+"""Docker's variables that select an engine. --engine overrides both."""
+
+FLAGLESS_VARIABLES = ("DOCKER_CONFIG", "DOCKER_TLS_VERIFY", "DOCKER_TLS", "DOCKER_CERT_PATH", "INFRAKIT_PLUGINS_DIR")
+"""Docker and InfraKit variables that `serve` reads but has no flags for."""
+
+
+def systemd_unit(**flags: Flag) -> None:
+    """Print a systemd unit that runs `skep serve` at boot.
+
+    The flags that you pass are validated and written into the unit. Environment variables are not copied: the command
+    prints a warning for each one that affects the server.
+
+    \b
+    Examples:
+      skep systemd-unit > /etc/systemd/system/skep.service
+      systemctl daemon-reload && systemctl enable --now skep
+      skep systemd-unit --cluster edge=ssh://root@edge-1,ssh://root@edge-2
+    """
+    from skep.settings import SETTINGS  # noqa: PLC0415 - slow to import
+
+    with ServerErrors():
+        settings = settings_of(flags)
+        if settings.store.kind != "sqlite":
+            _check_store(settings)
+    words = [str(Path(sys.argv[0]).absolute()), "serve"]
+    values = given(flags)
+    for setting in SETTINGS:
+        value = values.get(setting.name, ())
+        for one in value if isinstance(value, tuple) else (value,):
+            is_resolved = setting.name in ("store", "store_tls")
+            words += [
+                setting.flag,
+                str(getattr(settings, setting.name)) if is_resolved else _absolute(one, setting.unit),
+            ]
+    own = {row.env: row.flag for row in SETTINGS if row.name not in values}
+    instead = own | ({} if settings.engine else dict.fromkeys(ENGINE_VARIABLES, "--engine"))
+    instead |= {name: f"the line Environment={name}=…" for name in FLAGLESS_VARIABLES}
+    instead["DOCKER_AUTH_CONFIG"] = "it to an EnvironmentFile that other users cannot read"
+    for name, remedy in instead.items():
+        if os.environ.get(name):
+            sys.stderr.write(f"skep: {name} is set here but is not copied to the unit; add {remedy}\n")
+    is_for_user = os.geteuid() != 0 and settings.state_dir != Path(SYSTEM_STATE_DIR)
+    if is_for_user:
+        sys.stderr.write("skep: this is a user's unit; to start it at boot, also run `loginctl enable-linger`\n")
+    install, target = (INSTALL_FOR_USER, "default.target") if is_for_user else (INSTALL_FOR_SYSTEM, "multi-user.target")
+    say(*UNIT.format(install=install, command=" ".join(map(quoted, words)), target=target).splitlines())
+
+
+def _absolute(word: str, unit: str) -> str:
+    """Make paths absolute: systemd uses another working directory and does not expand `~`."""
+    before, _, path = ("", "", word) if unit == "path" else word.partition("=")
+    if not path or unit not in {"path", "NAME=DIRECTORY"}:
+        return word
+    whole = Path(os.path.expanduser(path)).absolute()  # noqa: PTH111 - accepts unknown users
+    return f"{before}={whole}" if before else str(whole)
+
+
+def quoted(word: str) -> str:
+    """A word of a systemd command line (systemd.service(5)): specifiers and variables doubled, quoted where needed."""
+    plain = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%").replace("$", "$$")
+    return f'"{plain}"' if plain != word or not word or any(one.isspace() or one == "'" for one in word) else plain

@@ -1,0 +1,58 @@
+"""The names that a shell offers: of objects, replicas, nodes, volumes and clusters."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from contextlib import closing
+from typing import Any
+
+from skep.cli.api_requests import quoted
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.find_server import find_client
+from skep.cli.output import plain
+from skep.cli.tables import objects
+
+ASK_S = 0.5
+"""Timeout for completing names. It is short because the user is waiting at the prompt."""
+
+REPLICAS_ASK_S = 2.0
+"""The server may take a second to refresh a workload's replicas."""
+
+
+def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
+    """Names of this kind (group, workload, key, cluster) with the prefix `begun`. Empty if no server responds."""
+    try:
+        with closing(find_client(values)) as client:
+            client.on_stale = lambda _: None
+            client.stop_prompts()
+            if kind == "service":
+                stacks = [view for view in client.get("/v1/stacks", ASK_S) if view["name"] == values.get("name")]
+                names = [plain(member["slot"]) for view in stacks for member in view["members"]]
+            else:
+                names = _replica_names(client, begun) if kind == "replica" else _names(client, kind)
+        return sorted(name for name in names if name.startswith(begun))
+    except Failure:
+        return []
+
+
+def _names(client: Client, kind: str) -> list[str]:
+    if kind in ("node", "volume"):
+        return [plain(one["name"]) for one in client.get(f"/v1/{kind}s", ASK_S)[f"{kind}s"]]
+    if kind == "key":
+        return [view["key"] for view in objects(client.get("/v1/status", ASK_S))]
+    return [view["name"] for view in client.get(f"/v1/{kind}s", ASK_S)]
+
+
+def _replica_names(client: Client, begun: str) -> list[str]:
+    """Workloads and, after a dot, their replicas. The replicas of a global workload are named after their nodes."""
+    workloads, workload = _names(client, "workload"), begun.partition(".")[0]
+    if "." not in begun or workload not in workloads:
+        return workloads
+    rows = client.get(f"/v1/workloads/{quoted(workload)}", REPLICAS_ASK_S)["members"]
+    names = {f"{workload}.{row['node']}" if row["slot"] == workload else row["slot"] for row in rows}
+    return [name for name in names if re.fullmatch(r"[\w.-]+", name)]
+
+
+COMPLETES = "_SKEP_COMPLETE"

@@ -1,0 +1,69 @@
+"""The errors that a command prints, named after what went wrong with its request."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping
+from typing import Any
+
+from skep.model.errors import SkepError
+
+
+class Failure(Exception):  # noqa: N818 - a message for the user
+    """Printed to stderr as `skep: …`; exits 1 unless the command says otherwise."""
+
+    def show(self) -> None:
+        """Print the message without control characters."""
+        text = "".join(one if one.isprintable() or one == "\n" else " " for one in str(self))
+        sys.stderr.write(f"skep: {text}\n")
+
+
+class NoServer(Failure):
+    """No server could be reached. No change was sent."""
+
+
+class NoAccess(Failure):
+    """This user may not open the server's socket. A server may be running."""
+
+
+class ConnectionLost(Failure):
+    """The connection closed or timed out before the response was complete. The request may have taken effect."""
+
+
+class Stale(Failure):
+    """The response is from a time when a server last led, and the command needs current data."""
+
+
+class Refusal(Failure):
+    """The server returned an error. `status` is the HTTP status, `faults` the number of validation errors."""
+
+    def __init__(self, status: int, body: Mapping[str, Any]) -> None:
+        self.status, self.body, self.faults = status, body, len(body.get("faults") or ())
+        super().__init__(_text(body))
+
+
+def _text(body: Mapping[str, Any]) -> str:
+    faults = body.get("faults") or ()
+    text = str(body.get("error", "the server gave no reason"))
+    if len(faults) < 2:
+        return text
+    return f"{len(faults)} errors, nothing was changed:\n{text}"
+
+
+class ServerErrors:
+    """Context manager that turns a SkepError into a Failure. A class, because contextlib is slow to import."""
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, Exception) and (texts := texts_of(error)) is not None:
+            raise Failure("\n".join(texts)) from error
+
+
+def texts_of(error: BaseException) -> list[str] | None:
+    """The messages of a SkepError or a group of them, otherwise None."""
+    if isinstance(error, BaseExceptionGroup):
+        parts = [texts_of(one) for one in error.exceptions]
+        return None if None in parts else [text for part in parts for text in part or ()]
+    return [str(error)] if isinstance(error, SkepError) else None

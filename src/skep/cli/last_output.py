@@ -1,0 +1,51 @@
+"""The last output of a failed container, for `describe` and `--wait`."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+
+from skep.cli.api_requests import path_of
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.event_stream import EventStream
+from skep.cli.output import INDENT, cut, moment, plain, without_controls
+from skep.cli.values import parse_time_ns
+
+LAST_LINES = 10
+LAST_LINE_WIDTH = 500
+LAST_LINES_TIMEOUT_S = 3.0
+"""The output only adds to a report, so an unreachable node must not hold that report up."""
+
+
+def last_output(client: Client, workload: str, since_s: float = 0.0) -> list[str]:
+    """A paragraph with the last lines of the container that failed last. Empty if it has written none since that Unix
+    time, or on any error."""
+    path = f"{path_of('workload', workload)}/logs?failed=true&tail={LAST_LINES}&since={int(since_s)}"
+    try:
+        events = list(EventStream(client, path, LAST_LINES_TIMEOUT_S))
+    except Failure:
+        return []
+    lines = [line for kind, data in events if kind == "lines" for line in data]
+    if not lines:
+        return []
+    replica, node, id = (plain(lines[-1][field]) for field in ("replica", "node", "id"))
+    written = moment(parse_time_ns(lines[-1]["time"]) // 10**9)
+    return [
+        "",
+        f"Last output of the failed container of {replica} on {node} ({written}):",
+        *(INDENT + cut(without_controls(line["text"]).expandtabs(), LAST_LINE_WIDTH) for line in lines),
+        *([f"To see all of it, run `skep workload logs {workload}.{id}`."] if id else []),
+    ]
+
+
+def last_outputs(
+    client: Client, workloads: Sequence[str], since_s: Callable[[str], float] = lambda _: 0.0
+) -> Iterator[str]:
+    """The `last_output` of each workload. When the time is up, names the command for the remaining ones."""
+    deadline_s = time.monotonic() + LAST_LINES_TIMEOUT_S
+    for workload in workloads:
+        if time.monotonic() < deadline_s:
+            yield from last_output(client, workload, since_s(workload))
+        else:
+            yield f"For the output of {workload}, run `skep workload logs {workload}`."

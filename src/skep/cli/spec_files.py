@@ -1,0 +1,231 @@
+"""Reads the spec files and stack files of a command, and sends them to the server."""
+
+from __future__ import annotations
+
+import json
+
+# pathlib is slow to import.
+# ruff: noqa: PTH110, PTH112, PTH122, PTH123
+import os
+import re
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from skep.cli.api_requests import with_reason
+from skep.cli.changes import report_changes, report_plans
+from skep.cli.client import Client
+from skep.cli.command_table import STACK_FLAG, STACK_OPTIONS
+from skep.cli.errors import Failure, Refusal
+from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
+from skep.cli.stack_reader import StackRequestFile, load_stack
+from skep.model.user_text import decode
+
+File = dict[str, str]
+
+_SPEC_FIELD = re.compile(
+    r"""^(?:- +)?(?:Name|(?i:id|image|kind|properties)) *:|^[-\s\[]*{.*?\b(?:ID|[Ii]mage|Kind)["']? *:""", re.M | re.S
+)
+"""Matches groups and workloads, but neither stack files nor typical config files."""
+_NAME_FIELD = re.compile(r"""^name *: *["']?([^\s"'#]+)|^(?:{\s*| {2})"name" *: *"([^"]+)""", re.M)
+
+
+def with_stacks(names: Sequence[str], files: Sequence[File], flags: StackFlags, names_only: bool) -> list[File]:
+    """Replace the stack files among `files` with one file for each stack. `names` are the values of -f.
+
+    With `names_only`, the stacks have no contents, so that a deletion needs no variables or secret files.
+    """
+    stdin = next((file["text"].encode() for file in files if file["name"] == STDIN), None)
+    specs = [file for file in files if _is_spec(file["text"])]
+    others = [file for file in files if file not in specs]
+    if not any(is_stack_file(file["text"]) for file in others):
+        if flags != StackFlags():
+            raise Failure(f"{_first_flag(flags)} requires a stack file, but no file has a top-level `services`")
+        return list(files)
+    for name, paths in _by_stack(list(_sources(names, others, flags.stack)), flags.stack).items():
+        if names_only and "$" not in name:
+            specs.append({"name": _label(paths), "text": f'{STACK_START}"Name":{json.dumps(name)}}}'})
+        else:
+            specs.append(_request_file(paths, flags, stdin))
+    return specs
+
+
+def _is_spec(text: str) -> bool:
+    return not is_stack_file(text) and _SPEC_FIELD.search(text) is not None
+
+
+def _first_flag(flags: StackFlags) -> str:
+    name = next(name for name in StackFlags.__slots__ if getattr(flags, name) != getattr(StackFlags(), name))
+    return "--" + name.removesuffix("s").replace("_", "-")
+
+
+def _sources(names: Sequence[str], files: Sequence[File], stack: str | None) -> Iterator[tuple[str, str]]:
+    """Yield the path and text of each stack file. A directory is one stack, unless each of its files names its own."""
+    texts = {"-" if file["name"] == STDIN else file["name"]: file["text"] for file in files}
+    for name in dict.fromkeys(names):
+        inside = {
+            Path(path).name: text
+            for path, text in texts.items()
+            if path not in names and Path(path).parent == Path(name) and is_stack_file(text)
+        }
+        stacks = {_name_in(text) for text in inside.values()} - {None}
+        if name in texts:
+            yield name, texts[name]
+        elif stack is None and len(stacks) == len(inside):
+            yield from ((str(Path(name, file)), text) for file, text in inside.items())
+        elif inside:
+            yield name, next((inside[file] for file in DEFAULT_NAMES if file in inside), "")
+
+
+def _name_in(text: str) -> str | None:
+    """A file's top-level `name`, with its variables unexpanded."""
+    found = _NAME_FIELD.search(text.removeprefix("\ufeff"))
+    return (found[1] or found[2]) if found else None
+
+
+def _by_stack(sources: Sequence[tuple[str, str]], stack: str | None) -> dict[str, list[str]]:
+    """Group the paths by stack. Without --stack, a file that has no `name` extends the file before it."""
+    stacks: dict[str, list[str]] = {}
+    name = stack
+    for path, text in sources:
+        if stack is None:
+            name = _name_in(text) or name
+        if name is None:
+            raise Failure(f"the stack in {_label([path])} has no name: add --stack NAME, or `name: NAME` to the file")
+        stacks.setdefault(name, []).append(path)
+    return stacks
+
+
+def _label(paths: Sequence[str]) -> str:
+    return ", ".join(STDIN if path == "-" else path for path in paths)
+
+
+def _request_file(paths: Sequence[str], flags: StackFlags, stdin: bytes | None = None) -> File:
+    from skep.model.spec import StackSpec  # noqa: PLC0415 - slow to import
+    from skep.specs.stack import request_text  # noqa: PLC0415
+
+    stack = load_stack(
+        paths, flags.stack, env_files=flags.env_files, profiles=flags.profiles, compose=flags.compose, stdin=stdin
+    )
+    spec = StackSpec(
+        stack.name, stack.contents, flags.cluster, flags.prune, flags.rollback_on_failure, flags.resolve_image
+    )
+    return StackRequestFile(_label(paths), request_text(spec), stack)
+
+
+SUFFIXES = (".yaml", ".yml", ".json")
+STDIN = "standard input"
+"""The name of `-` in error messages."""
+
+
+STACK_START = '{"Kind":"stack",'
+"""The start of a stack's text in a request."""
+FILES_TIMEOUT_S = 120.0
+"""Before it responds, the server logs in to hosts, and compares a stack with the cluster and its registries."""
+_STACK_KEYS = ("services", "include")
+"""A quick test for stack files. `stack_files.is_stack_file` is the exact one."""
+
+
+def read_specs(names: Sequence[str], flags: Mapping[str, Any], names_only: bool = False) -> list[dict[str, str]]:
+    """Like `read_files`, but also converts stack files. `flags` are the command's options for stacks."""
+    files = read_files(names)
+    has_flags = any(flags.get(one.name, one.default) != one.default for one in (STACK_FLAG, *STACK_OPTIONS))
+    if not has_flags and not any(key in file["text"] for file in files for key in _STACK_KEYS):
+        return files
+    from skep.cli.spec_files import with_stacks  # noqa: PLC0415 - only stacks need it
+    from skep.cli.stack_files import StackFlags  # noqa: PLC0415 - only stacks need it
+
+    return with_stacks(names, files, StackFlags(**flags), names_only)
+
+
+def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
+    """Send an apply, plan or check request. A stack needs more room than other specs."""
+    if not any(file["text"].startswith(STACK_START) for file in body["files"]):
+        return client.post(path, body, FILES_TIMEOUT_S)
+    from skep.cli.stack_reader import warn_about_plans, with_lines  # noqa: PLC0415 - only stacks need it
+
+    try:
+        results = client.post(f"{path}?large=true", body, FILES_TIMEOUT_S)
+    except Refusal as refusal:
+        if not refusal.faults:
+            raise
+        raise with_lines(refusal, body["files"]) from refusal
+    if path != "/v1/check":
+        warn_about_plans(body["files"], results)
+    return results
+
+
+def read_files(names: Sequence[str]) -> list[dict[str, str]]:
+    """Read each file once, in the API's format. Folders are read in name order, without subfolders."""
+    named = list(dict.fromkeys(names))
+    missing = [name for name in named if name != "-" and not os.path.exists(name)]
+    if missing:
+        raise Failure(f"no such file or directory: {', '.join(missing)}")
+    return [_read(name) for name in dict.fromkeys(one for name in named for one in _expand(name))]
+
+
+def _expand(name: str) -> Iterator[str]:
+    if name == "-" or not os.path.isdir(name):
+        yield name
+        return
+    found = _specs(name)
+    if not found:
+        raise Failure(f"{name} contains no spec files ({', '.join('*' + suffix for suffix in SUFFIXES)})")
+    yield from found
+
+
+def _specs(folder: str) -> list[str]:
+    try:
+        with os.scandir(folder) as entries:
+            return sorted(one.path for one in entries if os.path.splitext(one.name)[1] in SUFFIXES and one.is_file())
+    except OSError as error:
+        raise Failure(f"can't read {error.filename or folder}: {error.strerror}") from error
+
+
+def _read(name: str) -> dict[str, str]:
+    called = STDIN if name == "-" else name
+    try:
+        return {"name": called, "text": decode(_bytes(name))}
+    except OSError as error:
+        raise Failure(f"can't read {called}: {error.strerror}") from error
+    except UnicodeDecodeError as error:
+        raise Failure(
+            f"{called} is not {error.encoding[:6].upper()} text: {error.reason} at byte {error.start}"
+        ) from error
+
+
+def _bytes(name: str) -> bytes:
+    if name == "-":
+        if sys.stdin is None:
+            raise Failure(f"can't read {STDIN}: it is closed")
+        return sys.stdin.buffer.read()
+    with open(name, "rb") as file:
+        return file.read()
+
+
+def store(
+    client: Client,
+    body: dict[str, Any],
+    pretend: bool,
+    adopt: bool,
+    if_generation: int | None,
+    why: str,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+    quiet: bool = False,
+) -> None:
+    """Apply the body's files. With `pretend`, only print the plan."""
+    if pretend:
+        _planned(client, {**body, "adopt": adopt}, form)
+        return
+    changes = post_files(client, "/v1/apply", with_reason({**body, "adopt": adopt}, why, if_generation))
+    report_changes(client, changes, wait, timeout_s, form, summed=True, quiet=quiet)
+
+
+def _planned(client: Client, body: dict[str, Any], form: str) -> list[dict[str, Any]]:
+    # A server of release 0.1.0 refuses `adopt` and `resolve` here, even when they are false.
+    plans: list[dict[str, Any]] = post_files(client, "/v1/plan", {k: v for k, v in body.items() if v is not False})
+    report_plans(plans, form)
+    return plans

@@ -1,0 +1,134 @@
+"""Reads stack files into requests, and prints their errors and warnings. Commands import it only for a stack."""
+
+from __future__ import annotations
+
+import errno
+import os
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from skep.cli.errors import Failure, Refusal
+from skep.cli.output import plain
+from skep.model.errors import Fault, InvalidError
+from skep.model.user_text import decode
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from skep.cli.tables import View
+    from skep.model.errors import Fault
+    from skep.specs.compose.reader import Stack
+from skep.cli.stack_files import DEFAULT_NAMES, is_stack_file
+
+_COMPOSE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+_OVERRIDDEN_NAMES = ("compose.yml", "compose.yaml", "docker-compose.yml", "docker-compose.yaml")
+"""Compose's two orders of preference."""
+
+
+def load_stack(
+    paths: Sequence[str],
+    name: str | None,
+    *,
+    env_files: Sequence[str] = (),
+    profiles: Sequence[str] = (),
+    compose: bool = False,
+    stdin: bytes | None = None,
+) -> Stack:
+    """Read a stack from files, directories or `-`. Pass `stdin` if it was already read.
+
+    Prints only the general warnings. The others depend on the plan and on the cluster's kind.
+    """
+    from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host  # noqa: PLC0415
+    from skep.specs.compose.reader import read_stack  # noqa: PLC0415
+
+    def read(path: str) -> bytes:
+        if path != STDIN:
+            with Path(path).open("rb") as file:
+                return file.read(FILE_BYTES_MAX + 1)
+        if sys.stdin is None:
+            raise OSError(errno.EBADF, "it is closed")
+        return sys.stdin.buffer.read(FILE_BYTES_MAX + 1) if stdin is None else stdin
+
+    try:
+        files = [file for path in paths for file in _stack_files(path, compose)]
+        host = Host(read, dict(os.environ), _working_directory(), os.path.exists)
+        stack = read_stack(files, name, host, env_files=env_files, profiles=profiles, compose=compose)
+    except OSError as error:
+        raise Failure(f"can't read {error.filename or 'the working directory'}: {error.strerror}") from error
+    except InvalidError as error:
+        heading = [f"{len(error.faults)} errors:"] if len(error.faults) > 1 else []
+        raise Failure("\n".join(heading + [plain(str(fault)) for fault in error.faults])) from error
+    for warning in filter(stack.is_general, stack.warnings):
+        _warn(str(warning))
+    return stack
+
+
+def _print_remaining(stack: Stack, warnings: Sequence[Fault]) -> None:
+    for warning in warnings:
+        if not stack.is_general(warning):
+            _warn(str(warning))
+
+
+class StackRequestFile(dict[str, str]):
+    """A file of a request, with the stack that it was made from."""
+
+    def __init__(self, name: str, text: str, stack: Stack) -> None:
+        super().__init__(name=name, text=text)
+        self.stack = stack
+
+
+def warn_about_plans(files: Sequence[dict[str, str]], results: Sequence[View]) -> None:
+    """Print the remaining warnings that matter to the stacks' changes."""
+    from skep.specs.compose.reader import ServiceChange  # noqa: PLC0415 - slow to import
+
+    plans = {one["key"]: one.get("stack") for one in results}
+    for file in files:
+        if isinstance(file, StackRequestFile) and (plan := plans.get(f"stack/{file.stack.name}")):
+            changes = (
+                ServiceChange(one["name"], one["change"], [field.get("fileKey", "") for field in one["fields"]])
+                for one in plan["services"]
+            )
+            _print_remaining(file.stack, file.stack.warnings_for(changes, plain_engine=plan["plainEngine"]))
+
+
+def with_lines(refusal: Refusal, files: Sequence[dict[str, str]]) -> Refusal:
+    """Add positions to the server's errors about stacks. The server never sees the stack files themselves."""
+    stacks = {file["name"]: file.stack for file in files if isinstance(file, StackRequestFile)}
+    faults = [Fault(one["message"], one["path"], one["file"], one["line"]) for one in refusal.body["faults"]]
+    located = [stacks[one.file].locate(one) if one.file in stacks else one for one in faults]
+    return Refusal(refusal.status, {**refusal.body, "error": "\n".join(plain(str(one)) for one in located)})
+
+
+def _warn(message: str) -> None:
+    sys.stderr.write(f"skep: warning: {plain(message)}\n")
+
+
+def _working_directory() -> str:
+    """Prefer $PWD, as Docker does. Resolving its symbolic links would change the sources of bind mounts."""
+    logical = Path(os.environ.get("PWD", ""))
+    return str(logical if logical.is_absolute() and os.path.realpath(logical) == str(Path.cwd()) else Path.cwd())
+
+
+def _stack_files(path: str, compose: bool) -> list[str]:
+    """A directory stands for its stack file. Compose looks for its own names, and merges their override file."""
+    if not path:
+        raise Failure("the name of a stack file is empty")
+    if path == "-" or not Path(path).is_dir():
+        return [path]
+    files = {
+        file.name: file for file in sorted(Path(path).iterdir()) if file.suffix in (".yaml", ".yml") and file.is_file()
+    }
+    if compose and (found := next((name for name in _COMPOSE_NAMES if name in files), None)):
+        overrides = (name.replace(".", ".override.") for name in _OVERRIDDEN_NAMES)
+        return [str(files[name]) for name in (found, *[name for name in overrides if name in files][:1])]
+    main = next((files[name] for name in DEFAULT_NAMES if name in files), None)
+    candidates = [file for file in files.values() if is_stack_file(decode(file.read_bytes(), "replace"))]
+    if main is None and not candidates:
+        raise Failure(f"{path} contains no stack file such as stack.yml or compose.yaml")
+    if main is None and len(candidates) > 1:
+        raise Failure(f"{path} contains several stack files; name the ones to use: {', '.join(map(str, candidates))}")
+    main = main or candidates[0]
+    if others := [name for name in files if name != main.name and name.replace(".override", "") in DEFAULT_NAMES]:
+        _warn(f"using {main}; to merge {', '.join(others)} as well, name each file")
+    return [str(main)]

@@ -1,0 +1,84 @@
+"""Parses the values of options: durations, times and counts."""
+
+from __future__ import annotations
+
+import re
+from datetime import datetime
+
+from skep.model.durations import GO_UNITS_S, is_decimal, parse_duration
+
+
+def seconds(text: str) -> float | None:
+    """Parse a duration, or return None. Unlike specs, flags also accept days and a plain number of seconds."""
+    return float(text) if is_decimal(text) else parse_duration(text, GO_UNITS_S | {"d": 86400.0})
+
+
+def _is_number(text: str) -> bool:
+    return text.isascii() and text.isdigit()
+
+
+def duration(text: str) -> float:
+    """Parse a duration into seconds, or raise ValueError."""
+    found_s = seconds(text)
+    if found_s is None:
+        raise ValueError(f"{text!r} is not a duration such as 90s, 5m or 1h30m")
+    return found_s
+
+
+def since(text: str) -> tuple[int, float]:
+    """Parse an event number or a duration into (number, seconds). The unused part is 0."""
+    if _is_number(text):
+        return int(text), 0.0
+    ago_s = seconds(text)
+    if ago_s is None:
+        raise ValueError(f"{text!r} is neither an event number nor a duration such as 10m")
+    return 0, ago_s
+
+
+def log_start(text: str) -> tuple[int, float | None]:
+    """Parse a time or a duration into (Unix nanoseconds, seconds ago). As in Docker, a plain number is a Unix time."""
+
+    try:
+        return (0, duration(text)) if text[-1:].islower() else (parse_time_ns(text), None)
+    except ValueError:
+        raise ValueError(f"{text!r} is neither a duration such as 10m nor a time such as 2026-01-02T15:04:05") from None
+
+
+DAYS_MAX = 36_500
+"""A hundred years. More is probably a typo."""
+
+
+def count(text: str) -> int:
+    """Parse a non-negative integer, or raise ValueError."""
+    if not _is_number(text):
+        raise ValueError(f"{text!r} must be a whole number, 0 or greater")
+    return int(text)
+
+
+def tail(text: str) -> int | None:
+    """Parse a number of lines, or raise ValueError. None stands for all lines."""
+    return None if text in {"all", "-1"} else count(text)
+
+
+def days(text: str) -> int:
+    """Parse a certificate's validity in days, or raise ValueError."""
+    if not (_is_number(text) and 1 <= int(text) <= DAYS_MAX):
+        raise ValueError(f"{text!r} must be from 1 to {DAYS_MAX} days")
+    return int(text)
+
+
+def split_commas(values: tuple[str, ...]) -> list[str]:
+    """Split the values of an option that also accepts lists, as in `-c base.yml,production.yml`."""
+    return [part for value in values for part in value.split(",")]
+
+
+def parse_time_ns(text: str) -> int:
+    """Parse a Unix time, or a date with an optional time and zone. The default zone is local. Raises ValueError."""
+    if unix := re.fullmatch(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?", text):
+        seconds, fraction = int(unix[1]), unix[2]
+    elif date := re.fullmatch(r"(\d{4}-\d\d-\d\d)(?:[T ]([\d:]+)(?:\.(\d{1,9}))?)?(Z|[+-]\d\d:\d\d)?", text):
+        day, clock, fraction, zone = date.groups("")
+        seconds = int(datetime.fromisoformat(f"{day}T{clock or '00'}{zone}").timestamp())
+    else:
+        raise ValueError(text)
+    return seconds * 10**9 + int((fraction or "").ljust(9, "0"))
