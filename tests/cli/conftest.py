@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import parser
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import DEADLINE_S, Running, running
 from tests.cli.shell import Shell
@@ -16,7 +15,7 @@ def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterat
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("NO_COLOR", "")  # set, so that it is as before afterwards, whatever --no-color makes of it
     monkeypatch.setenv("INFRAKIT_PLUGINS_DIR", str(tmp_path / "no-plugins"))
-    monkeypatch.setattr(parser, "ASK_S", DEADLINE_S)  # a busy host must not empty a completion
+    monkeypatch.setattr("skep.cli.completion.ASK_S", DEADLINE_S)  # a busy host must not empty a completion
     monkeypatch.setattr("skep.cli.client.NOTICE_S", DEADLINE_S)  # nor add a line to stderr
     monkeypatch.setenv("TZ", "UTC")
     time.tzset()

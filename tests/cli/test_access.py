@@ -14,7 +14,7 @@ import pytest
 from skep.cli import server_list  # noqa: F401 - the other user may be unable to read the source
 from skep.cli.commands import status  # noqa: F401 - the other user may be unable to read the source
 from skep.cli.find_server import socket_path
-from skep.system import discovery
+from skep.system import server_socket
 from tests.cli.shell import Result, run_skep
 from tests.other_user import as_somebody_else
 
@@ -30,7 +30,7 @@ def system(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         listener.bind(str(folder / "skep.sock"))
         for path, mode in ((folder.parent, 0o755), (folder, 0o755), (folder / "skep.sock", 0)):
             path.chmod(mode)
-        monkeypatch.setattr(discovery, "SYSTEM_STATE_DIR", str(folder))
+        monkeypatch.setattr(server_socket, "SYSTEM_STATE_DIR", str(folder))
         monkeypatch.setenv("XDG_STATE_HOME", name)
         yield folder
 
@@ -84,7 +84,7 @@ def test_sudo_does_not_hide_the_users_own_server(system: Path, monkeypatch: pyte
     (own / "skep.sock").touch()
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(os.path, "expanduser", lambda path: path.replace("~ann", str(system)))
-    fault = discovery.socket_fault(f"{system}/skep.sock", FileNotFoundError(), {"SUDO_USER": "ann"})
+    fault = server_socket.socket_fault(f"{system}/skep.sock", FileNotFoundError(), {"SUDO_USER": "ann"})
     assert f"another one in {own}:" in fault
 
 

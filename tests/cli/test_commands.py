@@ -8,7 +8,8 @@ import pytest
 from ruamel.yaml import YAML
 
 from skep import __version__
-from skep.cli.command_table import COMMANDS, Command
+from skep.cli.command_table import COMMANDS
+from skep.cli.parameters import Command
 from skep.model.errors import NotReadyError, RefusedError
 from skep.model.overview import Attention, ProblemView
 from skep.model.spec import Key

@@ -6,7 +6,7 @@ import pytest
 
 from skep.cli import stack_tables, tables
 from skep.cli.command_table import COMMANDS
-from skep.cli.commands import certs, leader, nodes, plugins, status, volumes
+from skep.cli.commands import certs, clusters, leader, nodes, plugins
 from skep.cli.output import Table
 from skep.cli.tables import PROBLEM_STATES
 from skep.model.plan import NoteKind
@@ -33,9 +33,9 @@ def test_the_columns_of_keys_are_listed(columns: tuple[tuple[str, object], ...])
         tables.nodes([]),
         stack_tables.services([]),
         nodes.effects_table([]),
-        volumes.table([]),
-        status.clusters([], []),
-        status.engines({"engines": []}),
+        tables.volumes([]),
+        clusters.clusters([], []),
+        tables.engines({"engines": []}),
         plugins.plugins([]),
         certs.certificates([]),
         leader.table([]),

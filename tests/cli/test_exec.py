@@ -7,7 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli import command_table, parser
+from skep.cli import parser
+from skep.cli.completion import offered
 from skep.model.errors import NotFoundError
 from skep.model.exec import ExecRequest
 from skep.model.spec import Key
@@ -37,9 +38,8 @@ def run(server: Running, *words: str, data: bytes = b"") -> tuple[int, bytes, by
     ],
 )
 def test_options_end_where_the_command_starts(line: str, command: str, user: str, tty: bool) -> None:
-    row, values = parser.read(["exec", *line.split()])
+    _, values = parser.read(["exec", *line.split()])
     assert (values["name"], " ".join(values["command"]), values["user"], values["tty"]) == ("web", command, user, tty)
-    assert command_table.read(["exec", *line.split()]) in (None, (row, values))
 
 
 def test_pipes_carry_more_than_all_buffers_hold(server: Running, front: FrontDouble) -> None:
@@ -68,8 +68,8 @@ def test_replica_names_are_completed(server: Running, front: FrontDouble) -> Non
     rows = (MemberView("a", "web.3"), MemberView("b", "web", node="node-1"), MemberView("c", "web", node="a b"))
     front.shown[Key.parse(WORKLOAD.key)] = replace(WORKLOAD, members=rows)
     options = {"socket": str(server.path)}
-    eventually(lambda: parser.offered("replica", "w", options), ["web"])
-    eventually(lambda: parser.offered("replica", "web.", options), ["web.3", "web.node-1"])
+    eventually(lambda: offered("replica", "w", options), ["web"])
+    eventually(lambda: offered("replica", "web.", options), ["web.3", "web.node-1"])
 
 
 def test_the_keyboard_is_left_alone_without_a_terminal(server: Running, front: FrontDouble) -> None:

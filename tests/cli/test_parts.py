@@ -5,8 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.client import state_dir
-from skep.cli.errors import Failure, ServerErrors
+from skep.cli.errors import Failure, texts_of
 from skep.cli.find_server import socket_path
 from skep.cli.output import Table, age, localised, moment
 from skep.cli.tables import ADVICE, PROBLEM_STATES, READY, REASON_STATES, REPLICAS
@@ -15,6 +14,7 @@ from skep.controller.control_plane import UNOBSERVED
 from skep.model.errors import RefusedError, UnavailableError
 from skep.planner.explain.messages import UNCOUNTED, UNREADABLE, UNSEEN
 from skep.settings import load
+from skep.system.folders import state_dir
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_a_cell_holds_one_line_without_control_characters() -> None:
     ],
 )
 def test_the_state_directory_is_found(environ: dict[str, str], uid: int, wanted: str) -> None:
-    assert state_dir(environ, uid) == wanted
+    assert state_dir(environ, uid) == Path(wanted)
 
 
 def test_a_socket_that_is_named_wins() -> None:
@@ -148,15 +148,13 @@ def test_advice_is_for_states_that_there_are() -> None:
 
 
 def test_what_the_server_raises_on_purpose_is_told_also_out_of_a_group() -> None:
-    with pytest.raises(Failure, match=r"^one\ntwo$"), ServerErrors():
-        raise ExceptionGroup("several", [RefusedError("one"), ExceptionGroup("", [UnavailableError("two")])])
+    group = ExceptionGroup("several", [RefusedError("one"), ExceptionGroup("", [UnavailableError("two")])])
+    assert texts_of(group) == ["one", "two"]
 
 
 def test_a_bug_stays_a_bug() -> None:
-    with pytest.raises(ZeroDivisionError), ServerErrors():
-        raise ZeroDivisionError
-    with pytest.raises(ExceptionGroup), ServerErrors():
-        raise ExceptionGroup("several", [RefusedError("one"), ZeroDivisionError()])
+    assert texts_of(ZeroDivisionError()) is None
+    assert texts_of(ExceptionGroup("several", [RefusedError("one"), ZeroDivisionError()])) is None
 
 
 @pytest.mark.parametrize(("message", "count"), [(UNOBSERVED, "?"), (UNCOUNTED, "?"), (UNREADABLE, "?"), (UNSEEN, "0")])

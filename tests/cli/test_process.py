@@ -16,10 +16,10 @@ from pathlib import Path
 import pytest
 from ruamel.yaml import YAML
 
-from skep.cli.client import state_dir
 from skep.model.state import Event
 from skep.settings import SETTINGS, load
-from skep.system.discovery import SOCKET_NAME
+from skep.system.folders import state_dir
+from skep.system.server_socket import SOCKET_NAME
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import Running
 from tests.cli.shell import PROGRAM, Shell
@@ -306,5 +306,5 @@ def test_client_and_server_look_in_the_same_place(tmp_path: Path) -> None:
     for environ in ({}, {"XDG_STATE_HOME": "/x"}, {"HOME": "/home/a"}, {"SKEP_STATE_DIR": "/s"}):
         for uid in (0, 1000):
             settings = load({}, environ, uid=uid)
-            assert state_dir(environ, uid) == str(settings.state_dir)
+            assert state_dir(environ, uid) == settings.state_dir
             assert settings.state_dir / SOCKET_NAME == settings.socket

@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from skep.cli import command_table, parser, stack_files, stack_tables, tables, wait
+from skep.cli import parser, stack_tables, tables, wait
+from skep.cli.commands.stack_deploy import render
 from skep.controller.kinds.stack import STACK_REMOVED
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, StackSpec
@@ -111,7 +112,7 @@ def _services(spec: object) -> str:
     ],
 )
 def test_dockers_spellings_work(docker: str, plain: str) -> None:
-    assert parser.read(["stack", *docker.split()]) == command_table.read(["stack", *plain.split()])
+    assert parser.read(["stack", *docker.split()]) == parser.read(["stack", *plain.split()])
 
 
 @pytest.mark.parametrize("command", ["stack deploy -c stack.yml shop", "apply -f stack.yml --stack shop"])
@@ -306,7 +307,7 @@ def test_dotenv_is_mentioned_at_adoption_only(shell: Shell, front: StackFront, c
 
 def test_render_prints_the_warnings_about_swarms(front: StackFront, capsys: pytest.CaptureFixture[str]) -> None:
     Path("stack.yml").write_text("services: {web: {image: web, privileged: true}}")
-    stack_files.render(("stack.yml",), "shop", (), (), False, "json")
+    render(("stack.yml",), "shop", (), (), False, "json")
     assert capsys.readouterr().err.count("ignored on a Swarm") == 1
 
 

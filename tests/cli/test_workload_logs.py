@@ -221,7 +221,7 @@ def test_a_wait_shows_no_output_of_an_earlier_release(
 def test_describe_does_not_wait_for_a_hanging_node(
     shell: Shell, first: LoggingContainer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(workload_logs, "LAST_LINES_TIMEOUT_S", 0.1)
+    monkeypatch.setattr("skep.cli.last_output.LAST_LINES_TIMEOUT_S", 0.1)
     first.exit(failed=True)
     first.hangs = True
     result = shell.skep("workload", "describe", "web")
@@ -230,7 +230,7 @@ def test_describe_does_not_wait_for_a_hanging_node(
 
 @pytest.fixture(autouse=True)
 def slow_host(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(workload_logs, "LAST_LINES_TIMEOUT_S", 60)
+    monkeypatch.setattr("skep.cli.last_output.LAST_LINES_TIMEOUT_S", 60)
 
 
 def test_a_workload_without_started_containers_is_reported(shell: Shell, front: FrontDouble) -> None:

@@ -1,1 +1,1 @@
-"""The `skep` command line. Server code is imported only inside the commands that need it."""
+"""The `skep` command line. Server code is imported only inside the commands that run it."""

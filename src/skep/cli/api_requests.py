@@ -1,10 +1,6 @@
 """Builds the paths, bodies and headers of requests to the API."""
 
-from __future__ import annotations
-
 import json
-
-# pathlib is slow to import.
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote

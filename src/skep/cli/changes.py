@@ -1,13 +1,12 @@
 """Prints the changes and the plans that the server reports."""
 
-from __future__ import annotations
-
-# pathlib is slow to import.
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from skep.cli.client import Client
 from skep.cli.output import INDENT, Table, emit, flush, plain, show
+from skep.cli.stack_tables import name_lines, plan_lines
+from skep.cli.wait import goals, wait_for
 
 Change = Mapping[str, Any]
 
@@ -44,8 +43,6 @@ def report_changes(
     """Print the stored changes, then wait if requested. `count` marks a pure scaling. `summed` adds the totals."""
     emit(changes, form, lambda: _with_details(show(change_table(changes), nothing), changes, summed))
     if wait:
-        from skep.cli.wait import goals, wait_for  # noqa: PLC0415 - only --wait needs it
-
         flush()  # in a CI log, the changes must come before the progress
         wait_for(client, goals(changes, count), timeout_s, quiet)
 
@@ -80,12 +77,8 @@ def _needs_total(found: Sequence[Change]) -> bool:
 def details(one: Change) -> list[str]:
     """The changed fields, then their effects on members. An older server may send neither."""
     if one.get("rotated"):
-        from skep.cli.stack_tables import name_lines  # noqa: PLC0415 - only stacks need it
-
         return name_lines(one["key"].partition("/")[2], one["rotated"])
     if one.get("stack"):
-        from skep.cli.stack_tables import plan_lines  # noqa: PLC0415 - only stacks need it
-
         return plan_lines(one["stack"])
     effects = [_effect(**effect) for effect in one.get("effects", ())] if one["change"] != "unchanged" else []
     return [f"{INDENT}{plain(text)}" for text in (*one.get("changed", ()), *effects)]

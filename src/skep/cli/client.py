@@ -1,6 +1,4 @@
-"""Finds the server, and calls the API on its unix socket."""
-
-from __future__ import annotations
+"""Calls the API on the server's unix socket. The clients for TLS, ssh and several servers extend it."""
 
 import json
 import os
@@ -15,7 +13,7 @@ from skep.cli.api_requests import api_request
 from skep.cli.errors import ConnectionLost, Failure, NoAccess, NoServer, Refusal, Stale
 from skep.cli.output import age
 from skep.model.durations import is_decimal
-from skep.system import discovery
+from skep.system import server_socket
 from skep.system.blocking_http import Request, Response, ResponseError, exchange
 
 TIMEOUT_S = 30.0
@@ -83,7 +81,7 @@ class Client:
     def delete(self, path: str) -> Any:
         return self._call("DELETE", path, None, TIMEOUT_S)
 
-    def each(self) -> list[Client]:
+    def each(self) -> list["Client"]:
         """A separate client for each server."""
         return [self]
 
@@ -187,7 +185,7 @@ class Client:
             raise self.failure(error, timeout_s) from error
         except OSError as error:
             raise (NoAccess if isinstance(error, PermissionError) else NoServer)(
-                discovery.socket_fault(str(self.path), error, os.environ)
+                server_socket.socket_fault(str(self.path), error, os.environ)
                 or f"cannot reach the server at {self.path} ({error.strerror or error}): "
                 "start it with `skep serve`, or set its socket with --socket or SKEP_SOCKET"
             ) from error
@@ -206,7 +204,7 @@ class Client:
     def explained(self, error: Exception) -> Exception:
         """An error of a new connection, in words for the user."""
         if self.is_local and isinstance(error, PermissionError):
-            return UnusableError(discovery.socket_fault(str(self.path), error, os.environ))
+            return UnusableError(server_socket.socket_fault(str(self.path), error, os.environ))
         return error
 
     def receiver(self, connection: socket, timeout_s: float) -> Callable[[int], bytes]:
@@ -222,11 +220,3 @@ class Client:
         if status >= 400:
             raise Refusal(status, answer if isinstance(answer, dict) else {})
         return answer
-
-
-def state_dir(environ: Mapping[str, str], uid: int) -> str:
-    """`$SKEP_STATE_DIR`, else /var/lib/skep for root, else `$XDG_STATE_HOME/skep`."""
-    try:
-        return discovery.state_dir(environ, uid)
-    except discovery.DiscoveryError as error:
-        raise Failure(str(error)) from error

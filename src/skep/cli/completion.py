@@ -1,7 +1,5 @@
 """The names that a shell offers: of objects, replicas, nodes, volumes and clusters."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import closing

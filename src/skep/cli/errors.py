@@ -1,7 +1,5 @@
 """The errors that a command prints, named after what went wrong with its request."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from typing import Any
@@ -9,7 +7,7 @@ from typing import Any
 from skep.model.errors import SkepError
 
 
-class Failure(Exception):  # noqa: N818 - a message for the user
+class Failure(SkepError):  # noqa: N818 - a message for the user
     """Printed to stderr as `skep: …`; exits 1 unless the command says otherwise."""
 
     def show(self) -> None:
@@ -48,17 +46,6 @@ def _text(body: Mapping[str, Any]) -> str:
     if len(faults) < 2:
         return text
     return f"{len(faults)} errors, nothing was changed:\n{text}"
-
-
-class ServerErrors:
-    """Context manager that turns a SkepError into a Failure. A class, because contextlib is slow to import."""
-
-    def __enter__(self) -> None:
-        pass
-
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        if isinstance(error, Exception) and (texts := texts_of(error)) is not None:
-            raise Failure("\n".join(texts)) from error
 
 
 def texts_of(error: BaseException) -> list[str] | None:

@@ -1,7 +1,5 @@
 """Follows skep's events with long polls, across restarts and changes of leader."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Iterator

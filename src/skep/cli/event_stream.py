@@ -1,7 +1,5 @@
 """Reads a stream of server-sent events from the API."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Iterator
 from socket import SHUT_RDWR, socket

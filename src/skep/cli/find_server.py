@@ -1,7 +1,5 @@
 """Chooses the client for a command's options: a socket on this host, TLS, ssh, or several servers."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import Any
@@ -9,7 +7,10 @@ from typing import Any
 from skep.cli.client import Client
 from skep.cli.errors import Failure
 from skep.cli.server_list import ServerList
-from skep.system import discovery
+from skep.cli.ssh_client import SshClient
+from skep.cli.tls_client import TlsClient
+from skep.system import server_socket
+from skep.system.folders import expanded
 
 FORMS = "ssh://USER@HOST, https://HOST:PORT or unix://PATH"
 
@@ -25,17 +26,13 @@ def named_servers(text: str, cert_path: str) -> Client:
 
 def _server(name: str, cert_path: str) -> Client:
     if name.startswith("https://"):
-        from skep.cli.tls_client import TlsClient  # noqa: PLC0415 - ssl is slow to import
-
         return TlsClient(name, cert_path)
     if name.startswith("ssh://"):
-        from skep.cli.ssh_client import SshClient  # noqa: PLC0415 - subprocess is slow to import
-
         return SshClient(name)
     path = name.removeprefix("unix://")
     if "://" in path or not path or (path == name and "/" not in path):
         raise Failure(f"{name!r} is not a server's address: use {FORMS} in --server")
-    return Client(os.path.expanduser(path))  # noqa: PTH111 - pathlib is slow to import
+    return Client(expanded(path))
 
 
 def find_client(options: Mapping[str, Any], environ: Mapping[str, str] = os.environ) -> Client:
@@ -47,14 +44,12 @@ def find_client(options: Mapping[str, Any], environ: Mapping[str, str] = os.envi
         servers = environ.get("SKEP_SERVER") or None
     if servers is None:
         return Client(socket_path(socket, folder, environ))
-    from skep.cli.find_server import named_servers  # noqa: PLC0415 - slow to import
-
     return named_servers(servers, options.get("cert_path") or environ.get("SKEP_CERT_PATH", ""))
 
 
 def socket_path(socket: str | None, folder: str | None, environ: Mapping[str, str] = os.environ) -> str:
     """The socket on this host. Raises Failure if skep.toml is invalid or unreadable."""
     try:
-        return discovery.find_socket(socket, folder, environ)
-    except discovery.DiscoveryError as error:
+        return server_socket.find_socket(socket, folder, environ)
+    except server_socket.SettingsError as error:
         raise Failure(f"{error}; name the socket with --socket or SKEP_SOCKET") from error

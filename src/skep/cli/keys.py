@@ -1,7 +1,5 @@
 """Finds the object that a name or a key stands for."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """The last output of a failed container, for `describe` and `--wait`."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 

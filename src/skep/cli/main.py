@@ -1,20 +1,21 @@
 """Entry point of `skep`: parses the arguments, runs the command and sets the exit code."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from typing import Any
 
 import click
 
-from skep.cli import command_table
-from skep.cli.command_table import Command
+from skep.cli import parser
+from skep.cli.command_table import CONNECTION
 from skep.cli.completion import COMPLETES
-from skep.cli.errors import Failure
+from skep.cli.errors import Failure, texts_of
+from skep.cli.find_server import find_client
 from skep.cli.output import drop_output, flush, printing
+from skep.cli.parameters import Command
 
 INTERRUPTED = 130
 BROKEN_PIPE = 141
@@ -22,7 +23,7 @@ BROKEN_PIPE = 141
 INTERNAL = 70
 
 RUN_THERE = "For another host, log in and run it there."
-STARTS_A_SERVER = (("serve",), ("systemd-unit",))
+STARTS_A_SERVER = ("serve", "systemd-unit")
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -43,8 +44,7 @@ def _replace_closed_streams() -> None:
 
 def _run(arguments: list[str]) -> int:
     try:
-        found = None if COMPLETES in os.environ else command_table.read(arguments)
-        return _run_with_click(arguments) if found is None else run(*found)
+        return _parse_and_run(arguments)
     except KeyboardInterrupt:
         return INTERRUPTED
     except BrokenPipeError:
@@ -57,10 +57,7 @@ def _run(arguments: list[str]) -> int:
         return INTERNAL
 
 
-def _run_with_click(arguments: list[str]) -> int:
-    """Use Click for help, completion, rare spellings and usage errors."""
-    from skep.cli import parser  # noqa: PLC0415
-
+def _parse_and_run(arguments: list[str]) -> int:
     try:
         if COMPLETES in os.environ:
             printing(lambda: parser.complete(arguments))
@@ -90,8 +87,10 @@ def run(command: Command, values: dict[str, Any]) -> int:
 def _code(command: Command, act: Callable[[], int | None]) -> int:
     try:
         return act() or 0
-    except Failure as error:
-        error.show()
+    except Exception as error:
+        if (texts := texts_of(error)) is None:
+            raise
+        Failure("\n".join(texts)).show()
         return command.failure_code or 1
 
 
@@ -99,24 +98,19 @@ def _call(command: Command, values: dict[str, Any]) -> int | None:
     if not command.client:
         _refuse_another_host(command, values)
         return command.load()(**command.fixed, **values)
-    from skep.cli.find_server import find_client  # noqa: PLC0415 - only clients of the server need it
-
-    options = {one.name: values.pop(one.name) for one in command_table.CONNECTION}
+    options = {one.name: values.pop(one.name) for one in CONNECTION}
     if options["no_color"]:
         os.environ["NO_COLOR"] = "1"  # rich reads this variable too
-    client = find_client(options)
-    try:
+    with closing(find_client(options)) as client:
         return command.load()(client, **command.fixed, **values)
-    finally:
-        client.close()
 
 
 def _refuse_another_host(command: Command, values: dict[str, Any]) -> None:
     """A user whose other commands go through ssh would take this host's state for the server's."""
-    uses_state = command.settings and command.path not in STARTS_A_SERVER
+    uses_state = command.settings and command.name not in STARTS_A_SERVER
     if uses_state and "ssh://" in os.environ.get("SKEP_SERVER", "") and not values.get("state_dir"):
         raise Failure(
-            f"`skep {' '.join(command.path)}` works only on this host, but SKEP_SERVER names a server behind ssh. "
+            f"`skep {command.name}` works only on this host, but SKEP_SERVER names a server behind ssh. "
             f"{RUN_THERE} For this host, pass --state-dir or unset SKEP_SERVER."
         )
 

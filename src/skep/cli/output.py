@@ -1,6 +1,4 @@
-"""Prints errors, tables, JSON and YAML."""
-
-from __future__ import annotations
+"""Prints tables, JSON and YAML."""
 
 import json
 import os
@@ -8,6 +6,7 @@ import re
 import sys
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from datetime import datetime
 from shutil import get_terminal_size
 from typing import Any, TypeVar
@@ -66,13 +65,12 @@ INDENT = "  "
 """Indentation of the details below a table row."""
 
 
+@dataclass(frozen=True, slots=True)
 class Table:
     """Rows under stable column names. On a terminal, prose columns are truncated to fit."""
 
-    __slots__ = ("columns", "rows")
-
-    def __init__(self, columns: tuple[str, ...], rows: tuple[tuple[str, ...], ...]) -> None:
-        self.columns, self.rows = columns, rows
+    columns: tuple[str, ...]
+    rows: tuple[tuple[str, ...], ...]
 
     def lines(self, width: int | None = None, colour: bool = False) -> list[str]:
         texts = [self.columns, *(tuple(plain(cell) or "-" for cell in row) for row in self.rows)]

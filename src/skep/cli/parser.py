@@ -1,14 +1,12 @@
-"""The full parser, built with Click from the command table: help, usage errors and shell completion."""
-
-from __future__ import annotations
+"""Reads a command line with Click, by the command table: help, usage errors and shell completion."""
 
 from typing import Any, NoReturn
 
 import click
 
 import skep
-from skep.cli.command_table import ALIASES, COMMANDS, SECTIONS, Command, Parameter
-from skep.cli.completion import offered
+from skep.cli.command_table import ALIASES, COMMANDS, CONNECTION, SECTIONS
+from skep.cli.parameters import Command
 
 HELP_WORDS = {
     "group": {"name": "workers", "members": "machines", "kept": " Your own hosts are never destroyed."},
@@ -63,63 +61,6 @@ def complete(arguments: list[str]) -> NoReturn:
     raise AssertionError("Click ends the process itself")
 
 
-class _Type(click.ParamType[Any]):
-    """Adapts a parameter's converter to Click."""
-
-    def __init__(self, parameter: Parameter) -> None:
-        self.name = parameter.metavar or "text"
-        self._convert = parameter.convert
-
-    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        if not isinstance(value, str):
-            return value
-        try:
-            return self._convert(value)
-        except ValueError as error:
-            self.fail(str(error), param, ctx)
-
-
-def _parameter(one: Parameter) -> click.Parameter:
-    if one.switch:
-        return click.Option([*one.flags, one.name], is_flag=True, help=one.help)
-    # Click treats default=None as a value, so required parameters get no default.
-    default: dict[str, Any] = {} if one.required or one.many else {"default": one.default}
-    kind: click.ParamType[Any] = click.Choice(one.choices) if one.choices else _Type(one)
-    if not one.flags:
-        return click.Argument(
-            [one.name],
-            type=kind,
-            metavar=one.metavar,
-            nargs=-1 if one.many else 1,
-            required=one.required and not one.unless,
-            shell_complete=_offer(one),
-            **default,
-        )
-    return click.Option(
-        [*one.flags, one.name],
-        type=kind,
-        metavar=one.metavar,
-        multiple=one.many,
-        required=one.required,
-        show_default=bool(one.choices),
-        help=one.help,
-        shell_complete=_offer(one),
-        **default,
-    )
-
-
-def _offer(one: Parameter) -> Any:
-    if not one.completes:
-        return None
-    if one.completes == "file":
-        return click.Path().shell_complete
-
-    def names(context: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
-        return offered(one.completes, begun, context.params)
-
-    return names
-
-
 def _help(row: Command) -> str:
     """The function's docstring. Placeholders are filled in for the commands that several kinds share."""
     text = row.load().__doc__ or ""
@@ -142,34 +83,71 @@ class TableCommand(click.Command):
         self.row = row
         super().__init__(
             row.path[-1],
-            params=[_parameter(one) for one in row.parameters],
+            params=[*row.parameters, *(CONNECTION if row.client else ())],
             callback=lambda **values: (row, {**values, **self._passed}),
             help=_help(row),
         )
         self._passed: dict[str, Any] = {}
+        self._options = {flag: one for one in self.params if isinstance(one, click.Option) for flag in one.opts}
 
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
         if not self.row.settings:
             return super().get_params(ctx)
-        from skep.cli.settings_flags import flags  # noqa: PLC0415 - slow to import
+        from skep.cli.settings_flags import flags  # noqa: PLC0415 - the server's settings
 
         return [*flags(), *super().get_params(ctx)]
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Split off the words after `--`, which Click would treat as positional arguments."""
-        args, self._passed = self.row.split(args)
+        args, self._passed = self._split(args)
         try:
-            rest = super().parse_args(ctx, args)
+            return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
             if self.row.path == ("logs",) and error.option_name in CONTAINER_LOG_OPTIONS:
                 ctx.fail(f"{error.message} For the output of containers, run `skep workload logs NAME`.")
             if self.row.path[0] == "stack" and (hint := _stack_option_hint(self.row.path[1], error.option_name)):
                 ctx.fail(f"{error.message} {hint}")
             raise
-        for one, parameter in zip(self.row.parameters, self.params, strict=True):
-            if one.unless and not (ctx.resilient_parsing or ctx.params[one.name] or ctx.params[one.unless]):
-                raise click.MissingParameter(ctx=ctx, param=parameter)
-        return rest
+
+    def _split(self, words: list[str]) -> tuple[list[str], dict[str, Any]]:
+        """Separate this command's own words from those that it passes on, which are returned under their keyword."""
+        if self.row.path[0] == "stack":
+            return self._without_docker_spellings(words), {}
+        if not self.row.passes_on:
+            return words, {}
+        has_argument, rest = False, enumerate(words)
+        for at, word in rest:
+            if word == "--":
+                return words[:at], {self.row.passes_on: tuple(words[at + 1 :])}
+            if self._awaits_value(word):
+                next(rest, None)
+            elif word[:1] != "-" and self.row.runs_command:
+                if has_argument:
+                    return words[:at], {self.row.passes_on: tuple(words[at:])}
+                has_argument = True
+        return words, {self.row.passes_on: ()}
+
+    def _without_docker_spellings(self, words: list[str]) -> list[str]:
+        """Rewrite `-c=FILE` and `--switch=BOOLEAN`, which docker accepts. `--detach=false` becomes `--wait`."""
+        rewritten: list[str] = []
+        for word in words:
+            flag, equals, value = word.partition("=")
+            option = self._options.get(flag)
+            if not equals or option is None or (rewritten and self._awaits_value(rewritten[-1])):
+                rewritten.append(word)
+            elif not option.is_flag:
+                rewritten += [flag, value]
+            elif value.lower() in {"false", "f", "0"}:
+                rewritten += ["--wait"] if option.name == "detach" else []
+            else:
+                rewritten.append(flag if value.lower() in {"true", "t", "1"} else word)
+        return rewritten
+
+    def _awaits_value(self, word: str) -> bool:
+        """Whether the next word is this option's value, as after `--user`, `-u` or `-itu`."""
+        switches = "".join(flag[1] for flag, one in self._options.items() if one.is_flag and len(flag) == 2)
+        flag = word[:1] + word[1:].lstrip(switches)
+        return flag in self._options and not self._options[flag].is_flag
 
     def make_context(self, *args: Any, **options: Any) -> click.Context:
         try:

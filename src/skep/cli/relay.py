@@ -18,7 +18,7 @@ from contextlib import suppress
 from queue import SimpleQueue
 from typing import IO
 
-from skep.system.discovery import DiscoveryError, find_socket, socket_fault
+from skep.system.server_socket import SettingsError, find_socket, socket_fault
 
 GREETING = b"skep-relay "
 """Begins the relay's first line, which ends with its user ID. Earlier lines are from the login shell."""
@@ -139,7 +139,7 @@ def _open(relay: Relay, number: int, named: str) -> None:
     try:
         path = find_socket(named, None, os.environ)
         connection.connect(path)
-    except DiscoveryError as error:
+    except SettingsError as error:
         refusal = f"{error}; add the socket's path to the address", True
     except OSError as error:
         usual = f"no server listens on {path} ({error.strerror or error}): start it there, or add its socket's path"

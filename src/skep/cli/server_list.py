@@ -1,7 +1,5 @@
 """Calls the API on the servers in --server, and moves to another server when one fails."""
 
-from __future__ import annotations
-
 import json
 import math
 import threading

@@ -1,12 +1,12 @@
 """The server's settings as flags, for the commands that work without a running server."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import Any
 
 import click
+
+from skep.settings import SETTINGS, Setting, Settings, load
 
 Flag = str | tuple[str, ...] | None
 """The value of a settings flag. None or empty if it was not passed."""
@@ -14,30 +14,26 @@ Flag = str | tuple[str, ...] | None
 
 def flags() -> list[click.Parameter]:
     """One Click option for each setting."""
-    from skep.settings import SETTINGS  # noqa: PLC0415 - slow to import
-
     return [
         click.Option([row.flag, row.name], help=_help(row), metavar=_metavar(row), multiple=row.repeated)
         for row in SETTINGS
     ]
 
 
-def _metavar(setting: Any) -> str:
+def _metavar(setting: Setting) -> str:
     if setting.choices:
         return f"[{'|'.join(setting.choices)}]"
     return {int: "N", float: "SECONDS"}.get(setting.type) or str(setting.unit.upper())
 
 
-def _help(setting: Any) -> str:
+def _help(setting: Setting) -> str:
     unit = " s" if setting.unit == "s" else ""
     often = " May be repeated." if setting.repeated else ""
     return f"{setting.reason}{often} [env: {setting.env}; default: {setting.shown_default}{unit}]"
 
 
-def settings_of(flags: Mapping[str, Flag]) -> Any:
+def settings_of(flags: Mapping[str, Flag]) -> Settings:
     """Load the Settings from the flags, the environment and the file."""
-    from skep.settings import load  # noqa: PLC0415
-
     return load(given(flags), os.environ)
 
 
@@ -46,7 +42,9 @@ def given(flags: Mapping[str, Flag]) -> dict[str, Any]:
     return {name: value for name, value in flags.items() if value is not None and value != ()}
 
 
-def _check_store(settings: Any) -> None:
-    from skep.server.stores import check_shared  # noqa: PLC0415 - slow to import
+def check_store(settings: Settings) -> None:
+    """Validate the settings that a shared store needs."""
+    if settings.store.kind != "sqlite":
+        from skep.server.stores import check_shared  # noqa: PLC0415 - the whole server
 
-    check_shared(settings)
+        check_shared(settings)

@@ -1,11 +1,6 @@
 """Reads the spec files and stack files of a command, and sends them to the server."""
 
-from __future__ import annotations
-
 import json
-
-# pathlib is slow to import.
-# ruff: noqa: PTH110, PTH112, PTH122, PTH123
 import os
 import re
 import sys
@@ -16,10 +11,8 @@ from typing import Any
 from skep.cli.api_requests import with_reason
 from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
-from skep.cli.command_table import STACK_FLAG, STACK_OPTIONS
 from skep.cli.errors import Failure, Refusal
 from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
-from skep.cli.stack_reader import StackRequestFile, load_stack
 from skep.model.user_text import decode
 
 File = dict[str, str]
@@ -29,26 +22,6 @@ _SPEC_FIELD = re.compile(
 )
 """Matches groups and workloads, but neither stack files nor typical config files."""
 _NAME_FIELD = re.compile(r"""^name *: *["']?([^\s"'#]+)|^(?:{\s*| {2})"name" *: *"([^"]+)""", re.M)
-
-
-def with_stacks(names: Sequence[str], files: Sequence[File], flags: StackFlags, names_only: bool) -> list[File]:
-    """Replace the stack files among `files` with one file for each stack. `names` are the values of -f.
-
-    With `names_only`, the stacks have no contents, so that a deletion needs no variables or secret files.
-    """
-    stdin = next((file["text"].encode() for file in files if file["name"] == STDIN), None)
-    specs = [file for file in files if _is_spec(file["text"])]
-    others = [file for file in files if file not in specs]
-    if not any(is_stack_file(file["text"]) for file in others):
-        if flags != StackFlags():
-            raise Failure(f"{_first_flag(flags)} requires a stack file, but no file has a top-level `services`")
-        return list(files)
-    for name, paths in _by_stack(list(_sources(names, others, flags.stack)), flags.stack).items():
-        if names_only and "$" not in name:
-            specs.append({"name": _label(paths), "text": f'{STACK_START}"Name":{json.dumps(name)}}}'})
-        else:
-            specs.append(_request_file(paths, flags, stdin))
-    return specs
 
 
 def _is_spec(text: str) -> bool:
@@ -101,17 +74,12 @@ def _label(paths: Sequence[str]) -> str:
     return ", ".join(STDIN if path == "-" else path for path in paths)
 
 
-def _request_file(paths: Sequence[str], flags: StackFlags, stdin: bytes | None = None) -> File:
-    from skep.model.spec import StackSpec  # noqa: PLC0415 - slow to import
-    from skep.specs.stack import request_text  # noqa: PLC0415
+def read_stack(paths: Sequence[str], flags: StackFlags, stdin: bytes | None = None) -> File:
+    """The file of a request for the stack in these files. Pass `stdin` if it was already read."""
 
-    stack = load_stack(
-        paths, flags.stack, env_files=flags.env_files, profiles=flags.profiles, compose=flags.compose, stdin=stdin
-    )
-    spec = StackSpec(
-        stack.name, stack.contents, flags.cluster, flags.prune, flags.rollback_on_failure, flags.resolve_image
-    )
-    return StackRequestFile(_label(paths), request_text(spec), stack)
+    from skep.cli.stack_reader import StackRequestFile  # noqa: PLC0415 - the stack reader
+
+    return StackRequestFile(_label(paths), paths, flags, stdin)
 
 
 SUFFIXES = (".yaml", ".yml", ".json")
@@ -123,27 +91,34 @@ STACK_START = '{"Kind":"stack",'
 """The start of a stack's text in a request."""
 FILES_TIMEOUT_S = 120.0
 """Before it responds, the server logs in to hosts, and compares a stack with the cluster and its registries."""
-_STACK_KEYS = ("services", "include")
-"""A quick test for stack files. `stack_files.is_stack_file` is the exact one."""
 
 
-def read_specs(names: Sequence[str], flags: Mapping[str, Any], names_only: bool = False) -> list[dict[str, str]]:
-    """Like `read_files`, but also converts stack files. `flags` are the command's options for stacks."""
+def read_specs(names: Sequence[str], flags: StackFlags, names_only: bool = False) -> list[File]:
+    """Like `read_files`, but the stack files are replaced with one file for each stack.
+
+    With `names_only`, the stacks have no contents, so that a deletion needs no variables or secret files.
+    """
     files = read_files(names)
-    has_flags = any(flags.get(one.name, one.default) != one.default for one in (STACK_FLAG, *STACK_OPTIONS))
-    if not has_flags and not any(key in file["text"] for file in files for key in _STACK_KEYS):
+    if not any(is_stack_file(file["text"]) for file in files):
+        if flags != StackFlags():
+            raise Failure(f"{_first_flag(flags)} requires a stack file, but no file has a top-level `services`")
         return files
-    from skep.cli.spec_files import with_stacks  # noqa: PLC0415 - only stacks need it
-    from skep.cli.stack_files import StackFlags  # noqa: PLC0415 - only stacks need it
-
-    return with_stacks(names, files, StackFlags(**flags), names_only)
+    stdin = next((file["text"].encode() for file in files if file["name"] == STDIN), None)
+    specs = [file for file in files if _is_spec(file["text"])]
+    others = [file for file in files if file not in specs]
+    for name, paths in _by_stack(list(_sources(names, others, flags.stack)), flags.stack).items():
+        if names_only and "$" not in name:
+            specs.append({"name": _label(paths), "text": f'{STACK_START}"Name":{json.dumps(name)}}}'})
+        else:
+            specs.append(read_stack(paths, flags, stdin))
+    return specs
 
 
 def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
     """Send an apply, plan or check request. A stack needs more room than other specs."""
     if not any(file["text"].startswith(STACK_START) for file in body["files"]):
         return client.post(path, body, FILES_TIMEOUT_S)
-    from skep.cli.stack_reader import warn_about_plans, with_lines  # noqa: PLC0415 - only stacks need it
+    from skep.cli.stack_reader import warn_about_plans, with_lines  # noqa: PLC0415 - the stack reader
 
     try:
         results = client.post(f"{path}?large=true", body, FILES_TIMEOUT_S)
@@ -159,14 +134,14 @@ def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
 def read_files(names: Sequence[str]) -> list[dict[str, str]]:
     """Read each file once, in the API's format. Folders are read in name order, without subfolders."""
     named = list(dict.fromkeys(names))
-    missing = [name for name in named if name != "-" and not os.path.exists(name)]
+    missing = [name for name in named if name != "-" and not os.access(name, os.F_OK)]
     if missing:
         raise Failure(f"no such file or directory: {', '.join(missing)}")
     return [_read(name) for name in dict.fromkeys(one for name in named for one in _expand(name))]
 
 
 def _expand(name: str) -> Iterator[str]:
-    if name == "-" or not os.path.isdir(name):
+    if name == "-" or not Path(name).is_dir():
         yield name
         return
     found = _specs(name)
@@ -178,7 +153,7 @@ def _expand(name: str) -> Iterator[str]:
 def _specs(folder: str) -> list[str]:
     try:
         with os.scandir(folder) as entries:
-            return sorted(one.path for one in entries if os.path.splitext(one.name)[1] in SUFFIXES and one.is_file())
+            return sorted(one.path for one in entries if Path(one.name).suffix in SUFFIXES and one.is_file())
     except OSError as error:
         raise Failure(f"can't read {error.filename or folder}: {error.strerror}") from error
 
@@ -200,8 +175,7 @@ def _bytes(name: str) -> bytes:
         if sys.stdin is None:
             raise Failure(f"can't read {STDIN}: it is closed")
         return sys.stdin.buffer.read()
-    with open(name, "rb") as file:
-        return file.read()
+    return Path(name).read_bytes()
 
 
 def store(

@@ -1,7 +1,5 @@
 """Connects to one server through OpenSSH's client. A command logs in once, and `relay` carries its connections."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os
@@ -19,8 +17,8 @@ from skep.cli import client, relay
 from skep.cli.client import Client, UnusableError
 from skep.cli.errors import Failure
 from skep.model import user_text
-from skep.specs.endpoints import SshTarget
-from skep.system import discovery
+from skep.specs.endpoints import WANTED, SshTarget, ssh_target, without_password
+from skep.system import server_socket
 
 LOGIN_S = 120.0
 """A login may wait for a passphrase or a second factor. sshd allows this long by default."""
@@ -131,7 +129,7 @@ class SshClient(Client):
                 except OSError:
                     connection.close()
 
-    def _logged_in(self) -> _Session:
+    def _logged_in(self) -> "_Session":
         """Raises OSError. It is an UnusableError if no login has worked yet, because a retry would fail too."""
         session = self._current_session()
         if not session.settled.wait(client.NOTICE_S) and not self._is_quiet and (words := session.words()):
@@ -143,7 +141,7 @@ class SshClient(Client):
         self._has_worked, self._pause_s = True, RETRY_S
         return session
 
-    def _current_session(self) -> _Session:
+    def _current_session(self) -> "_Session":
         with self._lock:
             if self._is_closed:
                 raise UnusableError("the command has ended")
@@ -164,8 +162,6 @@ class SshClient(Client):
 
 
 def _target(url: str) -> SshTarget:
-    from skep.specs.endpoints import WANTED, ssh_target, without_password  # noqa: PLC0415 - not a client's layer
-
     try:
         target = ssh_target(url)
         if not f"{target.user}{target.host}{target.path}".isprintable():
@@ -208,7 +204,7 @@ def _command(target: SshTarget, *, is_quiet: bool) -> list[str]:
 
 def _program(path: str) -> bytes:
     """One line that runs the relay."""
-    modules = [(one.__name__, Path(str(one.__file__)).read_text("utf-8")) for one in (user_text, discovery, relay)]
+    modules = [(one.__name__, Path(str(one.__file__)).read_text("utf-8")) for one in (user_text, server_socket, relay)]
     return f"{_PROGRAM.format(modules=modules, path=path)!a}\n".encode()
 
 

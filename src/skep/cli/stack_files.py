@@ -1,13 +1,8 @@
-"""Finds and reads stack files, and implements `skep stack render`."""
-
-from __future__ import annotations
+"""Recognises stack files, and holds the options that apply to them. `stack_reader.py` reads them."""
 
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal
-
-if TYPE_CHECKING:
-    pass
+from typing import Literal
 
 DEFAULT_NAMES = tuple(
     f"{stem}.{suffix}" for stem in ("stack", "docker-stack", "compose", "docker-compose") for suffix in ("yaml", "yml")

@@ -1,25 +1,22 @@
 """Reads stack files into requests, and prints their errors and warnings. Commands import it only for a stack."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Any
 
 from skep.cli.errors import Failure, Refusal
 from skep.cli.output import plain
+from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
+from skep.cli.tables import View
 from skep.model.errors import Fault, InvalidError
+from skep.model.spec import StackSpec
 from skep.model.user_text import decode
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from skep.cli.tables import View
-    from skep.model.errors import Fault
-    from skep.specs.compose.reader import Stack
-from skep.cli.stack_files import DEFAULT_NAMES, is_stack_file
+from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host
+from skep.specs.compose.reader import ServiceChange, Stack, create_requests, read_stack
+from skep.specs.stack import request_text
 
 _COMPOSE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDDEN_NAMES = ("compose.yml", "compose.yaml", "docker-compose.yml", "docker-compose.yaml")
@@ -39,8 +36,6 @@ def load_stack(
 
     Prints only the general warnings. The others depend on the plan and on the cluster's kind.
     """
-    from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host  # noqa: PLC0415
-    from skep.specs.compose.reader import read_stack  # noqa: PLC0415
 
     def read(path: str) -> bytes:
         if path != STDIN:
@@ -64,6 +59,12 @@ def load_stack(
     return stack
 
 
+def rendered(stack: Stack) -> Mapping[str, Any]:
+    """The stack's Engine API requests. Prints the remaining warnings."""
+    _print_remaining(stack, stack.warnings)
+    return create_requests(stack.contents)
+
+
 def _print_remaining(stack: Stack, warnings: Sequence[Fault]) -> None:
     for warning in warnings:
         if not stack.is_general(warning):
@@ -73,15 +74,18 @@ def _print_remaining(stack: Stack, warnings: Sequence[Fault]) -> None:
 class StackRequestFile(dict[str, str]):
     """A file of a request, with the stack that it was made from."""
 
-    def __init__(self, name: str, text: str, stack: Stack) -> None:
-        super().__init__(name=name, text=text)
-        self.stack = stack
+    def __init__(self, name: str, paths: Sequence[str], flags: StackFlags, stdin: bytes | None) -> None:
+        self.stack = stack = load_stack(
+            paths, flags.stack, env_files=flags.env_files, profiles=flags.profiles, compose=flags.compose, stdin=stdin
+        )
+        spec = StackSpec(
+            stack.name, stack.contents, flags.cluster, flags.prune, flags.rollback_on_failure, flags.resolve_image
+        )
+        super().__init__(name=name, text=request_text(spec))
 
 
 def warn_about_plans(files: Sequence[dict[str, str]], results: Sequence[View]) -> None:
     """Print the remaining warnings that matter to the stacks' changes."""
-    from skep.specs.compose.reader import ServiceChange  # noqa: PLC0415 - slow to import
-
     plans = {one["key"]: one.get("stack") for one in results}
     for file in files:
         if isinstance(file, StackRequestFile) and (plan := plans.get(f"stack/{file.stack.name}")):

@@ -1,7 +1,5 @@
 """Formats a stack's plan, services, replicas and history."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher

@@ -1,8 +1,7 @@
 """Turns API views into tables and one-word states. Column names and order are stable (docs/cli.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from skep.cli.output import Table, age, localised, moment, plain, soon
@@ -78,13 +77,12 @@ AFTER_FAILURE = "Apply a corrected spec, or run `skep {kind} rollback {name}`. T
 """Advice for a failed rollout that skep paused."""
 
 
+@dataclass(frozen=True, slots=True)
 class State:
     """A state from a fixed list, and its explanation. Ready has a detail for a rollback, a hold or a missing image."""
 
-    __slots__ = ("detail", "word")
-
-    def __init__(self, word: str, detail: str = "") -> None:
-        self.word, self.detail = word, detail
+    word: str
+    detail: str = ""
 
     @property
     def final(self) -> bool:
@@ -365,6 +363,13 @@ def _drain_detail(node: View) -> str:
     """The author, time, reason and progress of a drain."""
     author = f"by {node['drainedBy']} at {moment(node['sinceSeconds'])}" if node["drainedBy"] else ""
     return "; ".join(filter(None, (_words(author, node["why"]), node["detail"])))
+
+
+def volumes(found: Sequence[View]) -> Table:
+    """A line for each volume. The cluster is shown if there are several."""
+    columns = 5 if len({one["cluster"] for one in found}) > 1 else 4
+    rows = ((one["name"], one["node"], one["state"], ",".join(one["services"]), one["cluster"]) for one in found)
+    return Table(("VOLUME", "NODE", "STATE", "SERVICES", "CLUSTER")[:columns], tuple(row[:columns] for row in rows))
 
 
 def conditions(view: View) -> Table:

@@ -1,8 +1,5 @@
 """Connects to one server over TLS, with a client certificate."""
 
-from __future__ import annotations
-
-import os
 import socket
 import ssl
 from functools import cache
@@ -11,6 +8,7 @@ from urllib.parse import urlsplit
 
 from skep.cli.client import Client, UnusableError
 from skep.cli.errors import Failure
+from skep.system.folders import expanded
 
 FILES = ("ca.pem", "cert.pem", "key.pem")
 
@@ -26,7 +24,7 @@ class TlsClient(Client):
         self._address = _address(url)
         if not cert_path:
             raise Failure(f"{url} requires a client certificate: name its directory with --cert-path or SKEP_CERT_PATH")
-        self._folder = Path(os.path.expanduser(cert_path))  # noqa: PTH111 - Path.expanduser raises for an unknown user
+        self._folder = expanded(cert_path)
         self._context = _context(self._folder)
 
     def open(self, timeout_s: float) -> socket.socket:

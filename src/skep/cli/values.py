@@ -1,7 +1,5 @@
 """Parses the values of options: durations, times and counts."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 

@@ -1,9 +1,7 @@
-"""`skep wait` and `--wait`: polls until objects are ready or deleted (semantics.md W50, W54).
+"""Serves `skep wait` and `--wait`: polls until objects are ready or deleted (semantics.md W50, W54).
 
 Progress goes to stderr: a live table on a terminal, otherwise one line per change.
 """
-
-from __future__ import annotations
 
 import json
 import math
@@ -19,6 +17,7 @@ from typing import Any, Protocol
 from skep.cli.api_requests import quoted
 from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
 from skep.cli.errors import ConnectionLost, Failure, NoServer, Refusal, Stale
+from skep.cli.last_output import last_outputs
 from skep.cli.output import Table, localised, moment, plain
 from skep.cli.tables import View, objects, service_state, state_of, troubled_services
 from skep.model.durations import duration_text
@@ -99,7 +98,7 @@ def open_progress(quiet: bool = False) -> Iterator[Progress]:
     if not sys.stderr.isatty() or os.environ.get("TERM") == "dumb":
         yield PlainProgress()
         return
-    from rich.console import Console  # noqa: PLC0415 - costs 100 ms, and only a terminal needs it
+    from rich.console import Console  # noqa: PLC0415 - the terminal library
     from rich.live import Live  # noqa: PLC0415
     from rich.text import Text  # noqa: PLC0415
 
@@ -286,8 +285,6 @@ def _with_output(
 
     Containers of earlier releases are left out. After a rollback, the release of interest is the awaited one.
     """
-    from skep.cli.last_output import last_outputs  # noqa: PLC0415 - only a failure needs it
-
     keys = {line.key for line in messages if line.word not in {"Replaced", "Removed", "Removing"}}
     goals_of = {name: goal for goal in wanted if goal.key in keys for name in _troubled(views[goal.key])}
 

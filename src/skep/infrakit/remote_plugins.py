@@ -308,7 +308,7 @@ class PluginFolder:
 
     def _address(self, name: str) -> Address:
         """Raises NotFoundError, with InfraKit's text, if there is no socket and no valid `.listen` file."""
-        found = find_plugin(str(self._folder), name, self._warn)
+        found = find_plugin(self._folder, name, self._warn)
         if found and found.is_local:
             return Address(found.address, found.address, mark=found.mark)
         if found:

@@ -1,10 +1,6 @@
 """Commands that send specs: `apply`, `plan`, `delete`, `group commit` and `workload submit`."""
 
-from __future__ import annotations
-
 import json
-
-# pathlib is slow to import.
 import os
 from typing import Any
 
@@ -13,8 +9,7 @@ from skep.cli.changes import report_changes
 from skep.cli.client import Client
 from skep.cli.errors import Failure, Refusal
 from skep.cli.spec_files import _planned, post_files, read_files, read_specs, store
-
-# --- Commands
+from skep.cli.stack_files import StackFlags
 
 
 def apply(
@@ -42,7 +37,7 @@ def apply(
       skep apply -f web.yaml --if-generation 4
       skep apply -f stack.yml --stack shop --adopt
     """
-    body = {"files": read_specs(names, stack_flags), "adopt": adopt, "resolve": resolve}
+    body = {"files": read_specs(names, StackFlags(**stack_flags)), "adopt": adopt, "resolve": resolve}
     changes = post_files(client, "/v1/apply", with_reason(body, why, if_generation))
     report_changes(client, changes, wait, timeout_s, form, summed=True)
 
@@ -59,7 +54,9 @@ def plan(client: Client, names: tuple[str, ...], adopt: bool, resolve: bool, for
       skep plan -f web.yaml --adopt
       skep plan -f stack.yml --stack shop --prune
     """
-    plans = _planned(client, {"files": read_specs(names, stack_flags), "adopt": adopt, "resolve": resolve}, form)
+    plans = _planned(
+        client, {"files": read_specs(names, StackFlags(**stack_flags)), "adopt": adopt, "resolve": resolve}, form
+    )
     return 1 if any(one["change"] != "unchanged" or one["actions"] for one in plans) else 0
 
 
@@ -91,7 +88,7 @@ def delete(
       skep delete -f web.yaml --orphan
       skep delete -f stack.yml --stack shop
     """
-    body = {"files": read_specs(names, {"stack": stack}, names_only=True), "cascade": cascade, "orphan": orphan}
+    body = {"files": read_specs(names, StackFlags(stack), names_only=True), "cascade": cascade, "orphan": orphan}
     body |= {"dissolve": True} if dissolve else {}  # older servers refuse the field
     changes = client.post("/v1/delete", with_reason(body, why, if_generation))
     nothing = "Nothing to delete: the objects in these files do not exist."

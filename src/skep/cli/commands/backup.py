@@ -1,17 +1,14 @@
 """The commands `backup` and `restore`."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys
 from pathlib import Path
-from typing import Any
 
-from skep.cli.client import state_dir
-from skep.cli.errors import ServerErrors
 from skep.cli.output import emit
 from skep.cli.settings_flags import Flag, settings_of
+from skep.store import backup
+from skep.system.folders import absolute, state_dir
 
 
 def back_up(file: str, form: str, **flags: Flag) -> None:
@@ -25,17 +22,14 @@ def back_up(file: str, form: str, **flags: Flag) -> None:
       skep backup /srv/backup/skep.db
       skep backup "skep-$(date +%F).db" --state-dir /srv/skep
     """
-    folder, target = _folder(flags), _absolute(file)
-    with ServerErrors():
-        if _names_a_store(flags):
-            from skep.server import store_commands  # noqa: PLC0415 - slow to import
+    folder, target = _folder(flags), absolute(file)
+    if _names_a_store(flags):
+        from skep.server import store_commands  # noqa: PLC0415 - the whole server
 
-            settings = settings_of(flags)
-            source, done = str(settings.store), store_commands.back_up(settings, target)
-        else:
-            from skep.store import backup  # noqa: PLC0415
-
-            source, done = str(folder), backup.back_up(folder, target)
+        settings = settings_of(flags)
+        source, done = str(settings.store), store_commands.back_up(settings, target)
+    else:
+        source, done = str(folder), backup.back_up(folder, target)
     _report(done, form, f"backed up {source} to {done.path}")
 
 
@@ -50,31 +44,24 @@ def restore(file: str, force: bool, form: str, **flags: Flag) -> None:
       skep restore /srv/backup/skep.db
       skep restore skep-2026-12-18.db --state-dir /srv/skep --force
     """
-    folder, source = _folder(flags), _absolute(file)
-    with ServerErrors():
+    folder, source = _folder(flags), absolute(file)
+    if _names_a_store(flags):
+        from skep.server import store_commands  # noqa: PLC0415 - the whole server
+
+        settings = settings_of(flags)
+        target, done = str(settings.store), store_commands.restore(settings, source, force=force)
+    else:
+        target, done = str(folder), backup.restore(source, folder, force=force)
         if _names_a_store(flags):
-            from skep.server import store_commands  # noqa: PLC0415 - slow to import
-
-            settings = settings_of(flags)
-            target, done = str(settings.store), store_commands.restore(settings, source, force=force)
-        else:
-            from skep.store import backup  # noqa: PLC0415
-
-            target, done = str(folder), backup.restore(source, folder, force=force)
-            if _names_a_store(flags):
-                sys.stderr.write(
-                    f"skep: the restored skep.toml names another store. To restore that one too, run this command "
-                    f"again with --force. To use {folder} instead, remove the setting `store`\n"
-                )
+            sys.stderr.write(
+                f"skep: the restored skep.toml names another store. To restore that one too, run this command "
+                f"again with --force. To use {folder} instead, remove the setting `store`\n"
+            )
     _report(done, form, f"restored {target}")
 
 
-def _absolute(path: str) -> Path:
-    return Path(os.path.abspath(os.path.expanduser(path)))  # noqa: PTH100, PTH111 - `..` is removed, links stay
-
-
 def _folder(flags: dict[str, Flag]) -> Path:
-    return _absolute(str(flags.get("state_dir") or state_dir(os.environ, os.getuid())))
+    return absolute(str(flags.get("state_dir") or state_dir(os.environ, os.getuid())))
 
 
 def _names_a_store(flags: dict[str, Flag]) -> bool:
@@ -83,13 +70,13 @@ def _names_a_store(flags: dict[str, Flag]) -> bool:
         return True
     named = flags.get("config") or os.environ.get("SKEP_CONFIG")
     try:
-        text = (_absolute(str(named)) if named else _folder(flags) / "skep.toml").read_text("utf-8-sig", "replace")
+        text = (absolute(str(named)) if named else _folder(flags) / "skep.toml").read_text("utf-8-sig", "replace")
     except OSError:
         return bool(named)
     return bool(re.search(r"""^\s*["']?store["']?\s*=""", text, re.MULTILINE))
 
 
-def _report(done: Any, form: str, what: str) -> None:
+def _report(done: backup.Copied, form: str, what: str) -> None:
     view = {"path": str(done.path), "specs": done.specs, "files": done.files}
     specs = f"{done.specs} spec{'s' * (done.specs != 1)}"
     emit(view, form, lambda: [f"{what}: {specs}"])

@@ -1,24 +1,19 @@
 """The `certs` commands. They work on a folder. Only revocations need a server."""
 
-# pathlib is slow to import.
-# ruff: noqa: PTH100, PTH111, PTH112, PTH118
-
-from __future__ import annotations
-
 import os
 import secrets
 import sys
 import time
-from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
-from typing import Any
+from collections.abc import Iterable, Sequence
 
+from skep.certificates.ca import Use, wanted
+from skep.certificates.folder import CertificateFolder, Listed
 from skep.cli.api_requests import quoted
-from skep.cli.client import Client, state_dir
-from skep.cli.errors import Failure, Refusal, ServerErrors
+from skep.cli.client import Client
+from skep.cli.errors import Failure, Refusal
 from skep.cli.output import Table, emit, flush, moment, plain, show
-
-View = Mapping[str, Any]
+from skep.cli.tables import View
+from skep.system.folders import absolute, state_dir
 
 DAY_S = 86400
 
@@ -37,8 +32,7 @@ def ca(folder: str | None, days: int, force: bool, form: str) -> None:
       skep certs ca --dir /srv/certs --days 1825
     """
     place = _open_folder(folder)
-    with ServerErrors():
-        made = place.make_ca(time.time(), days, force=force)
+    made = place.make_ca(time.time(), days, force=force)
     _report([made], form, "made the CA")
 
 
@@ -90,12 +84,9 @@ def _make(
     force: bool,
     form: str,
 ) -> None:
-    from skep.certificates.ca import Use, wanted  # noqa: PLC0415 - slow to import
-
     place = _open_folder(folder)
-    with ServerErrors():
-        asked = wanted(name, tuple(Use(use) for use in uses), role, addresses)
-        made = place.make(name, asked, time.time(), days, force=force)
+    asked = wanted(name, tuple(Use(use) for use in uses), role, addresses)
+    made = place.make(name, asked, time.time(), days, force=force)
     _report([made], form, "made")
 
 
@@ -111,8 +102,7 @@ def renew(names: tuple[str, ...], folder: str | None, days: int | None, form: st
       skep certs renew ann node-1
     """
     place = _open_folder(folder)
-    with ServerErrors():
-        made = place.renew(names, time.time(), days or 0)
+    made = place.renew(names, time.time(), days or 0)
     _report(made, form, "renewed", f"There are no certificates in {place.path}.")
 
 
@@ -127,11 +117,10 @@ def export(name: str, file: str | None, folder: str | None, force: bool, form: s
       skep certs export ann
       skep certs export dashboard /srv/share/dashboard.p12
     """
-    path = os.path.abspath(os.path.expanduser(file or f"{name}.p12"))
+    path = absolute(file or f"{name}.p12")
     password = "-".join(secrets.token_hex(2) for _ in range(6))
-    with ServerErrors():
-        _open_folder(folder).export(name, Path(path), password, time.time(), force=force)
-    view = {"name": name, "path": path, "password": password}
+    _open_folder(folder).export(name, path, password, time.time(), force=force)
+    view = {"name": name, "path": str(path), "password": password}
     emit(view, form, lambda: [f"exported {name} to {path}", f"password: {password}"])
 
 
@@ -159,7 +148,7 @@ def revoke(client: Client, name: str, undo: bool, folder: str | None, form: str)
         raise
     emit(made, form, lambda: [f"revoked all certificates of {plain(name)}"])
     flush()
-    if not os.path.isdir(os.path.join(place.path, name)):
+    if not os.path.isdir(place.path / name):  # noqa: PTH112 - Path.is_dir raises if the folder is closed
         sys.stderr.write(f"{place.path} has no certificate of this name. Check the spelling: it must match exactly.\n")
 
 
@@ -187,8 +176,7 @@ def ls(folder: str | None, within_days: int | None, form: str) -> None:
     """
     place = _open_folder(folder)
     now_s = time.time()
-    with ServerErrors():
-        found = [_view(one, now_s) for one in place.listed(now_s)]
+    found = [_view(one, now_s) for one in place.listed(now_s)]
     emit(found, form, lambda: show(certificates(found), f"There are no certificates in {place.path}."))
     if within_days is not None:
         _check(found, within_days)
@@ -226,7 +214,7 @@ def _check(found: Sequence[View], within_days: int) -> None:
         raise Failure("\n".join(faults))
 
 
-def _view(one: Any, now_s: float) -> View:
+def _view(one: Listed, now_s: float) -> View:
     """The JSON form of a certificate. `daysLeft` counts whole days."""
     return {
         "name": one.name,
@@ -243,12 +231,12 @@ def _view(one: Any, now_s: float) -> View:
     }
 
 
-def _report(made: Sequence[Any], form: str, done: str, nothing: str = "") -> None:
+def _report(made: Sequence[Listed], form: str, done: str, nothing: str = "") -> None:
     now_s = time.time()
     emit([_view(one, now_s) for one in made], form, lambda: [f"{done} {_summary(one)}" for one in made] or [nothing])
 
 
-def _summary(one: Any) -> str:
+def _summary(one: Listed) -> str:
     if one.use == "ca":
         return f"in {one.path}"
     role = f" ({one.role})" if one.role else ""
@@ -261,8 +249,5 @@ def _day(seconds: float) -> str:
     return time.strftime("%Y-%m-%d", time.gmtime(seconds)) if seconds else ""
 
 
-def _open_folder(folder: str | None) -> Any:
-    from skep.certificates.folder import CertificateFolder  # noqa: PLC0415 - slow to import
-
-    named = os.path.expanduser(folder) if folder else os.path.join(state_dir(os.environ, os.getuid()), "certs")
-    return CertificateFolder(Path(os.path.abspath(named)))
+def _open_folder(folder: str | None) -> CertificateFolder:
+    return CertificateFolder(absolute(folder or state_dir(os.environ, os.getuid()) / "certs"))

@@ -1,7 +1,5 @@
 """The `cluster` commands, and `recover`."""
 
-from __future__ import annotations
-
 from skep.cli import tables
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client

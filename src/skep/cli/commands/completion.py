@@ -1,11 +1,10 @@
 """The command `completion`."""
 
-from __future__ import annotations
-
+import click
 from click.shell_completion import get_completion_class
 
+from skep.cli.completion import COMPLETES
 from skep.cli.output import say
-from skep.cli.parser import cli
 
 
 def completion(shell: str) -> None:
@@ -19,8 +18,6 @@ def completion(shell: str) -> None:
       skep completion zsh > "${fpath[1]}/_skep"
       skep completion fish > ~/.config/fish/completions/skep.fish
     """
-    from skep.cli.completion import COMPLETES  # noqa: PLC0415
-
     script = get_completion_class(shell)
     assert script is not None, "the table names shells that Click knows"
-    say(script(cli, {}, "skep", COMPLETES).source())
+    say(script(click.Command("skep"), {}, "skep", COMPLETES).source())

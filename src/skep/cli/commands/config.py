@@ -1,7 +1,5 @@
 """The command `config check`."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -12,9 +10,12 @@ from skep.cli.client import Client
 from skep.cli.errors import Failure, NoServer, Refusal, texts_of
 from skep.cli.find_server import socket_path
 from skep.cli.output import Table, emit, show
-from skep.cli.settings_flags import Flag, _check_store, given, settings_of
+from skep.cli.settings_flags import Flag, check_store, given, settings_of
 from skep.cli.spec_files import post_files, read_specs
+from skep.cli.stack_files import StackFlags
 from skep.model.user_text import decode
+from skep.settings import SETTINGS, Settings
+from skep.specs.parse import SourceFile, parse
 
 DEFAULT = "default"
 
@@ -33,8 +34,8 @@ def check(names: tuple[str, ...], stack: str | None, form: str, **flags: Flag) -
     """
     faults: list[str] = []
     settings = _collect_errors(lambda: settings_of(flags), faults)
-    if settings and settings.store.kind != "sqlite":
-        _collect_errors(lambda: _check_store(settings), faults)
+    if settings:
+        _collect_errors(lambda: check_store(settings), faults)
     keys, asked = _checked_specs(names, stack, str(settings.socket) if settings else socket_path(None, None), faults)
     if faults:
         raise Failure("\n".join(([f"{len(faults)} errors:"] if len(faults) > 1 else []) + faults))
@@ -54,8 +55,7 @@ def _collect_errors(act: Callable[[], Any], faults: list[str]) -> Any:
     try:
         return act()
     except Exception as error:
-        texts = [str(error)] if isinstance(error, Failure) else texts_of(error)
-        if texts is None:
+        if (texts := texts_of(error)) is None:
             raise
         faults += [line for text in texts for line in text.splitlines()]
         return None
@@ -65,7 +65,7 @@ def _checked_specs(names: tuple[str, ...], stack: str | None, socket: str, fault
     """Validate locally, then on the server if one runs. Return the keys and whether a server was asked."""
     if not names:
         return [], False
-    files = _collect_errors(lambda: read_specs(names, {"stack": stack}), faults)
+    files = _collect_errors(lambda: read_specs(names, StackFlags(stack)), faults)
     keys = _collect_errors(lambda: _parsed(files), faults) if files is not None else None
     if keys is None:
         return [], False
@@ -81,16 +81,12 @@ def _checked_specs(names: tuple[str, ...], stack: str | None, socket: str, fault
 
 
 def _parsed(files: list[dict[str, str]]) -> list[str]:
-    from skep.specs.parse import SourceFile, parse  # noqa: PLC0415 - half a second of imports
-
     sources = [SourceFile(file["name"], file["text"]) for file in files]
     return [str(one.spec.key) for one in parse(sources, asked=True)]
 
 
-def _origins(settings: Any, flags: Mapping[str, Flag]) -> list[tuple[str, str, str]]:
+def _origins(settings: Settings, flags: Mapping[str, Flag]) -> list[tuple[str, str, str]]:
     """Name, value and source of every setting."""
-    from skep.settings import SETTINGS  # noqa: PLC0415
-
     flagged, filed = given(flags), _in_file(str(settings.config))
     rows = []
     for row in SETTINGS:

@@ -1,7 +1,5 @@
 """The commands `events` and `logs`."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time
@@ -10,6 +8,8 @@ from typing import Any
 from skep.cli import tables
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
+from skep.cli.event_polls import poll_events
+from skep.cli.keys import event_key, warn_if_misspelt
 from skep.cli.output import emit, flush, is_utf8, moment, plain, printable_json, say, show
 
 
@@ -41,8 +41,6 @@ def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form:
       skep logs web --follow
       skep logs --since 10m
     """
-    from skep.cli.keys import event_key, warn_if_misspelt  # noqa: PLC0415
-
     named = event_key(client, key) if key else ""
     found = [] if follow else _read(client, named, since)
     is_misspelt = not follow and not found and "/" in key and warn_if_misspelt(client, key)
@@ -64,8 +62,6 @@ def _read(client: Client, key: str, since: tuple[int, float]) -> list[dict[str, 
 
 def _follow(client: Client, key: str, since: tuple[int, float], form: str) -> None:
     """Print events as they happen, until interrupted."""
-    from skep.cli.event_polls import poll_events  # noqa: PLC0415 - only --follow needs it
-
     columns, (number, ago_s) = _EventColumns(), since
     earliest_s = time.time() - ago_s if ago_s else 0.0
     for polled in poll_events(client, number, lambda after: _query(key, after), lambda all: _select(client, key, all)):

@@ -1,7 +1,5 @@
 """`skep exec`: connects this terminal, or this process's pipes, to a command in a replica."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os
@@ -14,6 +12,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from typing import Any
 from urllib.parse import quote
+
+from websockets.client import ClientProtocol
+from websockets.frames import Frame, Opcode
+from websockets.uri import parse_uri
 
 from skep.cli.client import Client
 from skep.cli.errors import ConnectionLost, Failure
@@ -91,9 +93,6 @@ class _Session:
     """One WebSocket. A single loop serves both directions, so that blocked input never stops the output."""
 
     def __init__(self, client: Client, connection: socket.SocketType, name: str, start: dict[str, Any]) -> None:
-        from websockets.client import ClientProtocol  # noqa: PLC0415 - slow to import
-        from websockets.uri import parse_uri  # noqa: PLC0415
-
         self.replica = name
         self._client, self._socket, self._start = client, connection, start
         self._protocol = ClientProtocol(parse_uri(f"ws://skep/v1/workloads/{quote(os.fsencode(name), safe='')}/exec"))
@@ -154,8 +153,6 @@ class _Session:
             self._unsent, self._reads_stdin = b"", False
 
     def _receive(self) -> None:
-        from websockets.frames import Frame, Opcode  # noqa: PLC0415 - slow to import
-
         try:
             data = self._socket.recv(4 * CHUNK)
         except self._client.would_block:  # only a part of a TLS record has arrived

@@ -1,7 +1,5 @@
 """The command `image`."""
 
-from __future__ import annotations
-
 from skep.cli.client import Client
 from skep.cli.output import Table, emit, show
 

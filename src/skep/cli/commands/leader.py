@@ -1,7 +1,5 @@
 """`skep leader`: shows which server leads, or makes a server the leader."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The command `plugin leftovers`: machines and disks that external plugins still have, and that no group manages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -9,6 +7,7 @@ from skep.cli.client import Client
 from skep.cli.commands.plugins import ANSWERING, Plugin, asked, plugins_folder
 from skep.cli.errors import Failure, NoServer
 from skep.cli.output import Table, emit, show
+from skep.infrakit.cli import client, json_text, log
 
 GROUP_TAG, DETACHED_TAG, KIND_TAG = "infrakit.group", "skep.detached", "skep.kind"
 
@@ -95,8 +94,6 @@ def _resources(plugin: Plugin) -> Iterator[dict[str, str]]:
 
 def _items(plugin: Plugin, method: str, params: str, name: str) -> list[dict[str, Any]]:
     """The objects in one field of a call's result. Their fields are in lower case, because Go ignores case."""
-    from skep.infrakit.cli import client, json_text, log  # noqa: PLC0415 - help does not need them
-
     try:
         result = client.BlockingClient(plugin.name, plugin.address, log.Log()).call(method, params, LIST_S)
     except log.Failure as error:

@@ -1,7 +1,5 @@
 """The commands `node ls`, `drain` and `activate`."""
 
-from __future__ import annotations
-
 import sys
 import time
 
@@ -11,6 +9,7 @@ from skep.cli.client import Client, is_outage
 from skep.cli.errors import Failure
 from skep.cli.output import Table, emit, flush, plain, say, show_whole
 from skep.cli.tables import View
+from skep.cli.wait import POLL_S, PlainProgress, outage_text, reject_stale
 from skep.model.durations import duration_text
 
 OUTAGE_S_MAX = 60.0
@@ -130,8 +129,6 @@ def effects_table(effects: list[View]) -> Table:
 
 def _wait_until_drained(client: Client, node: View, timeout_s: float) -> View:
     """Return the drained node. Raises Failure if the drain is cancelled or the time runs out."""
-    from skep.cli.wait import POLL_S, PlainProgress  # noqa: PLC0415 - slow to import
-
     name, progress, error = plain(node["name"]), PlainProgress(), ""
     advice = f"The drain continues. To cancel it, run: skep activate {name}"
     began_s = heard_s = time.monotonic()
@@ -156,8 +153,6 @@ def _wait_until_drained(client: Client, node: View, timeout_s: float) -> View:
 
 def _poll(client: Client, node: View) -> tuple[View, str]:
     """Fetch the node again. During an outage, return it unchanged with the error."""
-    from skep.cli.wait import outage_text, reject_stale  # noqa: PLC0415 - slow to import
-
     client.on_stale = reject_stale
     try:
         found = client.get(f"/v1/nodes?cluster={quoted(node['cluster'])}")

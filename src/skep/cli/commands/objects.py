@@ -1,11 +1,10 @@
 """The commands that groups, workloads and stacks share. Their docstrings are templates for the help."""
 
-from __future__ import annotations
-
 from skep.cli import tables
 from skep.cli.api_requests import path_of, with_query, with_reason
 from skep.cli.changes import report_changes
 from skep.cli.client import Client
+from skep.cli.commands.stacks import name_unmanaged
 from skep.cli.describe import description, failure_output
 from skep.cli.output import emit, show, show_whole
 
@@ -25,8 +24,6 @@ def ls(client: Client, kind: str, form: str) -> None:
     nothing = NO_STACKS if kind == "stack" else f"There are no {kind}s."
     emit(views, form, lambda: show(tables.keys(views, columns), nothing))
     if kind == "stack" and form not in {"json", "yaml"}:
-        from skep.cli.commands.stacks import name_unmanaged  # noqa: PLC0415 - only stacks need it
-
         name_unmanaged(client)
 
 

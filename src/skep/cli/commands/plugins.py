@@ -1,19 +1,20 @@
 """The `plugin` commands: list, start and stop external plugins."""
 
-from __future__ import annotations
-
-# pathlib is slow to import.
-# ruff: noqa: PTH100, PTH103, PTH108, PTH113, PTH118, PTH120, PTH123
 import os
+import shutil
 import sys
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from pathlib import Path
 from signal import SIGTERM
+from typing import Self
 
 from skep.cli.errors import Failure
 from skep.cli.output import Table, emit, say, show
+from skep.infrakit.cli import client, log
 from skep.model.errors import did_you_mean
-from skep.system import discovery
+from skep.system import discovery, folders
 
 # --- Plugin state
 
@@ -26,18 +27,19 @@ ANSWERING, SILENT, STALE = "answering", "silent", "stale"
 """The handshake succeeded; it failed or timed out; no process is listening."""
 
 
+@dataclass(slots=True)
 class Plugin:
     """A plugin and its state. `pid` is 0 if unknown. `kinds` are interfaces, such as `Instance 0.1.0`."""
 
-    def __init__(self, name: str, address: str) -> None:
-        self.name, self.address = name, address
-        self.state, self.pid, self.detail = SILENT, 0, ""
-        self.kinds: tuple[str, ...] = ()
+    name: str
+    address: str
+    state: str = SILENT
+    pid: int = 0
+    detail: str = ""
+    kinds: tuple[str, ...] = ()
 
-    def ask(self) -> Plugin:
+    def ask(self) -> Self:
         """Update the state with a handshake."""
-        from skep.infrakit.cli import client, log  # noqa: PLC0415 - help does not need them
-
         rpc = client.BlockingClient(self.name, self.address, log.Log(), ASK_S)
         try:
             self.kinds = tuple(" ".join(interface) for interface in rpc.handshake(ASK_S)[1])
@@ -56,15 +58,12 @@ class Plugin:
         return self
 
 
-def plugins_folder(environ: Mapping[str, str] = os.environ) -> str:
+def plugins_folder() -> Path:
     """`$INFRAKIT_PLUGINS_DIR`, else `~/.infrakit/plugins`."""
-    try:
-        return os.path.abspath(discovery.plugins_folder(environ))
-    except discovery.NoHomeError as error:
-        raise Failure(str(error)) from error
+    return Path(os.path.abspath(folders.plugins_folder(os.environ)))  # noqa: PTH100 - links stay
 
 
-def _endpoints(folder: str) -> list[discovery.Endpoint]:
+def _endpoints(folder: Path) -> list[discovery.Endpoint]:
     try:
         return discovery.list_plugins(folder)
     except (FileNotFoundError, NotADirectoryError):
@@ -73,12 +72,12 @@ def _endpoints(folder: str) -> list[discovery.Endpoint]:
         raise Failure(f"can't read {folder}: {error.strerror}") from error
 
 
-def asked(folder: str) -> list[Plugin]:
+def asked(folder: Path) -> list[Plugin]:
     """All plugins in the folder, each after a handshake."""
     return [Plugin(one.name, one.address).ask() for one in _endpoints(folder)]
 
 
-def _local_plugin(folder: str, name: str) -> Plugin | None:
+def _local_plugin(folder: Path, name: str) -> Plugin | None:
     found = discovery.find_plugin(folder, name)
     return Plugin(name, found.address) if found and found.is_local else None
 
@@ -196,9 +195,9 @@ def _is_wrong(name: str) -> bool:
 class _Start:
     """Starts a plugin's program unless the plugin already responds."""
 
-    def __init__(self, folder: str, name: str, flags: tuple[str, ...]) -> None:
+    def __init__(self, folder: Path, name: str, flags: tuple[str, ...]) -> None:
         self._folder, self._name, self._flags = folder, name, flags
-        self._log = os.path.join(folder, LOGS, f"{name}.log")
+        self._log = folder / LOGS / f"{name}.log"
         self._before = self._answering()
         self._from, self._pid, self._fault = 0, 0, ""
         if self._before is None:
@@ -213,8 +212,8 @@ class _Start:
 
     def _spawn(self, program: str) -> None:
         """Spawn in a new session, so that the program outlives the terminal. Its output goes to the log."""
-        for folder in (self._folder, os.path.dirname(self._log)):
-            os.makedirs(folder, mode=0o700, exist_ok=True)
+        for folder in (self._folder, self._log.parent):
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
         log = os.open(self._log, flags, 0o600)
         try:
@@ -256,7 +255,7 @@ class _Start:
 
     def _log_tail(self) -> str:
         """The end of the program's log."""
-        with open(self._log, "rb") as file:
+        with self._log.open("rb") as file:
             file.seek(self._from)
             text = file.read().strip()
         return text[-TAIL_BYTES:].decode(errors="replace") or "(no output)"
@@ -265,15 +264,13 @@ class _Start:
 def _program(name: str) -> str:
     """Find the program next to this interpreter, then on PATH."""
     program = PROGRAMS.get(name, f"infrakit-{name}")
-    folders = [os.path.dirname(sys.executable), *os.environ.get("PATH", os.defpath).split(os.pathsep)]
-    for folder in folders:
-        path = os.path.join(folder, program)
-        if os.path.isfile(path) and os.access(path, os.X_OK):
-            return path
+    path = os.pathsep.join((str(Path(sys.executable).parent), os.environ.get("PATH", os.defpath)))
+    if found := shutil.which(program, path=path):
+        return found
     raise Failure(f"there is no program {program}")
 
 
-def _stop(folder: str, name: str) -> str:
+def _stop(folder: Path, name: str) -> str:
     found = _local_plugin(folder, name)
     if found is None:
         names = [one.name for one in _endpoints(folder) if one.is_local]
@@ -283,7 +280,7 @@ def _stop(folder: str, name: str) -> str:
     found.ask()
     if found.state == STALE:
         if _mark(found) == mark:
-            os.unlink(found.address)
+            Path(found.address).unlink()
         return f"removed the stale socket of {name}"
     if found.pid <= 0:
         raise Failure(f"cannot identify the process that listens on {found.address}: stop it manually")

@@ -1,10 +1,7 @@
-"""Commands that take the server's settings: `serve`, `config check`, `systemd-unit` and `down`."""
-
-from __future__ import annotations
+"""The commands `serve` and `down`."""
 
 import signal
 
-from skep.cli.errors import ServerErrors
 from skep.cli.output import Table, emit, show
 from skep.cli.settings_flags import Flag, settings_of
 
@@ -23,11 +20,7 @@ def serve(**flags: Flag) -> None:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the server handles it
     from skep.server.daemon import serve as run  # noqa: PLC0415 - the whole server
 
-    with ServerErrors():
-        run(settings_of(flags))
-
-
-# --- down
+    run(settings_of(flags))
 
 
 def down(form: str, **flags: Flag) -> None:
@@ -41,9 +34,8 @@ def down(form: str, **flags: Flag) -> None:
     Example:
       skep down
     """
-    from skep.server.daemon import tear_down  # noqa: PLC0415 - slow to import
+    from skep.server.daemon import tear_down  # noqa: PLC0415 - the whole server
 
-    with ServerErrors():
-        removed = tear_down(settings_of(flags))
+    removed = tear_down(settings_of(flags))
     table = Table(("REMOVED",), tuple((one,) for one in removed))
     emit(list(removed), form, lambda: show(table, "There was nothing to remove."))

@@ -1,23 +1,19 @@
-"""Turns stack files into requests, for `skep stack deploy` and for the commands that take `-f`."""
+"""The commands `stack deploy` and `stack render`."""
 
-from __future__ import annotations
-
+import asyncio
 import json
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from skep.cli.client import Client
 from skep.cli.commands.stacks import check_detach
 from skep.cli.output import emit, plain
-from skep.cli.spec_files import _request_file, store
+from skep.cli.spec_files import read_stack, store
 from skep.cli.stack_files import StackFlags
-from skep.cli.stack_reader import _print_remaining, load_stack
 from skep.cli.values import split_commas
-
-if TYPE_CHECKING:
-    pass
+from skep.system.folders import expanded
 
 
 def deploy(
@@ -50,7 +46,7 @@ def deploy(
       skep stack deploy -c stack.yml shop --prune --rollback-on-failure --wait
     """
     check_detach(detach, wait)
-    file = _request_file(split_commas(names), StackFlags(name, **flags))
+    file = read_stack(split_commas(names), StackFlags(name, **flags))
     body: dict[str, Any] = {"files": [file]}
     if with_registry_auth:
         stack = json.loads(file["text"])
@@ -60,11 +56,9 @@ def deploy(
 
 def _logins(stack: dict[str, Any]) -> dict[str, str]:
     """This user's login for each image of a stack document. Each registry is looked up once."""
-    import asyncio  # noqa: PLC0415 - slow to import
+    from skep.docker.registry_auth import credentials, registry_of  # noqa: PLC0415 - the server's Docker client
 
-    from skep.docker.registry_auth import credentials, registry_of  # noqa: PLC0415
-
-    folder = Path(os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"))  # noqa: PTH111 - never raises
+    folder = Path(os.environ.get("DOCKER_CONFIG") or expanded("~/.docker"))
     images = [one["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] for one in stack.get("Services", {}).values()]
     by_registry = {registry_of(image): image for image in images}
     found = {registry: asyncio.run(credentials(folder, image)) for registry, image in by_registry.items()}
@@ -95,8 +89,7 @@ def render(
       skep stack render -c stack.yml -c production.yml shop -o yaml
       skep stack render -c . --env-file production.env shop > /dev/null
     """
-    from skep.specs.compose.reader import create_requests  # noqa: PLC0415 - slow to import
+    from skep.cli.stack_reader import load_stack, rendered  # noqa: PLC0415 - the stack reader
 
     stack = load_stack(split_commas(names), name, env_files=env_files, profiles=profiles, compose=compose)
-    _print_remaining(stack, stack.warnings)
-    emit(create_requests(stack.contents), form, list)
+    emit(rendered(stack), form, list)

@@ -1,6 +1,4 @@
-"""The commands that show and manage a deployed stack. Those that all kinds share are in `resources.py`."""
-
-from __future__ import annotations
+"""The commands that show and manage a deployed stack. Those that all kinds share are in `objects.py`."""
 
 import sys
 from typing import Any
@@ -9,8 +7,9 @@ from skep.cli import stack_tables, tables
 from skep.cli.api_requests import path_of, quoted, with_query, with_reason
 from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
-from skep.cli.describe import volume_tables
+from skep.cli.commands.workload_logs import print_logs
 from skep.cli.errors import Failure, Refusal
+from skep.cli.last_output import last_outputs
 from skep.cli.output import emit, flush, plain, say, show, show_whole
 from skep.cli.spec_files import FILES_TIMEOUT_S
 from skep.cli.tables import View
@@ -89,11 +88,9 @@ def describe(client: Client, name: str, form: str) -> None:
 def _description(client: Client, view: View) -> list[str]:
     lines = tables.facts(view)
     found = stack_tables.services(client.get(_path(view["name"], "services", ())))
-    for table in (tables.conditions(view), found, *volume_tables(view)):
+    for table in (tables.conditions(view), found, tables.volumes(view.get("volumes", ()))):
         lines += ["", *show_whole(table)] if table.rows else []
     if troubled := tables.troubled_services(view):
-        from skep.cli.last_output import last_outputs  # noqa: PLC0415 - only a failure needs it
-
         lines += last_outputs(client, troubled)
     return lines
 
@@ -110,8 +107,6 @@ def logs(client: Client, name: str, selected: tuple[str, ...], **options: Any) -
       skep stack logs shop --follow --tail 20
       skep stack logs shop web db --since 10m
     """
-    from skep.cli.commands.workload_logs import print_logs  # noqa: PLC0415 - only this command needs it
-
     return print_logs(client, _path(name, "logs", selected), ", ".join(selected) or name, **options)
 
 

@@ -1,6 +1,4 @@
-"""The commands `status`, `events`, `logs`, `cluster`, `recover`, `version` and `image`."""
-
-from __future__ import annotations
+"""The commands `status` and `version`."""
 
 import time
 from collections.abc import Sequence

@@ -1,11 +1,8 @@
 """The command `store copy`."""
 
-from __future__ import annotations
-
 import sys
 from typing import TYPE_CHECKING
 
-from skep.cli.errors import ServerErrors
 from skep.cli.output import emit, flush, plain
 from skep.cli.settings_flags import Flag, settings_of
 
@@ -25,10 +22,9 @@ def copy(source: str, target: str, force: bool, form: str, **flags: Flag) -> Non
       skep store copy /var/lib/skep etcd://10.0.0.1,10.0.0.2,10.0.0.3 --store-tls /etc/skep/etcd
       skep store copy swarm://main /var/lib/skep --cluster main=unix:///var/run/docker.sock
     """
-    from skep.server.store_commands import copy_store  # noqa: PLC0415 - slow to import
+    from skep.server.store_commands import copy_store  # noqa: PLC0415 - the whole server
 
-    with ServerErrors():
-        done = copy_store(settings_of(flags), source, target, force=force)
+    done = copy_store(settings_of(flags), source, target, force=force)
     view = {"from": done.source, "to": done.target, "specs": done.specs, "documents": done.documents}
     lines = [
         f"copied {done.source} to {done.target}: {done.specs} spec{'s' * (done.specs != 1)}, verified",
@@ -39,7 +35,7 @@ def copy(source: str, target: str, force: bool, form: str, **flags: Flag) -> Non
     sys.stderr.writelines(f"{plain(note)}\n" for note in _notes(done))
 
 
-def _notes(done: Moved) -> list[str]:
+def _notes(done: "Moved") -> list[str]:
     """Say where the groups on one host live, and how to keep their machines."""
     notes = [
         f"The machines of group{'s' * (len(groups) > 1)} {', '.join(groups)} live on server {server}."

@@ -1,15 +1,14 @@
 """The command `systemd-unit`."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path
 
-from skep.cli.errors import ServerErrors
 from skep.cli.output import say
-from skep.cli.settings_flags import Flag, _check_store, given, settings_of
-from skep.system.discovery import SYSTEM_STATE_DIR
+from skep.cli.settings_flags import Flag, check_store, given, settings_of
+from skep.settings import SETTINGS
+from skep.system.folders import expanded
+from skep.system.server_socket import SYSTEM_STATE_DIR
 
 UNIT = """\
 # Written by `skep systemd-unit`.
@@ -65,12 +64,8 @@ def systemd_unit(**flags: Flag) -> None:
       systemctl daemon-reload && systemctl enable --now skep
       skep systemd-unit --cluster edge=ssh://root@edge-1,ssh://root@edge-2
     """
-    from skep.settings import SETTINGS  # noqa: PLC0415 - slow to import
-
-    with ServerErrors():
-        settings = settings_of(flags)
-        if settings.store.kind != "sqlite":
-            _check_store(settings)
+    settings = settings_of(flags)
+    check_store(settings)
     words = [str(Path(sys.argv[0]).absolute()), "serve"]
     values = given(flags)
     for setting in SETTINGS:
@@ -100,7 +95,7 @@ def _absolute(word: str, unit: str) -> str:
     before, _, path = ("", "", word) if unit == "path" else word.partition("=")
     if not path or unit not in {"path", "NAME=DIRECTORY"}:
         return word
-    whole = Path(os.path.expanduser(path)).absolute()  # noqa: PTH111 - accepts unknown users
+    whole = expanded(path).absolute()
     return f"{before}={whole}" if before else str(whole)
 
 

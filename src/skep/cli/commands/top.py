@@ -1,8 +1,4 @@
-"""The command `skep top`."""
-
-# `skep --help` imports this module for the docstring, so the screen's modules are imported on use.
-# ruff: noqa: PLC0415
-from __future__ import annotations
+"""The command `top`. Its screen is in `cli/top/`."""
 
 import os
 import sys
@@ -11,6 +7,11 @@ from shutil import get_terminal_size
 from skep.cli.client import Client
 from skep.cli.errors import Failure, Refusal
 from skep.cli.output import emit, say
+from skep.cli.top.screen import complete_frame
+from skep.cli.top.session import Session
+from skep.cli.top.state import Overview, State
+from skep.cli.top.terminal import Printer, supports_unicode
+from skep.cli.top.text import text_of, to_ascii
 
 PIPE_WIDTH = 120
 
@@ -44,17 +45,10 @@ def _show(client: Client, once: bool, form: str) -> None:
     elif once or not is_terminal or not os.isatty(0):
         _print_once(client, is_terminal)
     else:
-        from skep.cli.top.session import Session
-
         Session(client).run()
 
 
 def _print_once(client: Client, styled: bool) -> None:
-    from skep.cli.top.screen import complete_frame
-    from skep.cli.top.state import Overview, State
-    from skep.cli.top.terminal import Printer, supports_unicode
-    from skep.cli.top.text import text_of, to_ascii
-
     snapshot = client.get("/v1/overview")
     state = State(Overview().updated(snapshot), snapshot["atSeconds"])
     lines = complete_frame(state, get_terminal_size((PIPE_WIDTH, 0)).columns)

@@ -1,11 +1,10 @@
 """The commands `volume ls`, `volume pin` and `volume rm`."""
 
-from __future__ import annotations
-
+from skep.cli import tables
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.errors import Failure
-from skep.cli.output import Table, emit, flush, plain, show_whole
+from skep.cli.output import emit, flush, plain, show_whole
 from skep.cli.tables import View
 
 CHANGE_S = 180.0
@@ -25,17 +24,10 @@ def ls(client: Client, cluster: str, form: str) -> None:
     found = client.get(f"/v1/volumes?cluster={quoted(cluster)}")
     volumes, errors = found["volumes"], found["errors"]
     nothing = [] if errors else ["No service on a Swarm has a volume that skep pins."]
-    emit(volumes, form, lambda: show_whole(table(volumes)) if volumes else nothing)
+    emit(volumes, form, lambda: show_whole(tables.volumes(volumes)) if volumes else nothing)
     if errors:
         flush()
         raise Failure("\n".join(map(plain, errors)))
-
-
-def table(volumes: list[View]) -> Table:
-    """A line for each volume. The cluster is shown if there are several."""
-    columns = 5 if len({one["cluster"] for one in volumes}) > 1 else 4
-    rows = ((one["name"], one["node"], one["state"], ",".join(one["services"]), one["cluster"]) for one in volumes)
-    return Table(("VOLUME", "NODE", "STATE", "SERVICES", "CLUSTER")[:columns], tuple(row[:columns] for row in rows))
 
 
 def pin(client: Client, name: str, node: str, cluster: str, why: str, dry_run: bool, force: bool, form: str) -> None:

@@ -1,7 +1,5 @@
 """The command `wait`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 
@@ -9,6 +7,7 @@ from skep.cli.client import Client
 from skep.cli.errors import Failure
 from skep.cli.keys import key_named, similar_name, validate_key
 from skep.cli.spec_files import STACK_START, read_specs
+from skep.cli.stack_files import StackFlags
 from skep.cli.tables import View, rollback_detail
 from skep.cli.wait import Goal, first_views, wait_for
 
@@ -33,7 +32,7 @@ def wait(
       skep wait workload/old --gone
       skep wait -f stack.yml --stack shop
     """
-    files = read_specs(names, {"stack": stack}, names_only=True)
+    files = read_specs(names, StackFlags(stack), names_only=True)
     views = first_views(client, timeout_s)
     wait_for(client, _goals(views, (*keys, *_keys_in(client, files)), gone), timeout_s)
 

@@ -88,8 +88,8 @@ def _uid_of(user: str) -> int | None:
 
 def _login_uid() -> int:
     """The user who logged in, before any sudo or su. The browser or SSH tunnel runs as this user."""
-    with suppress(OSError, ValueError), open(LOGIN_UID_FILE, "rb") as file:  # noqa: PTH123 - slow to import
-        if (uid := int(file.read())) != _NO_UID:
+    with suppress(OSError, ValueError):
+        if (uid := int(Path(LOGIN_UID_FILE).read_bytes())) != _NO_UID:
             return uid
     sudo_uid = os.environ.get("SUDO_UID", "")
     return int(sudo_uid) if sudo_uid.isdecimal() else os.getuid()

@@ -1,6 +1,4 @@
-"""`skep workload logs`, and the last output of a failed container for `describe` and `--wait`."""
-
-from __future__ import annotations
+"""The command `workload logs`, whose printing `stack logs` shares."""
 
 import json
 import select

@@ -8,11 +8,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
+from skep.cli.api_requests import path_of
 from skep.cli.client import NO_LEADER, Client
-from skep.cli.commands import objects, status
+from skep.cli.describe import description, failure_output
 from skep.cli.errors import Failure
 from skep.cli.event_stream import EventStream
 from skep.cli.output import plain
+from skep.cli.tables import engines
 from skep.cli.top.state import Item, Overview, State, Subject, sanitize
 
 SILENCE_S = 12.0
@@ -155,10 +157,10 @@ class Feed:
     def _description(self, kind: str, name: str, width: int) -> list[str]:
         if kind == "cluster":
             views = [view for view in self._client.get("/v1/clusters") if view["name"] == name]
-            return [line for view in views for line in status.engines(view).folded(width)]
-        view = self._client.get(objects.path_of(kind, name))
-        output = objects.failure_output(self._client, view)[1:]
+            return [line for view in views for line in engines(view).folded(width)]
+        view = self._client.get(path_of(kind, name))
+        output = failure_output(self._client, view)[1:]
         if kind == "workload":
             view["members"] = []  # the page has a live list of replicas
-        lines = objects.description(view, lambda table: table.folded(width))
+        lines = description(view, lambda table: table.folded(width))
         return [*output, "", *lines] if output else lines

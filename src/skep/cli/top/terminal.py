@@ -4,7 +4,7 @@ prompt_toolkit decodes keys and writes escape sequences. Its own renderer compar
 windows, so this module compares lines.
 """
 
-# prompt_toolkit is slow to import, and output to a pipe does not need it.
+# Only a terminal needs prompt_toolkit.
 # ruff: noqa: PLC0415
 import locale
 import os

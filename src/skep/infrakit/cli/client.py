@@ -8,14 +8,14 @@ from __future__ import annotations
 import os
 import socket
 import sys
-from collections.abc import Mapping
+from pathlib import Path
 from ssl import VERIFY_X509_STRICT, create_default_context
 from time import monotonic
 from typing import Any
 
 from skep.infrakit.cli.json_text import NULL, Number, members, read, string
 from skep.infrakit.cli.log import Failure, Log
-from skep.system import discovery
+from skep.system import discovery, folders
 from skep.system.blocking_http import Request, ResponseError, exchange
 
 CONNECT_S = 10.0
@@ -178,13 +178,11 @@ def text(value: Any) -> str:
 # --- Finding plugins
 
 
-def plugins_folder(environ: Mapping[str, str] = os.environ) -> str:
+def plugins_folder() -> Path:
     """The plugin folder, created with mode 0700 if it is missing."""
+    folder = folders.plugins_folder(os.environ)
     try:
-        folder = discovery.plugins_folder(environ)
-        os.makedirs(folder, mode=0o700, exist_ok=True)  # noqa: PTH103 - pathlib is slow to import
-    except discovery.NoHomeError as error:
-        raise Failure(str(error)) from error
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
         raise Failure(f"mkdir {folder}: {(error.strerror or str(error)).lower()}") from error
     return folder

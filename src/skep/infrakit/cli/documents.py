@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-# pathlib is slow to import.
-# ruff: noqa: PTH122, PTH123
-import os
 import sys
+from pathlib import Path
 from typing import Any, TypeAlias
 
 from ruamel.yaml import YAML
@@ -49,7 +47,7 @@ def _as_json(text: str, name: str) -> str:
         read(text)
         return text
     except Failure:
-        suffix = os.path.splitext(name)[1].lower()
+        suffix = Path(name).suffix.lower()
         if suffix not in YAML_SUFFIXES and (suffix == ".json" or text.strip(WHITE)[:1] in {"", "{", "["}):
             raise
 
@@ -65,7 +63,7 @@ def _read(name: str) -> str:
             if sys.stdin is None:
                 raise Failure("read /dev/stdin: bad file descriptor")
             return decode(sys.stdin.buffer.read(), "replace")
-        with open(name, "rb") as file:
+        with open(name, "rb") as file:  # noqa: PTH123 - Path("") is the working directory
             return decode(file.read(), "replace")
     except ValueError as error:
         raise Failure(f"open {name}: invalid argument") from error

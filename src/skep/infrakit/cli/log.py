@@ -7,6 +7,8 @@ import sys
 import time
 from collections.abc import Callable
 
+from skep.model.errors import SkepError
+
 FATAL, WARNING, DEBUG = 1, 3, 5
 LEVEL_MAX = 5
 LEVEL_DEFAULT = 4
@@ -101,7 +103,7 @@ def _character(one: str) -> str:
 # --- Errors and stdout
 
 
-class Failure(Exception):  # noqa: N818 - a message for the user
+class Failure(SkepError):  # noqa: N818 - a message for the user
     """Printed as a fatal log line. The command exits 1."""
 
 

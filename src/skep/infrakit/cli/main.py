@@ -13,6 +13,7 @@ from csv import reader
 from typing import TYPE_CHECKING
 
 from skep.infrakit.cli.log import Failure, Log, drop_output, flush, say
+from skep.model.errors import SkepError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -427,7 +428,7 @@ def _run(words: list[str]) -> int:
         code = _dispatch(words, log)
         flush()
         return code
-    except Failure as error:
+    except SkepError as error:
         log.fatal(str(error))
         return 1
     except KeyboardInterrupt:

@@ -1,0 +1,116 @@
+"""The parts of a row in the command table: the command, and its options and arguments as Click's parameters."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from importlib import import_module
+from typing import Any
+
+import click
+
+from skep.cli.completion import offered
+
+Convert = Callable[[str], Any]
+"""Parses a value, or raises ValueError."""
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """A command's name, its function (`module:name` in `commands/`) and that function's parameters.
+
+    fixed: extra keyword arguments. client: the function also gets a Client. settings: accepts the server's flags.
+    failure_code: replaces exit codes 1 and 2 for errors. passes_on: the keyword that receives the words after `--`.
+    runs_command: those words may also start at the second argument, without `--`, as in `docker exec`.
+    """
+
+    name: str
+    function: str
+    parameters: Sequence[click.Parameter] = ()
+    fixed: Mapping[str, str] = field(default_factory=dict)
+    client: bool = True
+    settings: bool = False
+    failure_code: int | None = None
+    passes_on: str = ""
+    runs_command: bool = False
+
+    @property
+    def path(self) -> tuple[str, ...]:
+        return tuple(self.name.split())
+
+    def load(self) -> Callable[..., int | None]:
+        """Import the function, which returns an exit code or None."""
+        module, name = self.function.split(":")
+        function: Callable[..., int | None] = getattr(import_module(f"skep.cli.commands.{module}"), name)
+        return function
+
+
+def switch(name: str, *flags: str, help: str) -> click.Parameter:
+    """An option without a value. `name` is the function's keyword."""
+    return click.Option([*flags, name], is_flag=True, help=help)
+
+
+def option(
+    name: str,
+    *flags: str,
+    convert: Convert = str,
+    choices: Sequence[str] = (),
+    many: bool = False,
+    completes: str = "",
+    **more: Any,
+) -> click.Parameter:
+    """An option with a value. The first of its `choices` is the default. `more` goes to Click.
+
+    many: collects a tuple. completes: the kind of names for shell completion, such as workload or file.
+    """
+    more |= {"default": choices[0], "show_default": True} if choices else {}
+    kind = click.Choice(choices) if choices else _Type(convert)
+    return click.Option([*flags, name], type=kind, multiple=many, shell_complete=_offer(completes), **more)
+
+
+def argument(
+    name: str,
+    *,
+    convert: Convert = str,
+    choices: Sequence[str] = (),
+    many: bool = False,
+    completes: str = "",
+    required: bool = True,
+    unless: str = "",
+    **more: Any,
+) -> click.Parameter:
+    """A positional argument; see `option`. `unless` is the name of an option that can replace it."""
+
+    def check(context: click.Context, parameter: click.Parameter, value: Any) -> Any:
+        if unless and not (value or context.params.get(unless) or context.resilient_parsing):
+            raise click.MissingParameter(ctx=context, param=parameter)
+        return value
+
+    return click.Argument(
+        [name],
+        type=click.Choice(choices) if choices else _Type(convert),
+        nargs=-1 if many else 1,
+        required=required and not unless,
+        callback=check,
+        shell_complete=_offer(completes),
+        **more,
+    )
+
+
+class _Type(click.ParamType[Any]):
+    """Adapts a converter to Click."""
+
+    name = "text"
+
+    def __init__(self, convert: Convert) -> None:
+        self._convert = convert
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        try:
+            return self._convert(value) if isinstance(value, str) else value
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+
+
+def _offer(kind: str) -> Any:
+    if kind == "file":
+        return click.Path().shell_complete
+    return (lambda context, _, begun: offered(kind, begun, context.params)) if kind else None
