@@ -10,7 +10,6 @@ from skep.cli.server_list import ServerList
 from skep.cli.ssh_client import SshClient
 from skep.cli.tls_client import TlsClient
 from skep.system import server_socket
-from skep.system.folders import expanded
 
 FORMS = "ssh://USER@HOST, https://HOST:PORT or unix://PATH"
 
@@ -32,7 +31,7 @@ def _server(name: str, cert_path: str) -> Client:
     path = name.removeprefix("unix://")
     if "://" in path or not path or (path == name and "/" not in path):
         raise Failure(f"{name!r} is not a server's address: use {FORMS} in --server")
-    return Client(expanded(path))
+    return Client(os.path.expanduser(path))  # noqa: PTH111 - messages show the path as it was written
 
 
 def find_client(options: Mapping[str, Any], environ: Mapping[str, str] = os.environ) -> Client:

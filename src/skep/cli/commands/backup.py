@@ -4,11 +4,14 @@ import os
 import re
 import sys
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from skep.cli.output import emit
 from skep.cli.settings_flags import Flag, settings_of
-from skep.store import backup
 from skep.system.folders import absolute, state_dir
+
+if TYPE_CHECKING:
+    from skep.store.backup import Copied
 
 
 def back_up(file: str, form: str, **flags: Flag) -> None:
@@ -29,6 +32,8 @@ def back_up(file: str, form: str, **flags: Flag) -> None:
         settings = settings_of(flags)
         source, done = str(settings.store), store_commands.back_up(settings, target)
     else:
+        from skep.store import backup  # noqa: PLC0415 - the server's store
+
         source, done = str(folder), backup.back_up(folder, target)
     _report(done, form, f"backed up {source} to {done.path}")
 
@@ -51,6 +56,8 @@ def restore(file: str, force: bool, form: str, **flags: Flag) -> None:
         settings = settings_of(flags)
         target, done = str(settings.store), store_commands.restore(settings, source, force=force)
     else:
+        from skep.store import backup  # noqa: PLC0415 - the server's store
+
         target, done = str(folder), backup.restore(source, folder, force=force)
         if _names_a_store(flags):
             sys.stderr.write(
@@ -76,7 +83,7 @@ def _names_a_store(flags: dict[str, Flag]) -> bool:
     return bool(re.search(r"""^\s*["']?store["']?\s*=""", text, re.MULTILINE))
 
 
-def _report(done: backup.Copied, form: str, what: str) -> None:
+def _report(done: "Copied", form: str, what: str) -> None:
     view = {"path": str(done.path), "specs": done.specs, "files": done.files}
     specs = f"{done.specs} spec{'s' * (done.specs != 1)}"
     emit(view, form, lambda: [f"{what}: {specs}"])
