@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.infrakit.cli.main import COMMANDS
+from skep.infrakit.cli.command_table import COMMANDS
 
 ROOT = Path(__file__).parents[3]
 PAGE = (ROOT / "docs" / "infrakit.md").read_text()

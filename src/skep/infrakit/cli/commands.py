@@ -5,18 +5,12 @@ Tables keep InfraKit's exact layout, because scripts split them at the tabs (inf
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Any
 
-from skep.infrakit.cli.client import field, list_plugins, text
+from skep.infrakit.cli.client import Plugin, field, list_plugins, text
 from skep.infrakit.cli.documents import group_spec, instance_spec, read_document
 from skep.infrakit.cli.json_text import NULL, compact, elements, indented, members, read, string, strings
-from skep.infrakit.cli.log import Failure, escaped, say
-
-if TYPE_CHECKING:
-    from typing import Any
-
-    from skep.infrakit.cli.main import Call
-
+from skep.infrakit.cli.log import Failure, Log, escaped, say
 
 # --- Tables
 
@@ -215,3 +209,30 @@ def plugin_ls(call: Call) -> None:
         return
     header = [] if call.flags["quiet"] else [f"{'NAME':<20}\tLISTEN"]
     say(*header, *(f"{escaped(one.name):<20}\t{escaped(one.address)}" for one in found))
+
+
+class Call:
+    """The input of a command's function: arguments, flags and log."""
+
+    def __init__(self, arguments: list[str], flags: dict[str, Any], log: Log) -> None:
+        self.arguments, self.flags, self.log = arguments, flags, log
+
+    def plugin(self, interface: str) -> Plugin:
+        """The plugin named by `--name`. Raises Failure if it is missing or lacks the interface."""
+        from skep.infrakit.cli.client import find  # noqa: PLC0415 - help needs no plugin
+
+        plugin = find(self.flags["name"], interface, self.log)
+        plugin.shake_hands()
+        return plugin
+
+    def tags(self) -> dict[str, str]:
+        """Parse `--tags`. A value may contain `=`. An omitted value is empty."""
+        parts = [one.partition("=") for one in self.flags["tags"]]
+        if any(not name for name, _, _ in parts):
+            raise Failure("--tags: each tag needs a name")
+        return {name: value for name, _, value in parts}
+
+
+def version(_: Call) -> None:
+    """Print the InfraKit release that this program replaces. Builds carry no revision."""
+    say("Version: 0.1.0", "Revision: Unspecified")
