@@ -3,9 +3,8 @@
 Both command lines use it. It passes JSON on as text, because InfraKit keeps the spelling of numbers and strings.
 """
 
-from __future__ import annotations
-
 import os
+import secrets
 import socket
 import sys
 from pathlib import Path
@@ -48,7 +47,7 @@ class RpcFailure(Failure):
 class Plugin:
     """One interface of a plugin: Group, Instance or Flavor. `part` selects one of several objects behind a socket."""
 
-    def __init__(self, client: BlockingClient, interface: str, part: str) -> None:
+    def __init__(self, client: "BlockingClient", interface: str, part: str) -> None:
         self._client, self._interface, self._part = client, interface, part
 
     def shake_hands(self) -> None:
@@ -100,7 +99,7 @@ class BlockingClient:
 
     def call(self, method: str, params: str, timeout_s: float | None = None) -> str:
         """Return the result as JSON text."""
-        number = int.from_bytes(os.urandom(8), "big") >> 1
+        number = secrets.randbits(63)
         body = f'{{"jsonrpc":"2.0","method":{string(method)},"params":{params},"id":{number}}}'
         began_s = monotonic()
         answer = self._exchange(body.encode(), timeout_s)

@@ -1,11 +1,11 @@
 """The commands of `infrakit` and their flags (infrakit-compat.md 1.2). docs/infrakit.md lists the additions."""
 
-from __future__ import annotations
-
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from csv import reader
+from dataclasses import dataclass
 from typing import Any
 
+from skep.infrakit.cli import commands
 from skep.infrakit.cli.commands import Call
 
 
@@ -44,14 +44,6 @@ def boolean(text: str) -> bool:
     raise ValueError(f'strconv.ParseBool: parsing "{text}": invalid syntax')
 
 
-class Flag:
-    """An option. `kind` is pflag's type name, or empty for a switch."""
-
-    def __init__(self, name: str, kind: str, help: str, default: Any = "", short: str = "") -> None:
-        self.name, self.kind, self.help, self.default, self.short = name, kind, help, default, short
-        self.convert: Callable[[str], Any] = CONVERSIONS[kind]
-
-
 CONVERSIONS: dict[str, Callable[[str], Any]] = {
     "": boolean,
     "string": str,
@@ -61,24 +53,34 @@ CONVERSIONS: dict[str, Callable[[str], Any]] = {
 }
 
 
+@dataclass(frozen=True, slots=True)
+class Flag:
+    """An option. `kind` is pflag's type name, or empty for a switch."""
+
+    name: str
+    kind: str
+    help: str
+    default: Any = ""
+    short: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Command:
-    """A command's path, function (`module:name` in this package), argument names and flags.
+    """A command's name, function, argument names and flags.
 
     counted: the number of arguments is checked. InfraKit's list commands do not check it.
     """
 
-    def __init__(
-        self, path: str, function: str, arguments: tuple[str, ...], help: str, *flags: Flag, counted: bool = True
-    ) -> None:
-        self.path, self.function, self.arguments, self.help = tuple(path.split()), function, arguments, help
-        self.flags, self.counted = flags, counted
+    name: str
+    function: Callable[[Call], None]
+    arguments: tuple[str, ...]
+    help: str
+    flags: Sequence[Flag] = ()
+    counted: bool = True
 
-    def load(self) -> Callable[[Call], None]:
-        """Import the function on demand."""
-        module, name = self.function.split(":")
-        # __import__ avoids the cost of importing importlib.
-        function: Callable[[Call], None] = getattr(__import__(f"skep.infrakit.cli.{module}", fromlist=[name]), name)
-        return function
+    @property
+    def path(self) -> tuple[str, ...]:
+        return tuple(self.name.split())
 
 
 LOG = Flag("log", "int", "Logging level. 0 is least verbose. Max is 5", 4)
@@ -100,69 +102,61 @@ INSTANCE_FILE, INSTANCE_ID = ("<instance configuration>",), ("<instance ID>",)
 FLAVOR_FILE = ("<flavor configuration>",)
 
 COMMANDS = (
-    Command("version", "commands:version", (), "Print build version information", counted=False),
-    Command("plugin ls", "commands:plugin_ls", (), "List available plugins", QUIET, JSON, counted=False),
+    Command("version", commands.version, (), "Print build version information", counted=False),
+    Command("plugin ls", commands.plugin_ls, (), "List available plugins", [QUIET, JSON], counted=False),
     Command(
-        "group commit", "commands:group_commit", GROUP_FILE, "Commit a group configuration; - reads stdin", PRETEND
+        "group commit", commands.group_commit, GROUP_FILE, "Commit a group configuration; - reads stdin", [PRETEND]
     ),
-    Command("group free", "commands:group_free", GROUP_ID, "Free a group from active monitoring, nondestructive"),
+    Command("group free", commands.group_free, GROUP_ID, "Free a group from active monitoring, nondestructive"),
     Command(
-        "group describe", "commands:group_describe", GROUP_ID, "Describe the live instances of a group", QUIET, JSON
+        "group describe", commands.group_describe, GROUP_ID, "Describe the live instances of a group", [QUIET, JSON]
     ),
-    Command("group inspect", "commands:group_inspect", GROUP_ID, "Print the configuration of a group"),
-    Command("group destroy", "commands:group_destroy", GROUP_ID, "Destroy a group and its instances"),
-    Command("group ls", "commands:group_ls", (), "List groups", QUIET, JSON, counted=False),
+    Command("group inspect", commands.group_inspect, GROUP_ID, "Print the configuration of a group"),
+    Command("group destroy", commands.group_destroy, GROUP_ID, "Destroy a group and its instances"),
+    Command("group ls", commands.group_ls, (), "List groups", [QUIET, JSON], counted=False),
     Command(
         "instance validate",
-        "commands:instance_validate",
+        commands.instance_validate,
         INSTANCE_FILE,
         "Validate an instance's properties; - reads stdin",
     ),
-    Command("instance provision", "commands:instance_provision", INSTANCE_FILE, "Provision an instance; - reads stdin"),
+    Command("instance provision", commands.instance_provision, INSTANCE_FILE, "Provision an instance; - reads stdin"),
     Command(
         "instance describe",
-        "commands:instance_describe",
+        commands.instance_describe,
         (),
         "Describe the instances",
-        TAGS,
-        QUIET,
-        JSON,
+        [TAGS, QUIET, JSON],
         counted=False,
     ),
-    Command("instance destroy", "commands:instance_destroy", INSTANCE_ID, "Destroy an instance"),
+    Command("instance destroy", commands.instance_destroy, INSTANCE_ID, "Destroy an instance"),
     Command(
         "flavor validate",
-        "commands:flavor_validate",
+        commands.flavor_validate,
         FLAVOR_FILE,
         "Validate a flavor's properties; - reads stdin",
-        SIZE,
-        LOGICAL_IDS,
+        [SIZE, LOGICAL_IDS],
     ),
     Command(
         "flavor prepare",
-        "commands:flavor_prepare",
+        commands.flavor_prepare,
         (*FLAVOR_FILE, "<instance configuration>"),
         "Print an instance spec as the flavor prepares it",
-        SIZE,
-        LOGICAL_IDS,
+        [SIZE, LOGICAL_IDS],
     ),
     Command(
         "flavor healthy",
-        "commands:flavor_healthy",
+        commands.flavor_healthy,
         FLAVOR_FILE,
         "Print 0 (unknown), 1 (healthy) or 2 (unhealthy)",
-        ID,
-        LOGICAL_ID,
-        TAGS_OF_ONE,
+        [ID, LOGICAL_ID, TAGS_OF_ONE],
     ),
     Command(
         "flavor drain",
-        "commands:flavor_drain",
+        commands.flavor_drain,
         FLAVOR_FILE,
         "Take an instance out of service before it is destroyed",
-        ID,
-        LOGICAL_ID,
-        TAGS_OF_ONE,
+        [ID, LOGICAL_ID, TAGS_OF_ONE],
     ),
 )
 

@@ -1,16 +1,38 @@
-"""The `group`, `flavor`, `instance` and `plugin` commands of `infrakit`.
+"""The commands of `infrakit`.
 
 Tables keep InfraKit's exact layout, because scripts split them at the tabs (infrakit-compat.md 1.2).
 """
 
-from __future__ import annotations
-
+from dataclasses import dataclass
 from typing import Any
 
-from skep.infrakit.cli.client import Plugin, field, list_plugins, text
+from skep.infrakit.cli.client import Plugin, field, find, list_plugins, text
 from skep.infrakit.cli.documents import group_spec, instance_spec, read_document
 from skep.infrakit.cli.json_text import NULL, compact, elements, indented, members, read, string, strings
 from skep.infrakit.cli.log import Failure, Log, escaped, say
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """The input of a command's function: arguments, flags and log."""
+
+    arguments: list[str]
+    flags: dict[str, Any]
+    log: Log
+
+    def plugin(self, interface: str) -> Plugin:
+        """The plugin named by `--name`. Raises Failure if it is missing or lacks the interface."""
+        plugin = find(self.flags["name"], interface, self.log)
+        plugin.shake_hands()
+        return plugin
+
+    def tags(self) -> dict[str, str]:
+        """Parse `--tags`. A value may contain `=`. An omitted value is empty."""
+        parts = [one.partition("=") for one in self.flags["tags"]]
+        if any(not name for name, _, _ in parts):
+            raise Failure("--tags: each tag needs a name")
+        return {name: value for name, _, value in parts}
+
 
 # --- Tables
 
@@ -197,7 +219,7 @@ def instance_destroy(call: Call) -> None:
     say(f"destroyed {wanted}")
 
 
-# --- plugin
+# --- plugin, version
 
 
 def plugin_ls(call: Call) -> None:
@@ -209,28 +231,6 @@ def plugin_ls(call: Call) -> None:
         return
     header = [] if call.flags["quiet"] else [f"{'NAME':<20}\tLISTEN"]
     say(*header, *(f"{escaped(one.name):<20}\t{escaped(one.address)}" for one in found))
-
-
-class Call:
-    """The input of a command's function: arguments, flags and log."""
-
-    def __init__(self, arguments: list[str], flags: dict[str, Any], log: Log) -> None:
-        self.arguments, self.flags, self.log = arguments, flags, log
-
-    def plugin(self, interface: str) -> Plugin:
-        """The plugin named by `--name`. Raises Failure if it is missing or lacks the interface."""
-        from skep.infrakit.cli.client import find  # noqa: PLC0415 - help needs no plugin
-
-        plugin = find(self.flags["name"], interface, self.log)
-        plugin.shake_hands()
-        return plugin
-
-    def tags(self) -> dict[str, str]:
-        """Parse `--tags`. A value may contain `=`. An omitted value is empty."""
-        parts = [one.partition("=") for one in self.flags["tags"]]
-        if any(not name for name, _, _ in parts):
-            raise Failure("--tags: each tag needs a name")
-        return {name: value for name, _, value in parts}
 
 
 def version(_: Call) -> None:

@@ -1,13 +1,12 @@
 """Reads the JSON or YAML input files of `infrakit` and converts them to the wire format."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from ruamel.yaml import YAML
 from ruamel.yaml.error import MarkedYAMLError, YAMLError
+from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
 
 from skep.infrakit.cli.json_text import NULL, WHITE, Number, compact, members, read, string, strings
 from skep.infrakit.cli.log import Failure
@@ -20,10 +19,6 @@ from skep.model.user_text import (
     no_break_line,
     space_hint,
 )
-
-Node: TypeAlias = Any
-"""A node of ruamel's: `id` is its kind, `value` its content."""
-
 
 YAML_SUFFIXES = (".yaml", ".yml")
 
@@ -192,19 +187,19 @@ class _Writer:
             raise Failure(f"yaml: more than {VALUES_MAX} values after expanding aliases")
         if node is None:
             return "null"
-        if node.id == "mapping":
+        if isinstance(node, MappingNode):
             return f"{{{','.join(f'{_name(name)}:{self.write(value)}' for name, value in node.value)}}}"
-        return f"[{','.join(map(self.write, node.value))}]" if node.id == "sequence" else _scalar(node)
+        return f"[{','.join(map(self.write, node.value))}]" if isinstance(node, SequenceNode) else _scalar(node)
 
 
 def _name(node: Node) -> str:
-    if node.id != "scalar" or _tag(node) not in NAMES:
+    if not isinstance(node, ScalarNode) or _tag(node) not in NAMES:
         raise _fault(node, "a key must be a string")
     return string(_written(node))
 
 
 def _written(node: Node) -> str:
-    if node.style is None and has_misplaced_space(node.value):
+    if isinstance(node, ScalarNode) and node.style is None and has_misplaced_space(node.value):
         raise _fault(node, REPLACE_OR_QUOTE)
     return str(node.value)
 

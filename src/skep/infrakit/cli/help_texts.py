@@ -1,7 +1,5 @@
 """The help and the usage of `infrakit`, in cobra's layout."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from skep.infrakit.cli.command_table import COMMANDS, SECTIONS, Flag, inherited

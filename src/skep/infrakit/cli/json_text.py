@@ -3,8 +3,6 @@
 Syntax errors have the texts of Go's encoding/json, which InfraKit prints (infrakit-compat.md 1.2).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from json import JSONDecoder

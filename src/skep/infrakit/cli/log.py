@@ -1,7 +1,5 @@
 """Output of `infrakit`: results on stdout, and log lines in logrus format on stderr (infrakit-compat.md 1.2)."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """Entry point of `infrakit`: runs the command and sets the exit code."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys
@@ -62,7 +60,7 @@ def _dispatch(words: list[str], log: Log) -> int:
     command = line.command
     log.set_level(line.flags["log"])
     if not line.help and line.has_valid_arguments and command is not None:
-        command.load()(Call(line.arguments, line.flags, log))
+        command.function(Call(line.arguments, line.flags, log))
         return 0
 
     if line.help:

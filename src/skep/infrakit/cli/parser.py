@@ -3,21 +3,22 @@
 Flags may appear anywhere, as `--name x`, `--name=x` or `-q`, and `--` ends them. Click has another dialect.
 """
 
-from __future__ import annotations
-
+from dataclasses import dataclass, field
 from typing import Any
 
-from skep.infrakit.cli.command_table import COMMANDS, SECTIONS, Command, Flag, inherited
+from skep.infrakit.cli.command_table import COMMANDS, CONVERSIONS, SECTIONS, Command, Flag, inherited
 from skep.infrakit.cli.log import Failure
 
 
+@dataclass(slots=True)
 class Line:
     """A parsed command line. `command` is None if `path` still needs a subcommand."""
 
-    def __init__(self, path: tuple[str, ...], command: Command | None) -> None:
-        self.path, self.command, self.help = path, command, command is None
-        self.arguments: list[str] = []
-        self.flags: dict[str, Any] = {}
+    path: tuple[str, ...]
+    command: Command | None = None
+    help: bool = True
+    arguments: list[str] = field(default_factory=list)
+    flags: dict[str, Any] = field(default_factory=dict)
 
     @property
     def has_valid_arguments(self) -> bool:
@@ -103,21 +104,19 @@ def _find_command(texts: list[str]) -> Line:
     for size in (1, 2):
         for command in COMMANDS:
             if len(command.path) == size and command.path == tuple(texts[:size]):
-                line = Line(command.path, command)
-                line.arguments, line.help = texts[size:], wants_help
-                return line
+                return Line(command.path, command, wants_help, texts[size:])
     if not texts:
-        return Line((), None)
+        return Line(())
     if texts[0] not in SECTIONS:
         raise Failure(f'unknown command "{texts[0]}" for "infrakit"')
     if len(texts) > 1:
         raise Failure(f'unknown command "{texts[1]}" for "infrakit {texts[0]}"')
-    return Line((texts[0],), None)
+    return Line((texts[0],))
 
 
 def _value(flag: Flag, text: str) -> Any:
     try:
-        return flag.convert(text)
+        return CONVERSIONS[flag.kind](text)
     except ValueError as error:
         spelled = f"-{flag.short}, --{flag.name}" if flag.short else f"--{flag.name}"
         raise Failure(f'invalid argument "{text}" for "{spelled}" flag: {error}') from error
