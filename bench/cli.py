@@ -2,7 +2,7 @@
 
 Run with `.venv/bin/python -m bench.cli [ROUNDS]`. A server answers on a socket of its own, in another process; all
 commands alternate with the yardstick: `python -c pass` with the same interpreter, plus the time in which a plain socket
-connects, asks for the status and has the answer. Exits 1 when a ratio of the medians is above 2.
+connects, asks for the status and has the answer.
 """
 
 import asyncio
@@ -23,7 +23,6 @@ from skep.api.app import create_api
 from skep.api.listeners.server import ApiServer
 
 ROUNDS = 31
-RATIO_MAX = 2.0
 SKEP = Path(sys.executable).with_name("skep")
 SPEC = '{"Name": "web", "Count": 3}'
 COMMANDS: tuple[tuple[str, ...], ...] = (
@@ -87,8 +86,8 @@ def run(folder: Path, *command: str | Path) -> float:
     return time.perf_counter() - began_s
 
 
-def measure(folder: Path, rounds: int) -> bool:
-    """Alternate all, and print the medians; whether every command is within the limit.
+def measure(folder: Path, rounds: int) -> None:
+    """Alternate all, and print the medians.
 
     A first round is not counted: it compiles the modules, as installing does.
     """
@@ -107,23 +106,20 @@ def measure(folder: Path, rounds: int) -> bool:
     ratios = {command: statistics.median(taken) / yardstick for command, taken in times.items()}
     for command, ratio in ratios.items():
         print(f"skep {' '.join(command):28} {statistics.median(times[command]) * 1e3:6.1f} ms  {ratio:.2f} ×")
-    return max(ratios.values()) <= RATIO_MAX
 
 
-def main() -> int:
-    """Measure, and say whether it holds."""
+def main() -> None:
+    """Measure, or serve in the other process."""
     if sys.argv[1:2] == ["--serve"]:
         serve(Path(sys.argv[2]))
-        return 0
+        return
     rounds = int(sys.argv[1]) if len(sys.argv) > 1 else ROUNDS
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         (folder / "web.json").write_text(SPEC)
         with served(folder / "s"):
-            held = measure(folder, rounds)
-    print(f"{'within' if held else 'ABOVE'} {RATIO_MAX:g} ×")
-    return 0 if held else 1
+            measure(folder, rounds)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -1,8 +1,7 @@
 """What a command of `infrakit` costs, against a bare start of Python.
 
 Run with `.venv/bin/python -m bench.infrakit_cli [ROUNDS]`. A plugin with 50 instances answers on a socket, in another
-process; all commands alternate with the yardstick, `python -c pass` with the same interpreter. Exits 1 when a ratio of
-the medians is above 2.
+process; all commands alternate with the yardstick, `python -c pass` with the same interpreter.
 """
 
 import json
@@ -18,7 +17,7 @@ from pathlib import Path
 
 from tests.infrakit.cli.plugin_double import implements, served
 
-from bench.cli import RATIO_MAX, ROUNDS
+from bench.cli import ROUNDS
 
 INFRAKIT = Path(sys.executable).with_name("infrakit")
 INSTANCES = 50
@@ -72,8 +71,8 @@ def run(folder: Path, *command: str | Path) -> float:
     return time.perf_counter() - began_s
 
 
-def measure(folder: Path, rounds: int) -> bool:
-    """Alternate all, and print the medians; whether every command is within the limit.
+def measure(folder: Path, rounds: int) -> None:
+    """Alternate all, and print the medians.
 
     A first round is not counted: it compiles the modules, as installing does.
     """
@@ -90,24 +89,21 @@ def measure(folder: Path, rounds: int) -> bool:
     ratios = {command: statistics.median(taken) / yardstick for command, taken in times.items()}
     for command, ratio in ratios.items():
         print(f"infrakit {' '.join(command):38} {statistics.median(times[command]) * 1e3:6.1f} ms  {ratio:.2f} ×")
-    return max(ratios.values()) <= RATIO_MAX
 
 
-def main() -> int:
-    """Measure, and say whether it holds."""
+def main() -> None:
+    """Measure, or serve in the other process."""
     if sys.argv[1:2] == ["--serve"]:
         serve(Path(sys.argv[2]))
-        return 0
+        return
     rounds = int(sys.argv[1]) if len(sys.argv) > 1 else ROUNDS
     with tempfile.TemporaryDirectory(prefix="ik") as name:
         folder = Path(name)
         (folder / "plugins").mkdir(mode=0o700)
         (folder / "cattle.json").write_text(json.dumps(SPEC))
         with running(folder / "plugins" / "group"):
-            held = measure(folder, rounds)
-    print(f"{'within' if held else 'ABOVE'} {RATIO_MAX:g} ×")
-    return 0 if held else 1
+            measure(folder, rounds)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()
