@@ -501,7 +501,7 @@ def test_an_unreadable_key_is_named_with_its_uid_and_mode(tmp_path: Path) -> Non
         if folder.stat().st_uid == os.geteuid() and str(folder).startswith("/tmp/"):
             folder.chmod(0o755)
     Path(files.key).chmod(0o600)
-    code = "from skep.api import tls\n" + UNREADABLE
+    code = "from skep.api.listeners import tls\n" + UNREADABLE
     run = subprocess.run(
         [sys.executable, "-c", code, files.cert, files.key, files.client_ca], capture_output=True, text=True, check=True
     )
