@@ -16,6 +16,7 @@ from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType, Event
 from skep.model.views import KeyView, MemberView
 from tests.api.front_double import GROUP, PAUSED, WORKLOAD, FrontDouble
+from tests.cli.problems import report_problems
 from tests.cli.shell import Shell, check_golden
 
 MANAGERS = replace(
@@ -73,6 +74,8 @@ def test_what_is_printed_is_what_was_agreed(
         Event(1, 1_795_329_000.0, "workload/web", "Missing", "create service web with 5 replicas"),
         Event(2, 1_795_329_060.0, "group/workers", "Dead", "start worker-1"),
     ]
+    if name == "group-describe":
+        report_problems(front, MANAGERS)
     result = shell.skep(*arguments)
     assert (result.code, result.err) == (0, "")
     check_golden(name, result.out)
@@ -251,11 +254,13 @@ def test_whatever_changes_a_spec_tells_what_became_other(shell: Shell, web: str)
 
 def test_who_paused_it_and_what_to_do_is_told(shell: Shell, front: FrontDouble) -> None:
     waiting = Condition(ConditionType.PROGRESSING, False, "Paused", "the rollout is paused: by ann: to look", 1.0)
-    _show(front, replace(WORKLOAD, paused="by ann: to look", conditions=(waiting,)))
+    paused = replace(WORKLOAD, paused="by ann: to look", conditions=(waiting,))
+    _show(front, paused)
+    report_problems(front, paused)
     lines = shell.skep("workload", "describe", "web").out.splitlines()
     assert "State:      Paused: the rollout is paused: by ann: to look" in lines
     assert "Paused:     by ann: to look" in lines
-    assert "To do:      Continue with `skep workload resume web`, or undo with `skep workload rollback web`." in lines
+    assert "To do:      Resume them when you are ready. Command: `skep workload resume web`" in lines
 
 
 def test_a_refusal_is_told_and_cascade_overrules_it(shell: Shell, front: FrontDouble) -> None:

@@ -5,23 +5,27 @@ The views are those that the controller makes of simulated engines; the pages ar
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 import pytest
 
-from skep.cli.describe import description
+from skep.cli.describe import advice_for, description
 from skep.cli.output import Table
 from skep.cli.tables import replicas, state_of
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.revisions import begin
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import described, key_view
+from skep.model.overview import Attention, ProblemView
 from skep.model.spec import Port, WorkloadSpec
 from skep.model.state import Ledger, Record
-from skep.model.views import KeyView
+from skep.model.views import KeyView, MemberView
 from skep.planner.explain.conditions import conditions
+from skep.planner.explain.object_problems import ObjectFacts, object_problems
 from skep.planner.planner import plan
 from skep.store.documents import Pause, SpecDocument
 from tests.api.bodies import as_json
+from tests.api.front_double import GROUP, STACK, WORKLOAD
 from tests.cli.shell import check_golden
 from tests.controller.lab import WEB, Lab, document_of
 from tests.planner.notation import ledger
@@ -185,12 +189,38 @@ def test_a_description_says_why_it_is_not_as_wanted(name: str) -> None:
     """At 80 columns nothing is cut."""
 
     async def main() -> None:
-        view = as_json(await _view(SCENES[name]))
+        facts = await _view(SCENES[name])
+        view, problems = as_json(facts), [as_json(one) for one in object_problems(ObjectFacts(facts))]
         assert state_of(view).word != "Ready"
-        lines = description(view, lambda table: table.folded(COLUMNS))
+        lines = description(view, lambda table: table.folded(COLUMNS), advice_for(view, problems))
         check_golden(f"describe-{name}", "\n".join(lines) + "\n")
 
     run(main)
+
+
+SERVICE = replace(WORKLOAD, name=STACK.members[0].id, stack=STACK.name)
+
+
+@pytest.mark.parametrize(
+    ("view", "cause"),
+    [
+        (WORKLOAD, {"kind": "node", "services": ("web",)}),
+        (WORKLOAD, {"kind": "cluster", "subject": WORKLOAD.cluster}),
+        (
+            replace(GROUP, members=(MemberView("m1", "1", "dead"),)),
+            {"kind": "node", "name": "m1", "cluster": GROUP.cluster},
+        ),
+        (STACK, {"kind": "workload", "services": (SERVICE.name,)}),
+        (SERVICE, {"kind": "stack", "id": STACK.key}),
+    ],
+)
+def test_the_advice_may_come_from_the_cause_elsewhere(view: KeyView, cause: dict[str, Any]) -> None:
+    other = ProblemView("x", Attention.NEEDS_YOU, cause["kind"], "x", "x", "Down", "is down", advice="Start it.")
+    problem = replace(other, **cause, command="skep y")
+    paused = replace(other, attention=Attention.ON_PURPOSE, kind=view.kind, subject=view.name, advice="Resume.")
+    advice = advice_for(as_json(view), [as_json(one) for one in (other, problem, paused)])
+    assert advice == f"{problem.kind}/{problem.name}: is down. Start it. Command: `skep y`"
+    assert advice_for(as_json(view), [as_json(other), as_json(paused)]) == "Resume."
 
 
 def test_what_completed_has_no_error() -> None:

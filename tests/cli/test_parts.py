@@ -8,7 +8,7 @@ import pytest
 from skep.cli.errors import Failure, texts_of
 from skep.cli.find_server import socket_path
 from skep.cli.output import Table, age, localised, moment
-from skep.cli.tables import ADVICE, PROBLEM_STATES, READY, REASON_STATES, REPLICAS
+from skep.cli.tables import READY, REPLICAS
 from skep.cli.values import seconds
 from skep.controller.control_plane import UNOBSERVED
 from skep.model.errors import RefusedError, UnavailableError
@@ -141,10 +141,6 @@ def test_settings_that_nobody_can_read_are_told(tmp_path: Path) -> None:
     (tmp_path / "skep.toml").write_text("socket = \n")
     with pytest.raises(Failure, match="is not TOML"):
         socket_path(None, str(tmp_path), {})
-
-
-def test_advice_is_for_states_that_there_are() -> None:
-    assert set(ADVICE) <= {*REASON_STATES.values(), *(word for _, _, word in PROBLEM_STATES)}
 
 
 def test_what_the_server_raises_on_purpose_is_told_also_out_of_a_group() -> None:

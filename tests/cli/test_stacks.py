@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli import parser, stack_tables, tables, wait
+from skep.cli import parser, stack_tables, wait
 from skep.cli.commands.stack_deploy import render
 from skep.controller.kinds.stack import STACK_REMOVED
 from skep.model.errors import Fault, InvalidError
@@ -32,6 +32,7 @@ from skep.model.views import (
 )
 from skep.specs.parse import SourceFile, parse
 from tests.api.front_double import STACK, WORKLOAD, FrontDouble
+from tests.cli.problems import report_problems
 from tests.cli.shell import Shell, check_golden
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -436,17 +437,17 @@ def test_a_wait_that_starts_during_or_after_a_rollback_fails(shell: Shell, front
     assert [shell.skep("wait", "shop").code for _ in range(2)] == [1, 1]
 
 
-@pytest.mark.parametrize(("reason", "given_up"), [("Paused", False), ("Paused", True), ("RevisionFailed", False)])
-def test_the_advice_for_a_service_is_to_roll_back_its_stack(reason: str, given_up: bool) -> None:
-    view = {
-        "kind": "workload",
-        "name": "shop_web",
-        "stack": "shop",
-        "generation": 1,
-        "observedGeneration": 1,
-        "converged": False,
-        "paused": "by ann",
-        "givenUp": given_up,
-        "conditions": [{"type": "Progressing", "status": False, "reason": reason, "message": ""}],
-    }
-    assert "`skep stack rollback shop`" in tables.advice(view)
+@pytest.mark.parametrize(("reason", "given_up"), [("Paused", True), ("RevisionFailed", False)])
+def test_the_advice_for_a_service_names_its_stack(shell: Shell, front: StackFront, reason: str, given_up: bool) -> None:
+    key, failed = Key.parse("workload/shop_web"), Condition(ConditionType.PROGRESSING, False, reason)
+    front.shown[key] = replace(front.shown[key], given_up=given_up, conditions=(failed,))
+    report_problems(front, front.shown[key])
+    assert "Command: `skep stack retry shop`\n" in shell.skep("workload", "describe", "shop_web").out
+
+
+def test_a_stack_that_was_removed_with_docker_gets_its_own_advice(shell: Shell, front: StackFront) -> None:
+    removed = Condition(ConditionType.PROGRESSING, False, "StackRemoved")
+    front.shown[Key.parse(STACK.key)] = view = replace(STACK, converged=False, conditions=(removed,))
+    report_problems(front, view)
+    advice = "To do:      Remove the stack, or deploy it again. Command: `skep stack rm shop`"
+    assert advice in shell.skep("stack", "describe", "shop").out.splitlines()

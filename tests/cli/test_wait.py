@@ -15,14 +15,12 @@ import pytest
 from skep.cli.client import Client
 from skep.cli.commands.wait import wait
 from skep.cli.errors import Failure, NoServer
-from skep.cli.tables import advice
 from skep.cli.values import duration
 from skep.cli.wait import Goal, judge, rival, wait_for
 from skep.model.durations import duration_text
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView
-from skep.planner.render.container_spec import OUT_OF_MEMORY
 from tests.api.bodies import as_json
 from tests.api.front_double import GROUP, PAUSED, WORKLOAD, FrontDouble
 from tests.api.running import Running, running
@@ -492,9 +490,3 @@ def test_waiting_ends_1_when_another_apply_took_the_place(
     result = shell.skep("apply", "-f", web, "--wait")
     assert (result.code, result.err.splitlines()[-1]) == (1, "skep: workload/web failed: 3/3 Replaced: after 4: 6")
     assert shell.skep("wait", "web").code == 0
-
-
-def test_the_advice_for_a_memory_kill_names_the_limit() -> None:
-    killed = replace(LOOPING.conditions[0], message=f"2: container keeps exiting: {OUT_OF_MEMORY}")
-    assert "Raise Resources.Limits.Memory" in advice(as_json(replace(LOOPING, conditions=(killed,))))
-    assert "skep workload logs" in advice(as_json(LOOPING))

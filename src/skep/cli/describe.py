@@ -1,9 +1,10 @@
-"""The output of `describe`, which `top` shows too."""
+"""The output of `describe`, which `top` shows too, and the server's advice for one object."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from skep.cli import tables
 from skep.cli.client import Client
+from skep.cli.errors import Failure
 from skep.cli.last_output import last_output
 from skep.cli.output import Table
 from skep.cli.tables import View
@@ -18,9 +19,43 @@ def failure_output(client: Client, view: View) -> list[str]:
     return last_output(client, view["name"])
 
 
-def description(view: View, whole: Callable[[Table], list[str]]) -> list[str]:
+def description(view: View, whole: Callable[[Table], list[str]], advice: str = "") -> list[str]:
     """The output of `describe`. `whole` formats a table without truncation."""
-    lines = tables.facts(view)
+    lines = tables.facts(view, advice)
     for table in (tables.conditions(view), tables.volumes(view.get("volumes", ())), tables.replicas(view)):
         lines += ["", *whole(table)] if table.rows else []
     return lines
+
+
+def fetch_advice(client: Client, view: View) -> str:
+    """The advice that `skep status` gives for the object. A healthy object costs no second request."""
+    if tables.shown_state(view).word == "Ready":
+        return ""
+    try:
+        return advice_for(view, client.get("/v1/status").get("problems", ()))  # an older server reports none
+    except Failure:  # the description is worth printing without it
+        return ""
+
+
+def advice_for(view: View, problems: Sequence[View]) -> str:
+    """The advice for the object's most urgent problem, or else for a problem elsewhere that explains its state."""
+    advised = [one for one in problems if one["advice"] or one["attention"] == "needs-you"]
+    own = [one for one in advised if (one["kind"], one["subject"]) == (view["kind"], view["name"])]
+    causes = [one for one in advised if one not in own and _explains(one, view)]
+    for problem in sorted(own + causes, key=lambda one: one["attention"] == "on-purpose"):
+        is_useful = problem["command"] not in ("", f"skep {view['kind']} describe {view['name']}")
+        if text := " ".join(filter(None, (problem["advice"], f"Command: `{problem['command']}`" * is_useful))):
+            return text if problem in own else f"{problem['kind']}/{problem['name']}: {problem['cause']}. {text}"
+    return ""
+
+
+def _explains(problem: View, view: View) -> bool:
+    """The server reports each cause once: at the cluster, node, stack or service that has it."""
+    if problem["kind"] == "cluster":
+        return bool(problem["subject"] == view["cluster"])
+    if view["kind"] == "group":
+        is_node = problem["kind"] == "node" and problem["cluster"] == view["cluster"]
+        return is_node and any(problem["name"] in (one["node"], one["slot"], one["id"]) for one in view["members"])
+    if view["kind"] == "stack":
+        return any(one["id"] in problem["services"] for one in view["members"])
+    return view["name"] in problem["services"] or problem["id"] == f"stack/{view.get('stack')}"

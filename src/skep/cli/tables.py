@@ -42,41 +42,6 @@ FINAL = ("Refused", "Failed", "Paused", "TakenOver", "HoldsData")
 """States that last until a user acts (semantics.md W46, W54)."""
 
 
-ADVICE = {
-    "Unreachable": "Check that the plugin (`skep plugin ls`), the machines and the engines (`skep cluster ls`) are "
-    "running. skep continues when they respond. A Swarm needs a majority of its managers: if they are permanently "
-    "lost, use `skep recover CLUSTER`.",
-    "Conflict": "Remove the other object, rename this one, or take the other over with `skep apply --adopt`.",
-    "TakenOver": "Take it back with `skep stack deploy`, or stop managing it with `skep stack free`.",
-    "Restricted": "Find out why so many members are unhealthy. skep resumes replacing them when fewer are.",
-    "Refused": "Fix the problem named above and apply the spec again.",
-    "Paused": "Continue with `skep {kind} resume {name}`, or undo with `skep {kind} rollback {name}`.",
-    "Failed": "Apply a corrected spec, or try this one again with `skep {kind} retry {name}`.",
-    "CrashLooping": "Run `skep workload logs {name}` and `skep logs {kind}/{name}`.",
-    "Failing": "Fix the problem named above. To skip the back-off, run `skep {kind} retry {name}`.",
-}
-"""The suggested action for each state. Placeholders are fields of the view."""
-
-STACK_ADVICE = {
-    "Conflict": "Remove the other object, rename the service, or take the other over with `skep stack deploy --adopt`.",
-    "Refused": "Fix the problem named above and deploy the stack again.",
-    "Paused": "Continue with `skep stack resume {stack}`, or undo with `skep stack rollback {stack}`.",
-    "Failed": "Deploy a corrected file, or run `skep stack retry {stack}` or `skep stack rollback {stack}`.",
-}
-"""Replaces `ADVICE` for a stack and its workloads, which cannot be applied or rolled back separately."""
-
-NOT_STARTED = "container cannot be started"
-"""Marks a crash loop without any output, as in planner/explain/messages.py."""
-
-OUT_OF_MEMORY = "killed because it ran out of memory"
-"""Marks a crash loop that the output does not explain, as in planner/render/container_spec.py."""
-
-MORE_MEMORY = "Raise Resources.Limits.Memory, or free memory on the nodes."
-
-AFTER_FAILURE = "Apply a corrected spec, or run `skep {kind} rollback {name}`. To try again, use `resume` or `retry`."
-"""Advice for a failed rollout that skep paused."""
-
-
 @dataclass(frozen=True, slots=True)
 class State:
     """A state from a fixed list, and its explanation. Ready has a detail for a rollback, a hold or a missing image."""
@@ -125,18 +90,6 @@ def shown_state(view: View) -> State:
     strays = [one["message"] for one in view["conditions"] if one["reason"] == "DataLeftBehind"]
     strays += [f"{one['slot']}: {one['detail']}" for one in view["members"] if one["life"] == "degraded"]
     return State("Degraded", plain(strays[0])) if strays and state.word == "Ready" else state
-
-
-def advice(view: View) -> str:
-    """The suggested action for the object's state, or an empty string."""
-    state = state_of(view)
-    if state.word == "CrashLooping" and OUT_OF_MEMORY in state.detail:
-        return MORE_MEMORY
-    word = "Failing" if state.word == "CrashLooping" and NOT_STARTED in state.detail else state.word
-    text = AFTER_FAILURE if word == "Paused" and view["givenUp"] else ADVICE.get(word, "")
-    if stack := view["name"] if view["kind"] == "stack" else view.get("stack"):
-        text = STACK_ADVICE.get("Failed" if text == AFTER_FAILURE else word, text)
-    return text.format_map({**view, "stack": stack})
 
 
 def troubled_services(stack: View) -> list[str]:
@@ -386,7 +339,7 @@ def _generation(view: View) -> str:
     return f"{newest} (not reconciled yet)" if view["observedGeneration"] < newest else str(newest)
 
 
-def facts(view: View) -> list[str]:
+def facts(view: View, advice: str) -> list[str]:
     """The name-value lines at the top of `describe`."""
     state = shown_state(view)
     unit = " services" if view["kind"] == "stack" else ""
@@ -402,7 +355,7 @@ def facts(view: View) -> list[str]:
         ("Endpoints", ", ".join(view["endpoints"])),
         ("State", state.word + (f": {state.detail}" if state.detail else "")),
         ("Paused", view["paused"]),
-        ("To do", advice(view)),
+        ("To do", advice),
         *(("Doing", one) for one in view["doing"]),
         *(("Waiting", one.removeprefix("waiting: ")) for one in view["waiting"] if not _is_in_conditions(one, view)),
     )

@@ -5,7 +5,7 @@ from skep.cli.api_requests import path_of, with_query, with_reason
 from skep.cli.changes import report_changes
 from skep.cli.client import Client
 from skep.cli.commands.stacks import name_unmanaged
-from skep.cli.describe import description, failure_output
+from skep.cli.describe import description, failure_output, fetch_advice
 from skep.cli.output import emit, show, show_whole
 
 NO_STACKS = "skep manages no stacks. Run `skep stack deploy -c FILE NAME`, with --adopt if the stack already runs."
@@ -37,7 +37,7 @@ def describe(client: Client, kind: str, name: str, form: str) -> None:
       skep {kind} {command} {name}
     """
     view = client.get(path_of(kind, name))
-    emit(view, form, lambda: description(view, show_whole) + failure_output(client, view))
+    emit(view, form, lambda: description(view, show_whole, fetch_advice(client, view)) + failure_output(client, view))
 
 
 def inspect(client: Client, kind: str, name: str, form: str) -> None:
