@@ -17,8 +17,6 @@ from skep.cli.errors import Failure
 Given = TypeVar("Given")
 
 
-# --- Tables and text
-
 COLOURS = {
     "Ready": 32,
     "Completed": 32,
@@ -260,6 +258,25 @@ def plain(text: str) -> str:
     return " ".join(shown.split())
 
 
+RESET = "\x1b[0m"
+
+_CONTROLS = (
+    r"(?P<colour>\x1b\[[0-9;:]*m)"
+    r"|\x1b\[[0-?]*[ -/]*[@-~]"  # cursor movement and other control sequences
+    r"|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)"  # window title, clipboard and links
+    r"|[\x00-\x08\x0a-\x1f\x7f-\x9f]"
+    r"|[\u202a-\u202e\u2066-\u2069]"  # overrides of the writing direction
+)
+
+
+def without_controls(text: str, keep_colours: bool = False) -> str:
+    """Remove escape sequences and control characters except tabs, so that a container cannot control the terminal."""
+    if text.isprintable():
+        return text
+    text = re.sub(_CONTROLS, r"\g<colour>" if keep_colours else "", text.rstrip("\r").replace("\r", " "))
+    return text + RESET if "\x1b" in text else text
+
+
 # --- JSON and YAML
 
 ESCAPES = {'"': '\\"', "\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\b": "\\b", "\f": "\\f"}
@@ -333,22 +350,3 @@ def _yaml_character(one: str) -> str:
     if one in ESCAPES or one.isprintable():
         return ESCAPES.get(one, one)
     return f"\\U{ord(one):08x}"
-
-
-RESET = "\x1b[0m"
-
-_CONTROLS = (
-    r"(?P<colour>\x1b\[[0-9;:]*m)"
-    r"|\x1b\[[0-?]*[ -/]*[@-~]"  # cursor movement and other control sequences
-    r"|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)"  # window title, clipboard and links
-    r"|[\x00-\x08\x0a-\x1f\x7f-\x9f]"
-    r"|[\u202a-\u202e\u2066-\u2069]"  # overrides of the writing direction
-)
-
-
-def without_controls(text: str, keep_colours: bool = False) -> str:
-    """Remove escape sequences and control characters except tabs, so that a container cannot control the terminal."""
-    if text.isprintable():
-        return text
-    text = re.sub(_CONTROLS, r"\g<colour>" if keep_colours else "", text.rstrip("\r").replace("\r", " "))
-    return text + RESET if "\x1b" in text else text

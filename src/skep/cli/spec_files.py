@@ -17,11 +17,91 @@ from skep.model.user_text import decode
 
 File = dict[str, str]
 
+SUFFIXES = (".yaml", ".yml", ".json")
+STDIN = "standard input"
+"""The name of `-` in error messages."""
+
+STACK_START = '{"Kind":"stack",'
+"""The start of a stack's text in a request."""
+FILES_TIMEOUT_S = 120.0
+"""Before it responds, the server logs in to hosts, and compares a stack with the cluster and its registries."""
+
+
+def read_files(names: Sequence[str]) -> list[File]:
+    """Read each file once, in the API's format. Folders are read in name order, without subfolders."""
+    named = list(dict.fromkeys(names))
+    missing = [name for name in named if name != "-" and not os.access(name, os.F_OK)]
+    if missing:
+        raise Failure(f"no such file or directory: {', '.join(missing)}")
+    return [_read(name) for name in dict.fromkeys(one for name in named for one in _expand(name))]
+
+
+def _expand(name: str) -> Iterator[str]:
+    if name == "-" or not Path(name).is_dir():
+        yield name
+        return
+    found = _specs(name)
+    if not found:
+        raise Failure(f"{name} contains no spec files ({', '.join('*' + suffix for suffix in SUFFIXES)})")
+    yield from found
+
+
+def _specs(folder: str) -> list[str]:
+    try:
+        with os.scandir(folder) as entries:
+            return sorted(one.path for one in entries if Path(one.name).suffix in SUFFIXES and one.is_file())
+    except OSError as error:
+        raise Failure(f"can't read {error.filename or folder}: {error.strerror}") from error
+
+
+def _read(name: str) -> File:
+    called = STDIN if name == "-" else name
+    try:
+        return {"name": called, "text": decode(_bytes(name))}
+    except OSError as error:
+        raise Failure(f"can't read {called}: {error.strerror}") from error
+    except UnicodeDecodeError as error:
+        raise Failure(
+            f"{called} is not {error.encoding[:6].upper()} text: {error.reason} at byte {error.start}"
+        ) from error
+
+
+def _bytes(name: str) -> bytes:
+    if name == "-":
+        if sys.stdin is None:
+            raise Failure(f"can't read {STDIN}: it is closed")
+        return sys.stdin.buffer.read()
+    return Path(name).read_bytes()
+
+
+# --- Stacks among the files
+
 _SPEC_FIELD = re.compile(
     r"""^(?:- +)?(?:Name|(?i:id|image|kind|properties)) *:|^[-\s\[]*{.*?\b(?:ID|[Ii]mage|Kind)["']? *:""", re.M | re.S
 )
 """Matches groups and workloads, but neither stack files nor typical config files."""
 _NAME_FIELD = re.compile(r"""^name *: *["']?([^\s"'#]+)|^(?:{\s*| {2})"name" *: *"([^"]+)""", re.M)
+
+
+def read_specs(names: Sequence[str], flags: StackFlags, names_only: bool = False) -> list[File]:
+    """Like `read_files`, but the stack files are replaced with one file for each stack.
+
+    With `names_only`, the stacks have no contents, so that a deletion needs no variables or secret files.
+    """
+    files = read_files(names)
+    if not any(is_stack_file(file["text"]) for file in files):
+        if flags != StackFlags():
+            raise Failure(f"{_first_flag(flags)} requires a stack file, but no file has a top-level `services`")
+        return files
+    stdin = next((file["text"].encode() for file in files if file["name"] == STDIN), None)
+    specs = [file for file in files if _is_spec(file["text"])]
+    others = [file for file in files if file not in specs]
+    for name, paths in _by_stack(list(_sources(names, others, flags.stack)), flags.stack).items():
+        if names_only and "$" not in name:
+            specs.append({"name": _label(paths), "text": f'{STACK_START}"Name":{json.dumps(name)}}}'})
+        else:
+            specs.append(read_stack(paths, flags, stdin))
+    return specs
 
 
 def _is_spec(text: str) -> bool:
@@ -76,42 +156,12 @@ def _label(paths: Sequence[str]) -> str:
 
 def read_stack(paths: Sequence[str], flags: StackFlags, stdin: bytes | None = None) -> File:
     """The file of a request for the stack in these files. Pass `stdin` if it was already read."""
-
     from skep.cli.stack_reader import StackRequestFile  # noqa: PLC0415 - the stack reader
 
     return StackRequestFile(_label(paths), paths, flags, stdin)
 
 
-SUFFIXES = (".yaml", ".yml", ".json")
-STDIN = "standard input"
-"""The name of `-` in error messages."""
-
-
-STACK_START = '{"Kind":"stack",'
-"""The start of a stack's text in a request."""
-FILES_TIMEOUT_S = 120.0
-"""Before it responds, the server logs in to hosts, and compares a stack with the cluster and its registries."""
-
-
-def read_specs(names: Sequence[str], flags: StackFlags, names_only: bool = False) -> list[File]:
-    """Like `read_files`, but the stack files are replaced with one file for each stack.
-
-    With `names_only`, the stacks have no contents, so that a deletion needs no variables or secret files.
-    """
-    files = read_files(names)
-    if not any(is_stack_file(file["text"]) for file in files):
-        if flags != StackFlags():
-            raise Failure(f"{_first_flag(flags)} requires a stack file, but no file has a top-level `services`")
-        return files
-    stdin = next((file["text"].encode() for file in files if file["name"] == STDIN), None)
-    specs = [file for file in files if _is_spec(file["text"])]
-    others = [file for file in files if file not in specs]
-    for name, paths in _by_stack(list(_sources(names, others, flags.stack)), flags.stack).items():
-        if names_only and "$" not in name:
-            specs.append({"name": _label(paths), "text": f'{STACK_START}"Name":{json.dumps(name)}}}'})
-        else:
-            specs.append(read_stack(paths, flags, stdin))
-    return specs
+# --- Requests
 
 
 def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
@@ -131,53 +181,6 @@ def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
     return results
 
 
-def read_files(names: Sequence[str]) -> list[dict[str, str]]:
-    """Read each file once, in the API's format. Folders are read in name order, without subfolders."""
-    named = list(dict.fromkeys(names))
-    missing = [name for name in named if name != "-" and not os.access(name, os.F_OK)]
-    if missing:
-        raise Failure(f"no such file or directory: {', '.join(missing)}")
-    return [_read(name) for name in dict.fromkeys(one for name in named for one in _expand(name))]
-
-
-def _expand(name: str) -> Iterator[str]:
-    if name == "-" or not Path(name).is_dir():
-        yield name
-        return
-    found = _specs(name)
-    if not found:
-        raise Failure(f"{name} contains no spec files ({', '.join('*' + suffix for suffix in SUFFIXES)})")
-    yield from found
-
-
-def _specs(folder: str) -> list[str]:
-    try:
-        with os.scandir(folder) as entries:
-            return sorted(one.path for one in entries if Path(one.name).suffix in SUFFIXES and one.is_file())
-    except OSError as error:
-        raise Failure(f"can't read {error.filename or folder}: {error.strerror}") from error
-
-
-def _read(name: str) -> dict[str, str]:
-    called = STDIN if name == "-" else name
-    try:
-        return {"name": called, "text": decode(_bytes(name))}
-    except OSError as error:
-        raise Failure(f"can't read {called}: {error.strerror}") from error
-    except UnicodeDecodeError as error:
-        raise Failure(
-            f"{called} is not {error.encoding[:6].upper()} text: {error.reason} at byte {error.start}"
-        ) from error
-
-
-def _bytes(name: str) -> bytes:
-    if name == "-":
-        if sys.stdin is None:
-            raise Failure(f"can't read {STDIN}: it is closed")
-        return sys.stdin.buffer.read()
-    return Path(name).read_bytes()
-
-
 def store(
     client: Client,
     body: dict[str, Any],
@@ -192,13 +195,14 @@ def store(
 ) -> None:
     """Apply the body's files. With `pretend`, only print the plan."""
     if pretend:
-        _planned(client, {**body, "adopt": adopt}, form)
+        show_plans(client, {**body, "adopt": adopt}, form)
         return
     changes = post_files(client, "/v1/apply", with_reason({**body, "adopt": adopt}, why, if_generation))
     report_changes(client, changes, wait, timeout_s, form, summed=True, quiet=quiet)
 
 
-def _planned(client: Client, body: dict[str, Any], form: str) -> list[dict[str, Any]]:
+def show_plans(client: Client, body: dict[str, Any], form: str) -> list[dict[str, Any]]:
+    """Print and return the plans for the body's files."""
     # A server of release 0.1.0 refuses `adopt` and `resolve` here, even when they are false.
     plans: list[dict[str, Any]] = post_files(client, "/v1/plan", {k: v for k, v in body.items() if v is not False})
     report_plans(plans, form)

@@ -8,7 +8,7 @@ from skep.cli.api_requests import with_reason
 from skep.cli.changes import report_changes
 from skep.cli.client import Client
 from skep.cli.errors import Failure, Refusal
-from skep.cli.spec_files import _planned, post_files, read_files, read_specs, store
+from skep.cli.spec_files import post_files, read_files, read_specs, show_plans, store
 from skep.cli.stack_files import StackFlags
 
 
@@ -54,7 +54,7 @@ def plan(client: Client, names: tuple[str, ...], adopt: bool, resolve: bool, for
       skep plan -f web.yaml --adopt
       skep plan -f stack.yml --stack shop --prune
     """
-    plans = _planned(
+    plans = show_plans(
         client, {"files": read_specs(names, StackFlags(**stack_flags)), "adopt": adopt, "resolve": resolve}, form
     )
     return 1 if any(one["change"] != "unchanged" or one["actions"] for one in plans) else 0
