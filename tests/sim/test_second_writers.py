@@ -1,16 +1,17 @@
-"""No second server opens a directory while the first one is being deleted."""
+"""No second server opens a directory while the first one is being deleted, or when a deploy is undone."""
 
 from dataclasses import replace
 
 import pytest
 
+from skep.model.errors import InvalidError, RefusedError
 from skep.model.spec import Key, Kind
 from skep.model.views import Caller
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.controller import Simulation
 from tests.sim.database import VOLUME, Database, with_database
 from tests.sim.stack_files import SHOP
-from tests.sim.test_volume_checks import stored_in
+from tests.sim.test_volume_checks import never_two, stored_in
 
 STOP_S = 40.0
 NOTES = Key(Kind.WORKLOAD, "notes")
@@ -90,3 +91,57 @@ def test_a_container_waits_for_a_deleted_one_to_stop():
         assert farm.containers("memos")
 
     farmed(body)
+
+
+async def fail_a_deploy(shop: Database, **options: bool) -> str:
+    """Returns the message of the stack's progress, after its automatic rollback."""
+    shop.file["services"]["web"] = {"image": "missing:1"}
+    await shop.send(rollback_on_failure=True, **options)
+    await shop.sim.clock.sleep(300)
+    conditions = {one.type.value: one.message for one in (await shop.core.status.view(SHOP)).conditions}
+    assert "RolledBack" in conditions
+    return conditions["Progressing"]
+
+
+@with_database
+async def test_an_automatic_rollback_starts_no_second_writer(shop):
+    await shop.deploy()
+    await shop.core.commands.scale(Key(Kind.WORKLOAD, "shop_db"), 0, Caller("ann"))
+    await shop.settle()
+    await shop.sim.apply(stored_in("postgres", Mounts=[f"{VOLUME}:/data"]))
+    await shop.settle()
+    never_two(shop, "shop_db", "postgres")
+    shop.db["deploy"]["replicas"] = 0
+    assert f"shop_db would write to volume {VOLUME} while postgres still does" in await fail_a_deploy(shop)
+    assert shop.runs_on() == []
+
+
+@with_database
+async def test_an_automatic_rollback_undoes_a_rename(shop):
+    await shop.deploy()
+    never_two(shop, "shop_db", "shop_postgres")
+    shop.file["services"] = {"postgres": shop.db}
+    assert await fail_a_deploy(shop, prune=True) == ""
+    assert shop.runs_on() == shop.copies()
+
+
+@with_database
+async def test_a_rollback_starts_no_twin_of_a_service_that_it_keeps(shop):
+    await shop.deploy()
+    never_two(shop, "shop_db", "shop_postgres")
+    shop.file["services"] = {"postgres": shop.db | {"x-skep": {"rollback": "keep"}}}
+    assert "while shop_postgres still does" in await fail_a_deploy(shop, prune=True)
+
+
+@with_database
+async def test_a_volume_is_not_free_while_the_release_that_drops_it_may_be_undone(shop):
+    await shop.sim.apply(stored_in("notes"))
+    await shop.settle()
+    await shop.sim.apply(stored_in("notes", Mounts=[]))
+    await shop.sim.clock.sleep(3)
+    with pytest.raises(InvalidError, match="memos would write to volume notes while notes still does"):
+        await shop.sim.apply(stored_in("memos"))
+    await shop.settle()
+    await shop.sim.apply(stored_in("memos"))
+    with pytest.raises(RefusedError, match="notes would write to volume notes while memos still does"):
+        await shop.core.commands.rollback(NOTES, 1, Caller("ann"))

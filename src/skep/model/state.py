@@ -576,7 +576,7 @@ class Deploy:
     changes: a summary of its plan, for the history.
     displaced: the orphans and adopted services that it changes, for a rollback.
     failed_later: the services that exited with an error after it had succeeded, and that nothing restarts.
-    unchecked: a rollback that was accepted while its cluster was unreachable. It is checked before it starts.
+    unchecked: a rollback that is checked before it starts: it is automatic, or its cluster was unreachable.
     """
 
     succeeded: bool = False

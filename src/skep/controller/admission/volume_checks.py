@@ -39,11 +39,12 @@ READ_S = 10.0
 
 @dataclass(frozen=True, slots=True)
 class DataRequest:
-    """The workloads that a request gives one object. `pruned` are the services that it removes."""
+    """The workloads that a request gives one object. It removes the services `pruned`, and leaves `kept` running."""
 
     key: Key
     workloads: Sequence[WorkloadSpec]
     pruned: Collection[str] = ()
+    kept: Collection[str] = ()
 
 
 View = TypeVar("View", bound=PlanView | ChangeView)
@@ -92,10 +93,12 @@ class VolumeChecks:
             running = cluster.writers()
             alike = await self.catalog.workloads_with(term for spec in one.workloads for term in deleted_terms(spec))
             deleted = [document.key.name for document in alike if document.removed]  # the reconcile waits for these
+            kept = {name: running[name] for name in one.kept if name in running}
             for spec in one.workloads:
                 of = f"services.{spec.stack.service}." if spec.stack else ""
                 faults = found.setdefault(one.key, [])
-                for text in second_writers(spec, request, running, [*one.pruned, *deleted]):
+                twins = () if spec.name in running else revived_writers(request[spec.name], kept, ())
+                for text in (*second_writers(spec, request, running, [*one.pruned, *deleted]), *twins):
                     faults.append(Fault(text, f"{of}volumes" if of else "Mounts"))
                 for text in pin_faults(spec, cluster.stored.get(spec.name), cluster.sites):
                     faults.append(Fault(text, f"{of}deploy.placement.constraints" if of else "Constraints"))

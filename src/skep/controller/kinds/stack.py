@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 from skep.controller.admission.preview import OBSERVE_S
 from skep.controller.admission.volume_checks import DataRequest
@@ -68,7 +69,7 @@ class _Candidate:
 
 
 def _data_of(survey: Survey) -> DataRequest:
-    return DataRequest(survey.spec.key, survey.workloads, survey.pruned())
+    return DataRequest(survey.spec.key, survey.workloads, survey.pruned(), survey.kept())
 
 
 class StackKind(KindHandler):
@@ -87,9 +88,8 @@ class StackKind(KindHandler):
     def reconciler(self, records: RecordRepository, actions: Actions) -> StackReconciler:
         parts, status, one = self._parts, self._status, self.requests.surveyor
         clusters = StackClusters(one.catalog, one.topology, one.clusters, one.static, one.objects, one.controller)
-        workloads = WorkloadAccess(
-            status.views_of, status.spec_changed, self._logs.keep_last_failure, self.requests.check_rollback
-        )
+        check_rollback = partial(self.requests.check_rollback, data_faults=self._data_faults)
+        workloads = WorkloadAccess(status.views_of, status.spec_changed, self._logs.keep_last_failure, check_rollback)
         self._reconciler = StackReconciler(
             parts.catalog, records, parts.event_log, clusters, workloads, parts.clock, parts.rng, parts.late_calls.hold
         )

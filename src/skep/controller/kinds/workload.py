@@ -62,6 +62,13 @@ class WorkloadKind(MemberKind):
             raise RefusedError("\n".join(faults))
         return Update(spec, notes=(await checks.volumes.notes([DataRequest(key, [spec])])).get(key, ()))
 
+    async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:
+        update = await super().rolled_back(document, to)
+        faults = await self._parts.checks.volumes.faults([DataRequest(document.key, [_workload(update.spec)])])
+        if own := faults.get(document.key):
+            raise RefusedError("\n".join(map(str, own)))
+        return update
+
 
 def _workload(spec: Spec) -> WorkloadSpec:
     assert isinstance(spec, WorkloadSpec)

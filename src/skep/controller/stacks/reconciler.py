@@ -211,7 +211,7 @@ class StackReconciler:
         return [(one, await self._records.glance(one.key)) for one in reached]
 
     async def _checked(self, document: SpecDocument, check: _ClusterCheck) -> SpecDocument:
-        """Make up for the checks of a rollback that was accepted while its cluster was unreachable."""
+        """Make up for the checks of a rollback that is automatic, or was accepted while its cluster was unreachable."""
         deploy = current_deploy(document)
         if not deploy.unchecked or check.facts.hold:
             return document
@@ -362,6 +362,7 @@ class StackReconciler:
         added = {one.name for one in spec.contents.services} - {one.name for one in earlier.contents.services}
         await asyncio.gather(*(self._workloads.keep_last_failure(f"{spec.name}_{name}") for name in sorted(added)))
         author = Author(AUTHOR, self._clock.wall_s(), UNDONE(generation=document.generation, why=failure))
+        deploy = replace(deploy, unchecked=True)
         after = await self._catalog.undo(document, to_json(earlier), author, self._records.term, deploy)
         self._event_log.report(
             after.key, "RolledBack", f"generation {after.generation} {attribution(AUTHOR, author.why)}"

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.aside import aside
-from skep.controller.repository.revisions import fields
+from skep.controller.repository.revisions import fields, is_automatic
 from skep.controller.repository.specs import SpecCatalog, require_generation, with_revision
 from skep.controller.repository.stack_history import current_deploy, rollback_target, since_deletion, stack_of, summary
 from skep.controller.repository.stack_workloads import OwnedWorkloads
@@ -39,6 +39,8 @@ from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.objects import data_of
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
+
+DataFaults = Callable[[Survey], Awaitable[Sequence[Fault]]]
 
 _NO_ACTION = frozenset({"unchanged", "orphaned", "differs"})
 
@@ -99,9 +101,7 @@ class StackRequests:
     def _images(self, options: ApplyOptions) -> StackImages:
         return replace(self.services.images, options=options, failed={})
 
-    async def admit_rollback(
-        self, document: SpecDocument, to: int | None, data_faults: Callable[[Survey], Awaitable[Sequence[Fault]]]
-    ) -> Rollback:
+    async def admit_rollback(self, document: SpecDocument, to: int | None, data_faults: DataFaults) -> Rollback:
         """Choose the revision to restore, and plan it. Raises RefusedError if a deploy of it would be refused."""
         outside = await self.outside_deploy(document)
         target = rollback_target(with_revision(document, outside) if outside else document, to)
@@ -115,13 +115,17 @@ class StackRequests:
         deploy = replace(deploy, unchecked=bool(survey.unreachable))
         return Rollback(spec, deploy, await self.plan(survey, ApplyOptions()), outside)
 
-    async def check_rollback(self, document: SpecDocument) -> str:
-        """Why a stored rollback may not start, or "". Raises NotReadyError if the cluster is still unreachable."""
+    async def check_rollback(self, document: SpecDocument, data_faults: DataFaults) -> str:
+        """Why a stored rollback may not start, or "". Raises NotReadyError if the cluster is still unreachable.
+
+        Only harm to data stops an automatic one, which otherwise restores as much as it can.
+        """
         spec = stack_of(document.spec)
         survey = replace(await self._survey(spec, [spec]), rollback=current_deploy(document))
         if survey.unreachable:
             raise NotReadyError(survey.unreachable)
-        return "; ".join(map(str, stack_faults(survey, adopt=False)))
+        faults = () if is_automatic(document) else stack_faults(survey, adopt=False)
+        return "; ".join(map(str, [*faults, *await data_faults(survey)]))
 
     async def plan_again(
         self, document: SpecDocument, spec: StackSpec, rollback: Deploy | None, *, is_retry: bool

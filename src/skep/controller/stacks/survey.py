@@ -11,7 +11,7 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology, unplaced
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
-from skep.controller.repository.stack_workloads import workloads_of
+from skep.controller.repository.stack_workloads import is_kept, workloads_of
 from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
 from skep.controller.workloads.backend import CONTAINERS
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container, Service
@@ -78,6 +78,11 @@ class Survey:
     def pruned(self) -> list[str]:
         """The names of the services that the request removes."""
         return [name for name in self.orphans() if self.removes(name)]
+
+    def kept(self) -> list[str]:
+        """The names of the services that a rollback leaves as they are."""
+        stored = (self.own_workload(one.name) for one in self.workloads if self.rollback)
+        return [one.key.name for one in stored if one and is_kept(one)]
 
     def own_workload(self, name: str) -> SpecDocument | None:
         """The stack's workload of this name, unless it is being deleted."""

@@ -2,12 +2,12 @@
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from skep.model.engine import Service, Task
 from skep.model.images import repository
 from skep.model.json import list_at, object_at, value_at
-from skep.model.service_drain import written_mounts
+from skep.model.service_drain import is_updating, written_mounts
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.volumes import VolumeSite, VolumeState, constraint_of, is_local, is_on_disk, kept_volumes
@@ -53,10 +53,11 @@ def writer_of(spec: WorkloadSpec) -> Writer:
 
 
 def live_writer(service: Service, tasks: Sequence[Task]) -> Writer:
-    """Like `writer_of`, for a service that skep may not manage."""
+    """Like `writer_of`, for a service that skep may not manage. An unfinished update may return to its old mounts."""
     spec, container = service.spec, object_at(service.spec, "TaskTemplate", "ContainerSpec")
     is_once = is_job(spec) or value_at(spec, "TaskTemplate", "RestartPolicy", "Condition") == "none"
-    mounts = written_mounts(service) if is_once or replicas_of(spec) else ()
+    earlier = written_mounts(replace(service, spec=service.previous_spec or {})) if is_updating(service) else []
+    mounts = [*written_mounts(service), *earlier] if is_once or replicas_of(spec) else []
     sources = frozenset(str(one["Source"]) for one in mounts if one.get("Source"))
     program = (repository(image_of(spec)), *(tuple(list_at(container, key)) for key in ("Command", "Args")))
     is_busy = any(task.state == "running" for task in tasks)
