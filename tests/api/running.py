@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from skep.api.access import LoopbackServer
 from skep.api.app import create_api
+from skep.api.listeners.loopback import LoopbackServer
 from skep.api.listeners.server import ApiServer, ServerTimeouts
 from skep.controller.control_plane import ControlPlane
 

@@ -10,8 +10,8 @@ from typing import Any
 import aiohttp
 from starlette.types import Receive, Scope, Send
 
+from skep.api.gateway import Gateway, Waits
 from skep.api.listeners.server import ApiServer
-from skep.api.peers.gateway import Gateway, Waits
 from skep.api.peers.listener import PeerServer
 from skep.model.errors import UnavailableError
 from skep.model.leadership import LeaderView

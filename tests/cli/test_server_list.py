@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.peers import gateway
+from skep.api import gateway
 from skep.cli import event_polls, server_list, wait
 from skep.cli.client import UNKNOWN_OUTCOME
 from skep.cli.commands import workload_logs

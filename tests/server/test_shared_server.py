@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from starlette.types import Message
 
-from skep.api.peers.gateway import Gateway
+from skep.api.gateway import Gateway
 from skep.controller.leadership.election import POLL_S
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.leadership import Candidate, Lease

@@ -2,12 +2,8 @@
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TYPE_CHECKING
 
 from skep.model.errors import SkepError
-
-if TYPE_CHECKING:
-    pass
 
 
 class LookupFailure(StrEnum):

@@ -18,12 +18,12 @@ from typing import Never
 from starlette.types import ASGIApp
 
 from skep import __version__
-from skep.api.access import LoopbackServer
 from skep.api.app import create_api
+from skep.api.gateway import Gateway
+from skep.api.listeners.loopback import LoopbackServer
 from skep.api.listeners.server import ApiServer
 from skep.api.listeners.tls import Certificates, ServerFiles, TlsServer
 from skep.api.listeners.web_server import WebServer
-from skep.api.peers.gateway import Gateway
 from skep.api.peers.listener import PeerServer
 from skep.api.revocations import RevocationGuard, Revocations
 from skep.certificates.folder import check_for_clients, check_for_servers

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.access import LoopbackServer, PageGuard
 from skep.api.app import create_api
+from skep.api.listeners.loopback import LoopbackServer, PageGuard
 from skep.model.errors import UnavailableError
 from skep.specs.endpoints import loopback_address
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble

@@ -10,8 +10,8 @@ import aiohttp
 import pytest
 import trustme
 
+from skep.api.gateway import Waits
 from skep.api.listeners.tls import Certificates, ServerFiles, TlsServer
-from skep.api.peers.gateway import Waits
 from skep.api.peers.keys import PeerKeys
 from tests.api.running import DEADLINE_S
 from tests.api.shared_servers import Server, seen, serving

@@ -1,1 +1,1 @@
-"""Several servers on one store: each request is served here, or forwarded to the leader."""
+"""The connections between servers that share a store. `api/gateway.py` decides which requests go to the leader."""

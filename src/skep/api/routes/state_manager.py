@@ -51,6 +51,7 @@ class StatusBody(BaseModel):
 
 
 def submit_router(commands: Commands, reading: FileParser) -> APIRouter:
+    """POST /submit."""
     router = APIRouter(tags=["reference"])
 
     @router.post(

@@ -33,6 +33,7 @@ class Image:
 
 
 def status_router(plane: ControlPlane, listing: Listing) -> APIRouter:
+    """GET /v1/status."""
     router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
 
     @router.get("", response_model=answer(Status), operation_id="status")
@@ -49,6 +50,7 @@ def status_router(plane: ControlPlane, listing: Listing) -> APIRouter:
 
 
 def images_router(server: Server) -> APIRouter:
+    """POST /v1/images/{which}."""
     router = APIRouter(tags=["status"], responses=COMMON_ERRORS | problems(404, 409, 502))
 
     @router.post("/{which}", response_model=answer(Image), operation_id="build_image")

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from difflib import get_close_matches
 
 from skep.controller.clusters.registry import NO_SWARM, ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
@@ -128,8 +129,6 @@ class Nodes:
         return matches[0]
 
     def _not_found(self, name: str, cluster: str, found: Sequence[_Found]) -> SkepError:
-        from difflib import get_close_matches  # noqa: PLC0415 - slow to import
-
         for other in () if cluster else filter(self.why_no_swarm, self._static.names()):
             if not found or any(name in (e.source, e.hostname) for e in self._static.known(other).engines):
                 return RefusedError(self.why_no_swarm(other))

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
 from skep.controller.repository.outside_texts import hidden_in
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
@@ -22,9 +22,6 @@ from skep.specs.canonical import hidden_text, shown_text, stack_summary, to_json
 from skep.specs.hidden_values import NO_VALUES, HiddenValues, looks_secret
 from skep.specs.validation import with_octal_modes
 from skep.store.documents import Pause, SpecDocument, is_readable, spec_of
-
-if TYPE_CHECKING:
-    pass
 
 # --- Rollback
 

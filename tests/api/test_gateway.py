@@ -14,9 +14,10 @@ from typing import Any
 import aiohttp
 import pytest
 
+from skep.api import gateway
+from skep.api.gateway import Waits
 from skep.api.limits import BODY_BYTES_MAX
-from skep.api.peers import gateway, leader_watch
-from skep.api.peers.gateway import Waits
+from skep.api.peers import leader_watch
 from skep.api.peers.keys import PeerKeys
 from skep.api.routes import leader as leader_routes
 from skep.model.spec import Key

@@ -1,0 +1,69 @@
+"""The plain HTTP listener on loopback, and its protection from web pages."""
+
+import asyncio
+from collections.abc import Sequence
+
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from skep.api.access import FETCH_SITE, ORIGIN
+from skep.api.listeners.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on
+from skep.api.problem import Problem, problem_response
+from skep.specs.endpoints import loopback_address
+from skep.system.logs import log
+
+FLAG = "--insecure-http"
+
+_HOSTS = ("127.0.0.1", "localhost", "[::1]")
+"""The host names that local clients use. Any other name indicates DNS rebinding."""
+
+
+class LoopbackProtocol(LimitedProtocol):
+    """The client may be any local user, so `peer` is `127.0.0.1 (insecure HTTP)`."""
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        host = transport.get_extra_info("peername")[0]
+        self.app_state = {**self.app_state, "peer": f"{host} (insecure HTTP)", "may_change": True}
+
+
+class LoopbackServer:
+    """Serves the application on a loopback address. `port` is 0 until the server listens."""
+
+    def __init__(self, address: str, app: ASGIApp, patience: ServerTimeouts | None = None) -> None:
+        self._host, self._wanted = loopback_address(address)
+        self._app, self._patience = app, patience or ServerTimeouts()
+        self.port = 0
+
+    async def serve(self, stop: asyncio.Event) -> None:
+        """Serve until `stop`. Raises UnavailableError if the address is in use."""
+        with listen_tcp(self._host, self._wanted, FLAG) as listener:
+            self.port = listener.getsockname()[1]
+            shown = f"[{self._host}]" if ":" in self._host else self._host
+            log.warning("serving insecure HTTP: every local user has access", address=f"{shown}:{self.port}")
+            guard = PageGuard(self._app, (*_HOSTS, shown), self.port)
+            await serve_on(listener, guard, LoopbackProtocol, self._patience, stop)
+
+
+class PageGuard:
+    """Rejects requests from web pages with 403. It recognises them by a foreign Host or by browser headers."""
+
+    def __init__(self, app: ASGIApp, hosts: Sequence[str], port: int) -> None:
+        self._app = app
+        self._hosts = {f"{host}:{port}".encode() for host in hosts}
+        if port == 80:
+            self._hosts |= {host.encode() for host in hosts}
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        words = self.denial_reason(scope["headers"])
+        asked = problem_response(403, Problem(words, "Forbidden")) if words else self._app
+        await asked(scope, receive, send)
+
+    def denial_reason(self, headers: Sequence[tuple[bytes, bytes]]) -> str:
+        """The reason to reject a request, or an empty string."""
+        page = next((name.decode() for name, _ in headers if name in (ORIGIN, FETCH_SITE)), "")
+        if page:
+            return f"a request with the header {page} comes from a web page; this port only serves local programs"
+        hosts = [value.lower() for name, value in headers if name == b"host"]
+        if len(hosts) != 1 or hosts[0] not in self._hosts:
+            return f"the header host must be one of {b', '.join(sorted(self._hosts)).decode()}"
+        return ""
