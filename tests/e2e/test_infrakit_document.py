@@ -103,10 +103,10 @@ class Site:
 
 
 @pytest.fixture(scope="module")
-def host(request: pytest.FixtureRequest) -> Iterator[VagrantHost]:
+def host() -> Iterator[VagrantHost]:
     with ExitStack() as stack:
         with phase("document: engine, image and box for Vagrant"):
-            host = stack.enter_context(vagrant_host(request.config.cache.mkdir("vagrant-box")))
+            host = stack.enter_context(vagrant_host())
         yield host
 
 

@@ -46,8 +46,8 @@ def specs(*managers: str) -> str:
 
 
 @pytest.fixture
-def host(request: pytest.FixtureRequest) -> Iterator[VagrantHost]:
-    with vagrant_host(request.config.cache.mkdir("vagrant-box")) as running:
+def host() -> Iterator[VagrantHost]:
+    with vagrant_host() as running:
         yield running
 
 

@@ -1,13 +1,12 @@
 """The disk of a plain Debian server without Docker, and an apt repository from which it installs Docker offline."""
 
-import fcntl
-import hashlib
 import os
 import shutil
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.engines.cache import cached
 from tests.engines.host import EngineMissingError
 from tests.engines.newer import BUILD_WITHIN_S, RELEASE
 
@@ -64,16 +63,8 @@ class Debian:
 
 
 def debian() -> Debian:
-    """Built once for each recipe, in the user's cache. Other processes wait for the one that builds."""
-    recipe = hashlib.sha256(repr((RELEASE, _OPTIONS, _FILL_REPOSITORY, _CONFIGURE)).encode()).hexdigest()
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "skep-tests")
-    cache.mkdir(parents=True, exist_ok=True)
-    folder = cache / f"debian-{recipe[:16]}"
-    with (cache / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not folder.exists():
-            _build(cache / "fresh")
-            (cache / "fresh").rename(folder)
+    """Built at the first use."""
+    folder = cached("debian", (RELEASE, _OPTIONS, _FILL_REPOSITORY, _CONFIGURE), _build)
     return Debian(folder / "disk.tar", folder / "apt")
 
 
@@ -87,8 +78,7 @@ def engine_programs(folder: Path) -> Path:
 def _build(folder: Path) -> None:
     if shutil.which("mmdebstrap") is None:
         raise EngineMissingError("tests with SSH hosts need mmdebstrap: scripts/setup --dev installs it")
-    shutil.rmtree(folder, ignore_errors=True)
-    (folder / "apt").mkdir(parents=True)
+    (folder / "apt").mkdir()
     scripts = {"FOLDER": str(folder), "FILL_REPOSITORY": _FILL_REPOSITORY, "CONFIGURE": _CONFIGURE}
     command = ["mmdebstrap", *_OPTIONS, RELEASE, str(folder / "disk.tar")]
     done = subprocess.run(

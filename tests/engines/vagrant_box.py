@@ -4,7 +4,6 @@ The machine is a container with an engine, sshd and a shell as on Debian; Vagran
 """
 
 import contextlib
-import hashlib
 import io
 import json
 import os
@@ -15,6 +14,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.engines.cache import cached
 from tests.engines.host import EngineMissingError, HostEngine, host_engine
 
 BOX = "williamyeh/ubuntu-trusty64-docker"
@@ -107,13 +107,13 @@ class VagrantHost:
 
 
 @contextlib.contextmanager
-def vagrant_host(cache: Path) -> Iterator[VagrantHost]:
-    """An engine of its own with the box's image, and a Vagrant that knows the box. The image is kept in `cache`.
+def vagrant_host() -> Iterator[VagrantHost]:
+    """An engine of its own with the box's image, and a Vagrant that knows the box.
 
     Docker keeps bridges apart: a machine with an address of DHCP could not reach the one of 192.168.2.0/24. All
     forwarding is let through, in a network namespace that holds nothing else.
     """
-    image = _image(cache)
+    image = _image()
     with host_engine() as engine:
         engine.docker("import", str(image), IMAGE)
         engine.inside("iptables", "-I", "DOCKER-USER", "-j", "ACCEPT")
@@ -135,27 +135,20 @@ def _add_box(host: VagrantHost) -> None:
     box.unlink()
 
 
-def _image(cache: Path) -> Path:
+def _image() -> Path:
     """The machine's file system, built once for all sessions, and anew when what it is made of changes."""
     missing = [name for name in ("vagrant", "mmdebstrap") if shutil.which(name) is None]
     if missing:
         raise EngineMissingError(f"tests with Vagrant need {', '.join(missing)}: scripts/test installs them")
     key = next(path for gems in GEMS for path in gems.glob(PUBLIC_KEY)).read_text()
-    recipe = hashlib.sha256(repr((RELEASE, PACKAGES, _HOOKS, _LEFT_OUT, _START, key)).encode()).hexdigest()
-    tar = cache / f"{recipe[:16]}.tar"
-    if not tar.exists():
-        for stale in cache.glob("*.tar"):
-            stale.unlink()
-        (cache / "key").write_text(key)
-        (cache / "start").write_text(_START)
-        _build(cache, tar)
-    return tar
+    recipe = (RELEASE, PACKAGES, _HOOKS, _LEFT_OUT, _START, key)
+    return cached("vagrant", recipe, lambda folder: _build(folder, key)) / "disk.tar"
 
 
-def _build(folder: Path, tar: Path) -> None:
-    fresh = folder / "fresh.tar"
+def _build(folder: Path, key: str) -> None:
+    (folder / "key").write_text(key)
+    (folder / "start").write_text(_START)
     hooks = [f"--customize-hook={hook.replace('{folder}', str(folder))}" for hook in _HOOKS]
-    left_out = [f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in _LEFT_OUT]
-    command = ["mmdebstrap", "--variant=minbase", f"--include={PACKAGES}", *hooks, *left_out, RELEASE, str(fresh)]
-    subprocess.run(command, check=True, capture_output=True, timeout=BUILD_WITHIN_S)
-    fresh.rename(tar)
+    options = ["--dpkgopt=force-unsafe-io", *(f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in _LEFT_OUT)]
+    command = ["mmdebstrap", "--variant=minbase", f"--include={PACKAGES}", *hooks, *options, RELEASE]
+    subprocess.run([*command, str(folder / "disk.tar")], check=True, capture_output=True, timeout=BUILD_WITHIN_S)
