@@ -15,30 +15,33 @@ from tests.engines.ssh_hosts import SshHosts
 
 MakeSkep = Callable[[], Skep]
 
+SUBNETS = iter(random.sample([f"10.{x}.{y}" for x in range(32, 200) for y in range(256)], 1000))
 
-@pytest.fixture(scope="session")
+
+def started(engine: HostEngine, stack: ExitStack) -> Skep:
+    """A skep that serves, with a subnet of its own. It is removed with the stack."""
+    skep = Skep(engine, next(SUBNETS))
+    stack.callback(skep.remove)
+    skep.start()
+    skep.run("image", "example")
+    return skep
+
+
+@pytest.fixture(scope="module")
 def make_skep(host_engine: HostEngine, node_image: str) -> Iterator[MakeSkep]:
-    """Makes skeps that serve, each with a subnet of its own; all are removed in the end."""
-    subnets = iter(random.sample([f"10.{x}.{y}" for x in range(32, 200) for y in range(256)], 1000))
+    """Makes skeps, and removes them after the file's last test: an idle Swarm still takes CPU time."""
     with ExitStack() as stack:
-
-        def make() -> Skep:
-            skep = Skep(host_engine, next(subnets))
-            stack.callback(skep.remove)
-            skep.start()
-            skep.run("image", "example")
-            return skep
-
-        yield make
+        yield lambda: started(host_engine, stack)
 
 
-@pytest.fixture(scope="session")
-def shared_world(make_skep: MakeSkep) -> World:
-    """The quickstart's cluster, made once for all tests that leave it as they found it."""
-    skep = make_skep()
-    with phase("quickstart: apply to 3 Ready and 5 running"):
-        skep.apply(quickstart(skep))
-    return World(skep)
+@pytest.fixture(scope="package")
+def shared_world(host_engine: HostEngine, node_image: str) -> Iterator[World]:
+    """The quickstart's cluster, made once for the files of `ONE_WORLD` in tests/workers.py."""
+    with ExitStack() as stack:
+        skep = started(host_engine, stack)
+        with phase("quickstart: apply to 3 Ready and 5 running"):
+            skep.apply(quickstart(skep))
+        yield World(skep)
 
 
 @pytest.fixture

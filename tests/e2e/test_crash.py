@@ -1,7 +1,4 @@
-"""`kill -9` of `skep serve` while it converges: whenever it comes, the next one finishes the work exactly.
-
-The first file of the folder by its name, so that these run while no other cluster takes processor time.
-"""
+"""`kill -9` of `skep serve` while it converges: whenever it comes, the next one finishes the work exactly."""
 
 from collections.abc import Callable, Iterator
 

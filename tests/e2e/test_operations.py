@@ -7,6 +7,7 @@ import pytest
 
 from tests.cli.terminal import ENTER, ESC, Terminal
 from tests.e2e import exec_checks
+from tests.e2e.conftest import MakeSkep
 from tests.e2e.log_follower import applied, spec
 from tests.e2e.machine import ask, docker
 from tests.e2e.skep import SKEP
@@ -21,14 +22,12 @@ pytestmark = pytest.mark.docker
 
 
 @pytest.fixture(scope="module")
-def swarm(shared_world: World) -> World:
+def swarm(make_skep: MakeSkep) -> World:
     """The quickstart: cluster `managers` of one manager and two workers, with five replicas of `web`."""
-    skep = shared_world.skep
-    if skep.server is None:
-        skep.start()
-    skep.apply(quickstart(skep))
-    eventually(shared_world.census, QUICKSTART_CENSUS)
-    return shared_world
+    world = World(make_skep())
+    world.skep.apply(quickstart(world.skep))
+    eventually(world.census, QUICKSTART_CENSUS)
+    return world
 
 
 def test_machines_show_the_name_and_address_of_their_nodes(swarm: World) -> None:

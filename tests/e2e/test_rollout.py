@@ -75,6 +75,17 @@ def traffic(skep: Skep, service: str, machines: str = "m") -> Iterator[dict[str,
             told |= json.loads(client.stdout.read())
 
 
+def test_managers_are_not_destroyed_while_others_need_them(world: World) -> None:
+    skep, machines, last = world.skep, world.machines(), world.skep.last_event()
+    refused = skep.call("group", "destroy", "managers")
+    assert refused.returncode == 1
+    assert "group/workers" in refused.stderr
+    assert "workload/web" in refused.stderr
+    assert "--cascade" in refused.stderr
+    assert world.machines() == machines
+    assert skep.last_event() == last
+
+
 @pytest.mark.slow
 def test_a_workload_scales_up_and_down(world: World) -> None:
     skep, before = world.skep, set(world.containers()["web"])
@@ -144,17 +155,6 @@ def test_a_roll_of_the_only_manager_is_refused_with_the_reason(world: World) -> 
     assert "scale to 3 logical IDs" in refused.stderr
     assert world.machines() == machines
     assert [view["generation"] for view in skep.views()] == [view["observedGeneration"] for view in skep.views()]
-    assert skep.last_event() == last
-
-
-def test_managers_are_not_destroyed_while_others_need_them(world: World) -> None:
-    skep, machines, last = world.skep, world.machines(), world.skep.last_event()
-    refused = skep.call("group", "destroy", "managers")
-    assert refused.returncode == 1
-    assert "group/workers" in refused.stderr
-    assert "workload/web" in refused.stderr
-    assert "--cascade" in refused.stderr
-    assert world.machines() == machines
     assert skep.last_event() == last
 
 

@@ -2,7 +2,6 @@
 
 import json
 from base64 import b64encode
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -26,13 +25,11 @@ NAMESPACE = "com.docker.stack.namespace"
 
 
 @pytest.fixture(scope="module")
-def swarm(make_skep: MakeSkep) -> Iterator[World]:
+def swarm(make_skep: MakeSkep) -> World:
     skep = make_skep()
     groups = "---\n".join(document(quickstart(skep), f"ID: {name}") for name in ("managers", "workers"))
     skep.apply(groups)
-    yield World(skep)
-    skep.stop()
-    skep.engine.docker("rm", "-fv", *(machine.id for machine in World(skep).machines()))
+    return World(skep)
 
 
 @dataclass
