@@ -53,7 +53,7 @@ def test_w42_a_controller_that_dies_at_any_act_while_it_changes_them_is_safe_and
 # --- seeds ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=40))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=20))
 def test_containers_are_right_while_everything_fails_and_arrive_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         run_seed(seed)

@@ -12,7 +12,7 @@ BATCH = 20
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=40))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=20))
 def test_the_controller_is_safe_while_everything_fails_and_arrives_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         run_seed(seed)

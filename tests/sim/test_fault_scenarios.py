@@ -20,10 +20,11 @@ from tests.fakes.kernel import Faults
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_watch import Fewest, by_state, running
 from tests.sim.controller import workload
+from tests.sim.seeds import each
 
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 SEEDS = [int(_ONE)] if _ONE else range(1, 7)
-seeds = pytest.mark.parametrize("seed", SEEDS)
+seeds = pytest.mark.parametrize("seed", SEEDS if _ONE else each(SEEDS, quick=3))
 
 CURVE_S = (10, 20, 40, 80, 160, *[300] * 20)
 """W30, W32."""

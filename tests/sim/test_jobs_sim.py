@@ -73,7 +73,7 @@ def test_w49_w54_a_job_that_is_paused_in_its_second_run_neither_repeats_the_firs
     farmed(body, engines=2)
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=20))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=10))
 def test_jobs_are_right_while_everything_fails_and_complete_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         run_jobs(seed)
