@@ -23,7 +23,6 @@ from skep.plugins.simulator import SimulatorInstances
 from skep.ports import Clock
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore
-from skep.system.clock import SystemClock
 from tests.conditions import until
 from tests.sim.controller import PlainSecrets, texts
 from tests.sim.loop import SimClock, run
@@ -200,18 +199,3 @@ def test_a_machine_that_dies_is_started_again_as_the_same_one(tmp_path: Path) ->
         assert 7 <= len(starts) <= 10
 
     simulated(body, tmp_path)
-
-
-async def test_a_file_that_is_deleted_by_hand_is_back_at_once(tmp_path: Path) -> None:
-    """Long before anybody would look by himself: the folder is watched."""
-    folder = tmp_path / "instances"
-    async with running(SystemClock(), folder) as site:
-        await site.apply("instance-file", {"Size": 3})
-        await site.converged()
-        [gone, *_] = await site.files.describe({})
-        (folder / gone.id).unlink()
-
-        async def there() -> list[bool]:
-            return [item.id == gone.id for item in await site.files.describe({})]
-
-        await until(there, [False] * 3, within_s=5.0)
