@@ -27,15 +27,37 @@ wait_for() {
 # gone PID: whether the process has ended.
 gone() { ! kill -0 "$1" 2>/dev/null; }
 
+# start_aside LOG COMMAND…: starts a command that gets only the CPU time that others leave.
+# Linux divides the CPU between sessions and containers first, so the command needs a session with a low weight.
+start_aside() {
+  local log=$1
+  shift
+  setsid bash -c '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec nice -n 19 "$@"' - "$@" >"$log" 2>&1 &
+  aside_pid=$! aside_log=$log
+}
+
+# await_aside: waits for that command, prints its output, and returns its status.
+await_aside() {
+  local status=0
+  wait "$aside_pid" || status=$?
+  aside_pid=
+  cat "$aside_log"
+  return "$status"
+}
+
+# stop_aside: for the script's EXIT trap. Ctrl-C does not reach another session.
+stop_aside() { [[ -z ${aside_pid-} ]] || kill -- "-$aside_pid" 2>/dev/null || true; }
+
 # --- Python -----------------------------------------------------------------------------------------------------
 
 # python_version COMMAND: prints a version such as 3.13. Prints nothing for a missing command or a broken shim.
 python_version() { "$1" -c 'import sys; print("%d.%d" % sys.version_info[:2])' 2>/dev/null || true; }
 
 # Prints the path of Python 3.11 or newer. An existing .venv keeps its Python, because a server may be running on it.
+# FIRST_PYTHON names another one to try before those on the PATH.
 find_python() {
   local name
-  for name in "$venv/bin/python" python3 python3.{14..11} /usr/bin/python3; do
+  for name in "$venv/bin/python" ${FIRST_PYTHON:+"$FIRST_PYTHON"} python3 python3.{14..11} /usr/bin/python3; do
     "$name" -c 'import os, sys; sys.version_info < (3, 11) and sys.exit(1); print(os.path.realpath(sys.executable))' \
       2>/dev/null && return
   done

@@ -1,5 +1,5 @@
-"""Summarise JUnit reports: test_report.py REPORT.xml… prints counts, the slowest tests, skipped tests, and
-whether a real Terraform or OpenTofu was tested.
+"""Summarise JUnit reports: test_report.py REPORT.xml… prints the times of the files, the slowest tests, skipped tests,
+counts, and whether a real Terraform or OpenTofu was tested.
 
 Each report is named after what ran. Exits 1 when a test failed or was skipped, or when a report holds no test.
 """
@@ -7,10 +7,13 @@ Each report is named after what ran. Exits 1 when a test failed or was skipped, 
 import re
 import sys
 import xml.etree.ElementTree as ET
+from collections import defaultdict
 from dataclasses import dataclass
 from pathlib import Path
 
 SLOWEST = 15
+LISTED_S = 5.0
+"""Files that take less time share one line."""
 BAD = ("failure", "error", "skipped")
 REAL = re.compile(r"real-(terraform|tofu)")
 """Matches the names of tests that ran the real program instead of the fake."""
@@ -21,8 +24,10 @@ class Case:
     """One test as it ran. `outcome` is passed, failure, error or skipped; `why` is pytest's own words."""
 
     run: str
+    file: str
     name: str
     seconds: float
+    cpu_s: float
     outcome: str
     why: str
 
@@ -41,9 +46,24 @@ def read(path: Path) -> list[Case]:
     cases = []
     for element in ET.parse(path).iter("testcase"):
         outcome, why = outcome_of(element)
-        name = f"{element.get('classname', '')}::{element.get('name', '')}"
-        cases.append(Case(path.stem, name, float(element.get("time", "0")), outcome, why))
+        file = element.get("classname", "")
+        name = f"{file}::{element.get('name', '')}"
+        cpu_s = sum(float(one.attrib["value"]) for one in element.iterfind("properties/property[@name='cpu_s']"))
+        cases.append(Case(path.stem, file, name, float(element.get("time", "0")), cpu_s, outcome, why))
     return cases
+
+
+def file_times(cases: list[Case]) -> list[str]:
+    """A table of wall and CPU time, with the slowest file first. tests/conftest.py measures the CPU time."""
+    files: dict[str, list[Case]] = defaultdict(list)
+    for case in cases:
+        files[f"{case.run}: {case.file}"].append(case)
+    rows = [(sum(c.seconds for c in own), sum(c.cpu_s for c in own), name) for name, own in files.items()]
+    listed = sorted((row for row in rows if row[0] >= LISTED_S), reverse=True)
+    if rest := [row for row in rows if row[0] < LISTED_S]:
+        listed.append((sum(row[0] for row in rest), sum(row[1] for row in rest), f"other files: {len(rest)}"))
+    heading = "     wall       CPU  (without that of engines and their containers)"
+    return [heading, *(f"{wall_s:7.1f} s {cpu_s:7.1f} s  {name}" for wall_s, cpu_s, name in listed)]
 
 
 def report(runs: dict[str, list[Case]]) -> tuple[list[str], bool]:
@@ -51,7 +71,7 @@ def report(runs: dict[str, list[Case]]) -> tuple[list[str], bool]:
     cases = [case for run in runs.values() for case in run]
     slowest = sorted(cases, key=lambda case: -case.seconds)[:SLOWEST]
     bad = [case for case in cases if case.outcome != "passed"]
-    lines = [f"The slowest {len(slowest)}:"]
+    lines = [*file_times(cases), f"The slowest {len(slowest)}:"]
     lines += [f"  {case.seconds:7.2f} s  {case.run}: {case.name}" for case in slowest]
     lines += [f"{case.outcome}: {case.run}: {case.name}: {case.why}" for case in bad]
     for name, run in runs.items():

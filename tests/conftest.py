@@ -25,6 +25,11 @@ settings.register_profile(
 )
 settings.load_profile("suite")
 
+# The usual threshold of 700 spends up to a tenth of the tests' time in the garbage collector.
+gc.set_threshold(20_000)
+
+BEGAN_CPU_S = pytest.StashKey[float]()
+
 
 def pytest_configure() -> None:
     """A script that starts the suite in its background has it ignore SIGINT, and all that it starts with it."""
@@ -40,6 +45,23 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def pytest_collection_finish() -> None:
     """Collected tests live until the end, so the garbage collector need not scan them again and again."""
     gc.freeze()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    item.stash[BEGAN_CPU_S] = cpu_s()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
+    """Note the test's CPU time for scripts/test_report.py."""
+    if call.when == "teardown" and BEGAN_CPU_S in item.stash:
+        item.user_properties.append(("cpu_s", round(cpu_s() - item.stash[BEGAN_CPU_S], 3)))
+
+
+def cpu_s() -> float:
+    """Of this process, and of its children that have ended."""
+    return sum(os.times()[:4])
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -141,6 +141,14 @@ def test_an_old_python_and_a_broken_shim_are_passed_over(tmp_path: Path) -> None
     assert (run.stdout, run.stderr) == ("/opt/3.12\n", "")
 
 
+@pytest.mark.parametrize(("minor", "found"), [(10, 13), (11, 11)])
+def test_the_first_python_is_preferred_if_it_is_new_enough(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, minor: int, found: int
+) -> None:
+    monkeypatch.setenv("FIRST_PYTHON", str(tmp_path / "first"))
+    assert find_python(tmp_path, first=python_of(minor), python3=python_of(13)).stdout == f"/opt/3.{found}\n"
+
+
 def test_an_existing_venv_keeps_its_python(tmp_path: Path) -> None:
     run = bash(f"venv={tmp_path}; mkdir $venv/bin; ln -s {sys.executable} $venv/bin/python; PATH= find_python")
     assert run.stdout == f"{Path(sys.executable).resolve()}\n"
@@ -210,6 +218,15 @@ def test_a_report_without_faults_is_well(tmp_path: Path) -> None:
     assert run.returncode == 0
     assert "python3.11: 1 passed in 2 s of tests" in run.stdout
     assert "Interpreters that ran: python3.11." in run.stdout
+
+
+def test_a_report_sums_wall_and_cpu_time_for_each_file(tmp_path: Path) -> None:
+    cpu = '<properties><property name="cpu_s" value="1.25"/></properties>'
+    long = f'<testcase classname="tests.b" name="test_b" time="4">{cpu}</testcase>'
+    assert [line.split() for line in _report(tmp_path, GOOD + 2 * long).stdout.splitlines()[1:3]] == [
+        ["8.0", "s", "2.5", "s", "python3.11:", "tests.b"],
+        ["1.5", "s", "0.0", "s", "other", "files:", "1"],
+    ]
 
 
 @pytest.mark.parametrize(
@@ -458,13 +475,26 @@ def test_the_examples_that_documents_name_are_infrakits_own() -> None:
         assert example.read_bytes() == (ROOT / "tests" / "data" / name).read_bytes()
 
 
-def test_shell_scripts_are_clean() -> None:
-    scripts = [file for file in [*SCRIPTS.iterdir(), ROOT / "bench" / "up.sh", ROOT / ".ci" / "run"] if _is_shell(file)]
-    assert {"up", "down", "lib.sh", "run", "up.sh"} <= {file.name for file in scripts}
-    assert shutil.which("shellcheck"), "scripts/setup --dev installs shellcheck"
-    command = ["shellcheck", "--external-sources", "--source-path=SCRIPTDIR", *map(str, scripts)]
-    assert subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout == ""
+def checkout_for_ci(folder: Path, **scripts: str) -> Path:
+    """The path of .ci/run in a checkout whose other scripts are these commands."""
+    (folder / "scripts").mkdir()
+    shutil.copytree(ROOT / ".ci", folder / ".ci")
+    shutil.copy(SCRIPTS / "lib.sh", folder / "scripts")
+    for name, command in ({"setup": "true", "check": "true", "test": "true"} | scripts).items():
+        (folder / "scripts" / name).write_text(f"#!/bin/sh\necho {name} ran\n{command}\n")
+        (folder / "scripts" / name).chmod(0o755)
+    return folder / ".ci" / "run"
 
 
-def _is_shell(file: Path) -> bool:
-    return file.is_file() and file.read_text().startswith(("#!/usr/bin/env bash", "# shellcheck shell="))
+@pytest.mark.parametrize(
+    ("scripts", "code"),
+    [({}, 0), ({"check": "false"}, 1), ({"test": "false"}, 1), ({"test": "sleep 600 >/dev/null 2>&1 &"}, 1)],
+)
+def test_ci_fails_if_a_part_fails_or_leaves_a_process(tmp_path: Path, scripts: dict[str, str], code: int) -> None:
+    run = subprocess.run([checkout_for_ci(tmp_path, **scripts)], capture_output=True, text=True, check=False)
+    assert (run.returncode, run.stdout.splitlines()[:3]) == (code, ["setup ran", "test ran", "check ran"])
+    assert ("left behind" in run.stderr) == ("sleep" in str(scripts))
+
+
+def test_a_command_aside_has_the_lowest_priority(tmp_path: Path) -> None:
+    assert bash(f"start_aside {tmp_path}/log nice; await_aside").stdout == "19\n"

@@ -18,15 +18,22 @@ def test_files_of_one_world_are_one_group_and_functions_of_some_are_groups() -> 
 
 
 def test_the_longest_are_first_in_their_order() -> None:
-    assert [rank(f"{name}::test_it") for name in LONGEST_FIRST if name.endswith(".py")] == [
-        number for number, name in enumerate(LONGEST_FIRST) if name.endswith(".py")
-    ]
+    assert [rank(f"{name}::test_it") for name in LONGEST_FIRST] == list(range(len(LONGEST_FIRST)))
     assert rank("tests/cli/test_wait.py::test_it") == len(LONGEST_FIRST)
 
 
 def test_all_files_that_are_named_are_there() -> None:
-    named = [*ONE_WORLD, *IN_PARTS, *(name for name in LONGEST_FIRST if name != "one world")]
-    assert [name for name in named if not (ROOT / name).is_file()] == []
+    assert [name for name in (*IN_PARTS, *LONGEST_FIRST) if not (ROOT / name).is_file()] == []
+
+
+def test_tests_that_get_only_spare_cpu_time_use_no_real_clock_or_server() -> None:
+    (folders,) = re.findall(r"^timeless=\((.*)\)$", (ROOT / "scripts" / "test").read_text(), re.MULTILINE)
+    files = [file for folder in folders.split() for file in (ROOT / folder).rglob("*.py")]
+    real = re.compile(
+        r"SystemClock|asyncio\.run\(|time\.sleep|^from tests\.(e2e|engines|api\.\w*running)", re.MULTILINE
+    )
+    assert files
+    assert [file for file in files if real.search(file.read_text())] == []
 
 
 def test_a_worker_runs_a_whole_group() -> None:

@@ -6,30 +6,35 @@ from xdist.scheduler import LoadScopeScheduling
 
 TESTS = Path(__file__).parent
 
-ONE_WORLD = frozenset(
+ONE_WORLD = tuple(
     f"tests/e2e/test_{name}.py"
-    for name in "crash drift front_door healing logs neighbours quickstart releases rollout web".split()  # noqa: SIM905
+    for name in "quickstart drift front_door healing logs neighbours releases web rollout".split()  # noqa: SIM905
 )
-"""They use the quickstart's cluster, which is made once."""
+"""They use the quickstart's cluster, which is made once. The rollouts come last, so that no test has to undo them."""
 
 LONGEST_FIRST = (
-    "one world",
-    "tests/e2e/test_faults.py",
+    *ONE_WORLD,
+    "tests/e2e/test_state_manager_document.py",
     "tests/e2e/test_own_hosts.py",
     "tests/contract/test_workload.py",
-    "tests/e2e/test_state_manager_document.py",
-    "tests/contract/test_instance_plugin.py",
     "tests/e2e/test_infrakit_document.py",
+    "tests/e2e/test_faults.py",
     "tests/plugins/test_instance_docker.py",
-    "tests/infrakit/programs/test_manager_swarm.py",
-    "tests/docker/test_engine.py",
     "tests/e2e/test_image.py",
+    "tests/e2e/test_stacks.py",
     "tests/e2e/test_vagrant.py",
+    "tests/contract/test_engine.py",
+    "tests/e2e/test_clusters.py",
+    "tests/e2e/test_crash.py",
+    "tests/contract/test_instance_plugin.py",
     "tests/e2e/test_cloud.py",
+    "tests/infrakit/programs/test_manager_swarm.py",
+    "tests/e2e/test_operations.py",
+    "tests/e2e/test_lost_state.py",
     "tests/e2e/test_data_stays.py",
-    "tests/e2e/test_remote.py",
+    "tests/e2e/test_stacks_on_engine.py",
 )
-"""A long group that is begun when the other workers have ended is waited for."""
+"""By the times that scripts/test prints. A long group that starts late keeps the other workers waiting."""
 
 IN_PARTS = frozenset(("tests/contract/test_workload.py", "tests/e2e/test_infrakit_document.py"))
 """Long files whose functions share nothing but the engine."""
@@ -44,8 +49,8 @@ def group(test: str) -> str:
 
 
 def rank(test: str) -> int:
-    """Where its group comes in the order of their beginnings."""
-    name = group(test).partition("::")[0]
+    """The place of the test's file in the order of the run."""
+    name = test.partition("::")[0]
     return LONGEST_FIRST.index(name) if name in LONGEST_FIRST else len(LONGEST_FIRST)
 
 
