@@ -401,6 +401,15 @@ def test_a_wait_does_not_show_unchanged_services_as_deploying(shell: Shell, fron
         assert line in progress
 
 
+@pytest.mark.parametrize("options", [(), ("--quiet",)])
+def test_a_wait_warns_of_a_service_without_its_data(shell: Shell, front: StackFront, options: tuple[str, ...]) -> None:
+    db = replace(STACK.members[0], life="degraded", detail="started without its data")
+    front.script.append((replace(STACK, members=(db,)),))
+    result = shell.skep(*DEPLOY, "--wait", *options)
+    assert result.code == 0
+    assert result.err.endswith("skep: warning: stack/shop is Degraded: db: started without its data\n")
+
+
 def test_a_timeout_says_how_to_continue(shell: Shell, front: StackFront) -> None:
     front.script.append(_stack("deploying"))
     assert "skep keeps trying. Run `skep wait stack/shop`" in shell.skep(*DEPLOY, "--wait", "--timeout", "0").err

@@ -8,7 +8,7 @@ import math
 import os
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import pairwise, takewhile
@@ -19,7 +19,7 @@ from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
 from skep.cli.errors import ConnectionLost, Failure, NoServer, Refusal, Stale
 from skep.cli.last_output import last_outputs
 from skep.cli.output import Table, localised, moment, plain
-from skep.cli.tables import View, objects, service_state, state_of, troubled_services
+from skep.cli.tables import View, objects, service_state, shown_state, state_of, troubled_services
 from skep.model.durations import duration_text
 
 Revision = Mapping[str, Any]
@@ -222,7 +222,7 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
             ]
             progress.show([row for line in lines for row in _with_services(line, views.get(line.key))])
             if all(line.done for line in lines):
-                return
+                break
             if any(line.failed for line in lines):
                 raise _with_output(client, wanted, views, {line: _failure(line) for line in lines if line.failed})
             if time.monotonic() >= deadline_s:
@@ -232,6 +232,14 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
                 }
                 raise _with_output(client, wanted, views, messages)
             time.sleep(POLL_S)
+    _warn_if_degraded(views[goal.key] for goal in wanted if not goal.gone)
+
+
+def _warn_if_degraded(views: Iterable[View]) -> None:
+    """A service that runs without its data fails no wait, because no deploy can mend that."""
+    for view in views:
+        if (state := shown_state(view)).word == "Degraded":
+            print(f"skep: warning: {view['key']} is Degraded: {state.detail}", file=sys.stderr)
 
 
 @contextmanager
