@@ -410,6 +410,17 @@ def test_a_wait_warns_of_a_service_without_its_data(shell: Shell, front: StackFr
     assert result.err.endswith("skep: warning: stack/shop is Degraded: db: started without its data\n")
 
 
+@pytest.mark.parametrize(
+    ("life", "generation", "goes_back"), [("deploying", 2, True), ("deploying", 1, False), ("degraded", 2, False)]
+)
+def test_a_timeout_suggests_a_rollback_only_during_a_later_deploy(
+    shell: Shell, front: StackFront, life: str, generation: int, goes_back: bool
+) -> None:
+    front.script.append(_stack(life, generation=generation))
+    result = shell.skep("wait", "stack/shop", "--timeout", "0")
+    assert ("skep keeps trying" in result.err, "skep stack rollback shop" in result.err) == (True, goes_back)
+
+
 def test_a_timeout_says_how_to_continue(shell: Shell, front: StackFront) -> None:
     front.script.append(_stack("deploying"))
     assert "skep keeps trying. Run `skep wait stack/shop`" in shell.skep(*DEPLOY, "--wait", "--timeout", "0").err

@@ -228,7 +228,9 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
             if time.monotonic() >= deadline_s:
                 late = f"not done after {duration_text(timeout_s)}"
                 messages = {
-                    line: f"{line.key} {late}: {line.text}{_timeout_hint(line)}" for line in lines if not line.done
+                    line: f"{line.key} {late}: {line.text}{_timeout_hint(line, views)}"
+                    for line in lines
+                    if not line.done
                 }
                 raise _with_output(client, wanted, views, messages)
             time.sleep(POLL_S)
@@ -256,11 +258,14 @@ def _advice_on_outage(wanted: Sequence[Goal]) -> Iterator[None]:
         raise Failure(f"{error}\n{advice} Run `{command}` for its result.") from error
 
 
-def _timeout_hint(line: Line) -> str:
+def _timeout_hint(line: Line, views: Mapping[str, View]) -> str:
+    """A first deploy has nothing to go back to, and a degraded service has broken after a successful one."""
     kind, _, name = line.key.partition("/")
     if kind != "stack" or line.word in {"Ready", "Removing", "RollingBack"}:
         return ""
-    return f"\nskep keeps trying. Run `skep wait {line.key}` to wait again, or `skep stack rollback {name}` to go back."
+    view, hint = views[line.key], f"\nskep keeps trying. Run `skep wait {line.key}` to wait again"
+    may_go_back = view["generation"] > 1 and all(one["life"] != "degraded" for one in view["members"])
+    return f"{hint}, or `skep stack rollback {name}` to go back." if may_go_back else f"{hint}."
 
 
 def _service_line(service: View) -> Line:
