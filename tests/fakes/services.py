@@ -188,8 +188,9 @@ class Orchestrator:
                     self._stop(service, task)
 
     def _misplace(self, service: SimService) -> None:
-        for task in [task for task in service.tasks if task.live and task.node_id in self._swarm.nodes]:
-            task.misplaced = not _may_run(service, self._swarm.nodes[task.node_id])
+        for task in [task for task in service.tasks if task.node_id in self._swarm.nodes]:
+            if task.live or (task.state == "complete" and task.constraints != service.constraints):
+                task.misplaced = not _may_run(service, self._swarm.nodes[task.node_id])
         for task in [task for task in service.tasks if task.login != service.login]:
             # IsTaskDirty overlooks another login only in a running task whose placement is the same.
             task.misplaced |= task.state == "complete" or (task.live and task.constraints != service.constraints)

@@ -169,3 +169,14 @@ def test_a_deploy_after_docker_removed_the_stack_says_whether_the_one_shot_runs(
         assert (plan.totals.created, services.find("shop_migrate") is not None) == (is_new, is_new)
 
     simulated(body)()
+
+
+@simulated
+async def test_the_plan_says_that_a_new_constraint_may_run_a_one_shot_again(project: Project) -> None:
+    job = OneShot(project, in_stack=True)
+    await job.release()
+    [task] = job.services.named(job.name).tasks
+    placement = {"placement": {"constraints": [f"node.id!={task.node_id}"]}}
+    project.file["services"]["migrate"]["deploy"] = MIGRATE["deploy"] | placement
+    notes = [one.note for one in (await project.send()).services if one.name == job.name]
+    assert (await job.count(), notes) == (2, ["the job may run again"])

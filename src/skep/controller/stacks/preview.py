@@ -235,13 +235,13 @@ def _placement_warning(spec: WorkloadSpec, swarm: _Swarm) -> str:
 
 def _note(live: Service, spec: WorkloadSpec, change: ServiceChange, *, is_taken_back: bool, is_pinned: bool) -> str:
     has_new_image = not is_pinned and any(one.field == "Image" for one in change.fields)
+    is_one_shot = (is_job(live.spec) or (spec.restart.is_one_shot and bool(spec.count))) and not change.recreates
     notes = {
         "last deployed outside skep": is_taken_back,
         _TAG_MOVED: has_new_image and running_image(live.spec, origin_of(spec).body) is not None,
         "a new mode removes the service and creates it again": change.recreates,
-        "the job runs again": (is_job(live.spec) or (spec.restart.is_one_shot and bool(spec.count)))
-        and change.restarts
-        and not change.recreates,
+        "the job runs again": is_one_shot and change.restarts,
+        "the job may run again": is_one_shot and change.is_placed_anew and not change.restarts,
     }
     return "; ".join(note for note, applies in notes.items() if applies)
 
