@@ -17,6 +17,7 @@ from skep.model.views import Caller, NodeView
 from skep.node_drain import UNPLACED_S, Moves
 from tests.fakes.kernel import Observer
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
+from tests.sim.faults import Gate
 from tests.sim.loop import run
 from tests.sim.test_clusters import found
 from tests.sim.test_drains import image, keeps, settled, waiting
@@ -553,3 +554,15 @@ def test_a_cluster_can_be_deleted_during_a_drain() -> None:
             assert not [*await sim.store.list("draining/"), *await sim.store.list("drained/")]
 
     run(main)
+
+
+def test_a_follower_lists_a_node_that_is_being_drained() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        await core.nodes.drain(node.name, "", Caller("ada"))
+        follower = sim._build(Gate(sim.world, 0))
+        await follower.stand_by()
+        shown = await current(follower, node)
+        assert (shown.availability, shown.detail) == ("draining", "")
+        await outcome(sim, core, node)
+
+    on_a_swarm(body)

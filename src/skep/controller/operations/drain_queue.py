@@ -75,7 +75,6 @@ class DrainQueue:
         self._marks = [stored.key for prefix in (MARK, LABEL_MARK) for stored in await self._store.list(prefix)]
 
     async def run(self) -> None:
-        self._term, self._budget = self._observations.records().term, self._observations.drains()
         async with asyncio.TaskGroup() as self._tasks:
             for mark in self._marks:
                 if mark.startswith(MARK):
@@ -89,7 +88,7 @@ class DrainQueue:
             self._nodes_changed[cluster].set()
 
     def _is_busy(self, cluster: str) -> bool:
-        return cluster in self._budget.requested
+        return self._observations.is_draining(cluster)
 
     def detail(self, cluster: str, node: Node) -> str:
         """Describe the progress of the node's drain, or the failure of its last drain."""
@@ -97,7 +96,7 @@ class DrainQueue:
             availability, failure = self._failures.get(node.id, ("", ""))
             return failure if node.availability == availability else ""
         if not self._is_busy(cluster):
-            return "interrupted: run `skep drain` again to continue"
+            return "" if self._observations.is_standing_by else "interrupted: run `skep drain` again to continue"
         attempt = self._current.get(cluster)
         if attempt is None:
             return ""
@@ -128,7 +127,7 @@ class DrainQueue:
                     "To drain it anyway, use --force"
                 )
             await self._mark(cluster)
-            await self._store.put(LABEL_MARK + cluster, b"{}", term=self._term)
+            await self._store.put(LABEL_MARK + cluster, b"{}", term=self._observations.records().term)
             self._start_worker(cluster)
             self._start_label_watch(cluster)
             self._failures.pop(node.id, None)
@@ -200,7 +199,7 @@ class DrainQueue:
                 self._failures.pop(node.id, None)
             if any(map(drain_of, nodes)):
                 return True
-            await self._store.delete(LABEL_MARK + cluster, term=self._term)
+            await self._store.delete(LABEL_MARK + cluster, term=self._observations.records().term)
             del self._nodes_changed[cluster]
             return False
 
@@ -208,7 +207,7 @@ class DrainQueue:
 
     def _start_worker(self, cluster: str) -> None:
         if not self._is_busy(cluster):
-            self._budget.requested.add(cluster)
+            self._observations.drains().requested.add(cluster)
             self._tasks.create_task(self._work(cluster), name=f"drains of {cluster}")
 
     async def _work(self, cluster: str) -> None:
@@ -235,8 +234,8 @@ class DrainQueue:
             if queued:
                 self._current[cluster] = _Attempt(*queued[0], self._steps(cluster), self._clock, self._locks[cluster])
                 return self._current[cluster]
-            await self._store.delete(MARK + cluster, term=self._term)
-            self._budget.requested.discard(cluster)
+            await self._store.delete(MARK + cluster, term=self._observations.records().term)
+            self._observations.drains().requested.discard(cluster)
             self._current.pop(cluster, None)
             return None
 
@@ -256,8 +255,8 @@ class DrainQueue:
         scope = await self._scope(cluster)
 
         async def held() -> str:
-            async with self._budget.turn(scope):
-                return await self._budget.held_by_groups(scope)
+            async with self._observations.drains().turn(scope):
+                return await self._observations.drains().held_by_groups(scope)
 
         with suppress(_SupersededError):
             obstacle = await attempt.move(held, partial(self.effects, cluster, attempt.node), scope.drain_wait_s)
@@ -284,7 +283,7 @@ class DrainQueue:
 
     async def _mark(self, cluster: str) -> None:
         """Store the cluster's mark. Raises StaleTermError if another controller has taken over."""
-        await self._store.put(MARK + cluster, b"{}", term=self._term)
+        await self._store.put(MARK + cluster, b"{}", term=self._observations.records().term)
 
     def _steps(self, cluster: str) -> NodeDrain:
         return NodeDrain(self._clusters, cluster, self._clock, self._rng)
