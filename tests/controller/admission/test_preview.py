@@ -66,8 +66,7 @@ class Bench:
     async def plan(self, spec: WorkloadSpec = WEB) -> PlanView:
         """What would be done; nothing of it is."""
         before = [await self.store.list(""), self.lab.there(), dict(self.lab.kernel.acts)]
-        world = await self.preview.world_after([spec])
-        shown = await self.preview.of_document(world[spec.key], await self.catalog.get(spec.key), [*world.values()])
+        shown = await self.preview.of_key(spec.key, await self.preview.worlds([spec]))
         assert [await self.store.list(""), self.lab.there(), dict(self.lab.kernel.acts)] == before
         return shown
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from skep.controller.clusters import machine_identity
 from skep.controller.clusters.topology import Topology
@@ -242,20 +242,31 @@ OBSERVE_S = 3.0
 """The time for comparing a change with the cluster. The commands work without the cluster, so their dry runs must."""
 
 
+@dataclass(frozen=True, slots=True)
+class Worlds:
+    """The stored documents, and the documents as they would be after a request."""
+
+    before: Mapping[Key, SpecDocument]
+    after: Mapping[Key, SpecDocument]
+
+
 class Preview:
     """Asks the reconcilers what they would do; changes nothing."""
 
     def __init__(self, catalog: SpecCatalog, observations: Observations, predictor: EffectPredictor) -> None:
         self._catalog, self._observations, self._predictor = catalog, observations, predictor
 
-    async def world_after(self, specs: Sequence[Spec], options: ApplyOptions = PLAIN) -> dict[Key, SpecDocument]:
-        """The stored documents, as if the groups and workloads among `specs` had been accepted."""
-        world = {document.key: document for document in await self._catalog.list()}
+    async def worlds(self, specs: Sequence[Spec], options: ApplyOptions = PLAIN) -> Worlds:
+        """The documents before and after the groups and workloads among `specs` are accepted."""
+        there, wanted = {document.key: document for document in await self._catalog.list()}, {}
         for spec in specs:
             if isinstance(spec, GroupSpec | WorkloadSpec):
                 before, again = await self._catalog.before(spec.key), self._observations.awaits_apply(spec.key)
-                world[spec.key] = document_after(spec, before, options, again=again)
-        return world
+                wanted[spec.key] = document_after(spec, before, options, again=again)
+        return Worlds(there, there | wanted)
+
+    async def of_key(self, key: Key, worlds: Worlds) -> PlanView:
+        return await self.of_document(worlds.after[key], worlds.before.get(key), [*worlds.after.values()])
 
     async def of_update(self, before: SpecDocument, spec: Spec, *, again: bool = False) -> PlanView:
         """The plan of a command that stores `spec`. If the cluster does not respond, it uses the last observation."""

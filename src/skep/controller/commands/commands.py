@@ -156,7 +156,7 @@ class Commands:
         notes = await self._volumes.notes_on_free(key)
         change = await self._kinds[key.kind].free(key, forget)
         await self._event_log.flush()
-        return replace(change, notes=notes)
+        return replace(change, notes=(*change.notes, *notes))
 
     async def free_files(self, files: Sequence[SourceFile], by: Caller) -> tuple[ChangeView, ...]:
         """Free the objects in the files, skipping missing ones. Frees none if one of them is being deleted."""

@@ -40,8 +40,8 @@ class DryRuns:
         admitted = await self._intake.admit(files, options)
         specs, warnings = admitted.specs, await self._intake.check_images_and_hosts(admitted, options)
         await self._observations.refresh(*(spec.key for spec in specs if spec.key in existing))
-        world = await self._preview.world_after(specs, options)
-        plans = [await self._homes.planned(await admitted.candidates[spec.key].plan(world), spec) for spec in specs]
+        worlds = await self._preview.worlds(specs, options)
+        plans = [await self._homes.planned(await admitted.candidates[spec.key].plan(worlds), spec) for spec in specs]
         plans = [replace(plan, notes=(*warnings.get(Key.parse(plan.key), ()), *plan.notes)) for plan in plans]
         of_data = await self._intake.data_notes(admitted)
         return tuple(

@@ -1,9 +1,10 @@
 """The interface of a kind of object. A new kind implements it, and is listed in `control_plane.py`."""
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from skep.controller.admission.preview import Worlds
 from skep.controller.admission.volume_checks import DataRequest
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler
@@ -55,8 +56,8 @@ class Candidate(Protocol):
     async def image_faults(self) -> list[Fault]:
         """The faults that only registries can show."""
 
-    async def plan(self, world: Mapping[Key, SpecDocument]) -> PlanView:
-        """The effects of `store`. `world` has the documents as they will be after the request."""
+    async def plan(self, worlds: Worlds) -> PlanView:
+        """The effects of `store`."""
 
     async def store(self, write: Write, if_generation: int | None) -> ChangeView: ...
 

@@ -1,11 +1,11 @@
 """The handling that groups and workloads share: both have members, which the common reconciler keeps."""
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from random import Random
 
 from skep.controller.admission.checks import Checks
-from skep.controller.admission.preview import EffectPredictor, Preview
+from skep.controller.admission.preview import EffectPredictor, Preview, Worlds
 from skep.controller.admission.volume_checks import DataRequest
 from skep.controller.kinds.handler import Candidate, KindHandler, Update, Write
 from skep.controller.loop.backend import Backend
@@ -64,9 +64,8 @@ class MemberCandidate:
     async def image_faults(self) -> list[Fault]:
         return []
 
-    async def plan(self, world: Mapping[Key, SpecDocument]) -> PlanView:
-        key = self.parsed.spec.key
-        return await self.parts.preview.of_document(world[key], await self.parts.catalog.get(key), [*world.values()])
+    async def plan(self, worlds: Worlds) -> PlanView:
+        return await self.parts.preview.of_key(self.parsed.spec.key, worlds)
 
     async def store(self, write: Write, if_generation: int | None) -> ChangeView:
         return await write(Update(self.parsed.spec))

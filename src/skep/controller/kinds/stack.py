@@ -1,11 +1,11 @@
 """The handler for stacks. The work itself is in `stacks/`."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from skep.controller.admission.preview import OBSERVE_S
+from skep.controller.admission.preview import OBSERVE_S, Worlds
 from skep.controller.admission.volume_checks import DataRequest
 from skep.controller.kinds.handler import SWARM_CONTINUES, Candidate, KindHandler, Update, Write
 from skep.controller.kinds.members import KindParts
@@ -58,7 +58,7 @@ class _Candidate:
     async def image_faults(self) -> list[Fault]:
         return await self.requests.image_faults(self.survey, self.options)
 
-    async def plan(self, world: Mapping[Key, SpecDocument]) -> PlanView:
+    async def plan(self, worlds: Worlds) -> PlanView:
         return await self.requests.plan(self.survey, self.options)
 
     async def store(self, write: Write, if_generation: int | None) -> ChangeView:
