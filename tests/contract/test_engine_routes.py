@@ -9,9 +9,9 @@ from typing import TypeVar
 
 import pytest
 
+from skep.docker.endpoints import Access
 from skep.docker.engine import DockerEngine, DockerEngines
 from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
-from skep.docker.routes import Access
 from skep.model.engine import TlsFiles
 from skep.model.errors import UnavailableError
 from tests.contract import engine_containers, engine_exec, engine_local

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from skep.docker.connection import Connection, Lane, Request
+from skep.docker.endpoints import keepalive_socket
 from skep.docker.engine import DockerEngine
-from skep.docker.routes import keepalive_socket
 from skep.model.errors import UnavailableError
 from tests.conditions import until
 from tests.fakes.http_server import say, serving

@@ -5,8 +5,8 @@ import sys
 from dataclasses import replace
 from pathlib import Path, PosixPath
 
+from skep.docker.endpoints import Access, DockerContext, may_exist, read_context
 from skep.docker.engine import DockerEngine
-from skep.docker.routes import Access, DockerContext, may_exist, read_context
 from skep.model.engine import TlsFiles
 from skep.model.errors import UnavailableError
 from skep.system.ssh.connections import Ssh

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from skep.docker.endpoints import check_endpoint
 from skep.docker.engine import DockerEngine
-from skep.docker.routes import check_endpoint
 from skep.docker.tunnels import split_exec_endpoint
 from skep.model.errors import InvalidError, UnavailableError
 from tests.conditions import until

@@ -9,8 +9,8 @@ import pytest
 
 from skep.docker import lookups
 from skep.docker.decode import pull_kind
+from skep.docker.endpoints import Access
 from skep.docker.engine import DockerEngine
-from skep.docker.routes import Access
 from skep.model.engine import Image
 from skep.model.errors import NoImageError, UnavailableError
 from skep.model.lookups import LookupFailure, RegistryError

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from skep.docker.endpoints import Access
 from skep.docker.engine import DockerEngine
-from skep.docker.routes import Access
 from skep.model.errors import NoImageError, RejectedError
 from skep.model.lookups import RegistryError
 from tests.engines import registry

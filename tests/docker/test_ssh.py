@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from skep.docker.endpoints import Access
 from skep.docker.engine import DockerEngine
-from skep.docker.routes import Access
 from skep.docker.tunnels import dial_command
 from skep.model.errors import UnavailableError
 from skep.specs.endpoints import SshTarget, ssh_endpoint, ssh_target

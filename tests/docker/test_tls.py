@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from skep.docker.decode import UnreachableError
+from skep.docker.endpoints import Access
 from skep.docker.engine import DockerEngine
-from skep.docker.routes import Access
 from skep.docker.tls import tls_context, tls_fault
 from skep.model.engine import TlsFiles
 from skep.model.errors import UnavailableError

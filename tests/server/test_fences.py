@@ -8,7 +8,7 @@ import pytest
 
 from skep.controller.leadership.term import Term
 from skep.docker.connection import Connection, Request
-from skep.docker.routes import Access
+from skep.docker.endpoints import Access
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.errors import StaleTermError
 from skep.system.clock import SystemClock

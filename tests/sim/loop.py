@@ -9,7 +9,7 @@ import selectors
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
-from skep.controller import aside
+from skep.controller import off_loop
 
 T = TypeVar("T")
 
@@ -70,7 +70,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return self._virtual.now_s
 
     def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
-        if executor is aside.THREAD:
+        if executor is off_loop.THREAD:
             return self.computed(func, *args)
         raise StuckError(f"a thread was asked for in virtual time: {func}")
 

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from skep.api.problem import Problem, problem_response
+from skep.api.error_body import Problem, problem_response
 
 ORIGIN, FETCH_SITE = b"origin", b"sec-fetch-site"
 """Headers that browsers add; a page can neither leave them out nor change them."""

@@ -12,7 +12,7 @@ from starlette.requests import ClientDisconnect
 from starlette.routing import compile_path
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from skep.api.problem import Problem, problem_response
+from skep.api.error_body import Problem, problem_response
 from skep.api.schemas import answer
 from skep.model.errors import (
     ConflictError,

@@ -16,6 +16,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from skep.api.app import create_api
+from skep.api.error_body import Problem, problem_response
 from skep.api.errors import Incidents, on_http_error
 from skep.api.leadership import Leadership
 from skep.api.limits import BodyLimit
@@ -24,7 +25,6 @@ from skep.api.listeners.web_server import WebServer
 from skep.api.peers.forwarding import MISDIRECTED, NOT_LEADING, STARTING, Attempt, Call, probe
 from skep.api.peers.keys import PeerKeys
 from skep.api.peers.leader_watch import LeaderWatch
-from skep.api.problem import Problem, problem_response
 from skep.api.revocations import Revocations
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import SkepError

@@ -10,8 +10,8 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.access import Credential
+from skep.api.error_body import Problem, problem_response
 from skep.api.errors import unauthorized
-from skep.api.problem import Problem, problem_response
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.phrases import ask_for_link
 from skep.ports import Store

@@ -17,7 +17,7 @@ from skep import __version__
 from skep.controller.admission.checks import Checks
 from skep.controller.admission.conflicts import ConflictCheck
 from skep.controller.admission.preview import EffectPredictor, Preview
-from skep.controller.admission.safety import SafetyCheck
+from skep.controller.admission.swarm_safety import SafetyCheck
 from skep.controller.admission.validation import ClusterKinds, Validator
 from skep.controller.admission.volume_checks import VolumeChecks
 from skep.controller.clusters.event_watch import EventWatch

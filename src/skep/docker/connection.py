@@ -16,9 +16,9 @@ import msgspec
 from msgspec import Struct
 
 from skep.docker.decode import Classifier, UnreachableError, answer_kind, engine_error, redact
+from skep.docker.endpoints import TLS_PORT, Access, Route, check_endpoint, open_route
 from skep.docker.raw_stream import RawStream
 from skep.docker.registry_auth import Credentials, credentials
-from skep.docker.routes import TLS_PORT, Access, Route, check_endpoint, open_route
 from skep.model.errors import NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError, shortened
 from skep.model.json import JsonObject
 from skep.system.http_client import KIB, MIB, TooLongError, read_start, read_within

@@ -39,12 +39,12 @@ from skep.docker.decode import (
     service_kind,
     start_kind,
 )
+from skep.docker.endpoints import Access
 from skep.docker.exec import DockerProcess, run_exec
 from skep.docker.logs import LogCalls
 from skep.docker.lookups import LookupCalls
 from skep.docker.objects import ObjectCalls
 from skep.docker.registry_auth import Credentials
-from skep.docker.routes import Access
 from skep.model.engine import (
     Compute,
     Container,

@@ -12,9 +12,9 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
+from skep.api.error_body import Problem
 from skep.api.listeners.server import PeerProtocol, ServerTimeouts, serve_on
 from skep.api.listeners.unix_sockets import listen_unix, removed_at_exit
-from skep.api.problem import Problem
 from skep.model.errors import RefusedError, UnavailableError
 
 BODY_BYTES_MAX = 16 * 1024 * 1024

@@ -13,10 +13,10 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options, Server
 from skep.controller.loop.wakeups import Wakeups
+from skep.docker.endpoints import Access, check_for_machines, check_permission, docker_folder, find_engine, host_tls
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import NodeImages, build_example_image
 from skep.docker.registry_auth import Logins
-from skep.docker.routes import Access, check_for_machines, check_permission, docker_folder, find_engine, host_tls
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.images import ImageName

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.access import FETCH_SITE, ORIGIN
+from skep.api.error_body import Problem, problem_response
 from skep.api.listeners.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on
-from skep.api.problem import Problem, problem_response
 from skep.specs.endpoints import loopback_address
 from skep.system.logs import log
 

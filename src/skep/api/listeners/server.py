@@ -16,9 +16,9 @@ import uvicorn
 from starlette.types import ASGIApp, Receive, Scope, Send
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
+from skep.api.error_body import Problem, problem_json, problem_response
 from skep.api.listeners.unix_sockets import BACKLOG, enlarge_send_buffer, listen_unix, peer_of, removed_at_exit, user
 from skep.api.listeners.websocket import WebSocketProtocol
-from skep.api.problem import Problem, problem_json, problem_response
 from skep.model.errors import UnavailableError
 
 # --- Listening sockets

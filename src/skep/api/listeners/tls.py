@@ -18,10 +18,10 @@ from weakref import WeakSet
 from starlette.types import ASGIApp
 
 from skep.api.access import Credential, Role, RoleGuard, foreign_page, opens_page, sibling_page, tls_peer
+from skep.api.error_body import Problem
 from skep.api.limits import Client, connection_fault
 from skep.api.listeners.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
 from skep.api.listeners.web_files import WebFiles
-from skep.api.problem import Problem
 from skep.model.errors import RefusedError
 from skep.specs.endpoints import https_origins, listen_address
 from skep.system.files import Stamps, stamps, unreadable

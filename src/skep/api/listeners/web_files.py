@@ -10,7 +10,7 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from skep.api.access import LEADER_PATH, sibling_page
-from skep.api.problem import Problem, problem_response
+from skep.api.error_body import Problem, problem_response
 
 DIRECTORY = Path(__file__).parents[2] / "web"
 

@@ -15,13 +15,13 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.access import WEBSOCKET, Credential, Role, foreign_page, is_for_viewers, opens_page
+from skep.api.error_body import Problem, problem_response
 from skep.api.errors import unauthorized
 from skep.api.limits import CONNECTIONS_MAX, Client, connection_fault
 from skep.api.listeners.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
 from skep.api.listeners.unix_sockets import user
 from skep.api.listeners.web_files import WebFiles, is_file_request
 from skep.api.listeners.web_keys import Grant, WebKeys
-from skep.api.problem import Problem, problem_response
 from skep.api.revocations import REVOKED_LINK
 from skep.model.errors import RefusedError, UnavailableError
 from skep.model.phrases import SIGN_IN, ask_for_link

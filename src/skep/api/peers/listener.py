@@ -8,12 +8,12 @@ from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.access import Credential, Role, RoleGuard, TlsPeer
+from skep.api.error_body import Problem, problem_response
 from skep.api.leadership import Leadership
 from skep.api.listeners.server import ServerTimeouts, listen_tcp, serve_on, shown_address
 from skep.api.listeners.tls import HANDSHAKE_S, Refusals, TlsAcceptor, TlsProtocol
 from skep.api.peers.forwarding import ACCEPT_STALE, CLIENT, CREDENTIAL, ROLE
 from skep.api.peers.keys import PeerKeys
-from skep.api.problem import Problem, problem_response
 from skep.specs.endpoints import listen_address
 from skep.system.logs import log
 

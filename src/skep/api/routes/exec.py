@@ -10,8 +10,8 @@ import msgspec
 from fastapi import APIRouter, Response
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
+from skep.api.error_body import Problem, problem_response
 from skep.api.errors import COMMON_ERRORS, problem_of, problems
-from skep.api.problem import Problem, problem_response
 from skep.controller.operations.exec_sessions import ExecSessions
 from skep.model.errors import DisconnectedError, Fault, InvalidError
 from skep.model.exec import ExecRequest, ExecTarget

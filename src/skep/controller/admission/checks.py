@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from skep.controller.admission.conflicts import ConflictCheck
-from skep.controller.admission.safety import SafetyCheck
+from skep.controller.admission.swarm_safety import SafetyCheck
 from skep.controller.admission.validation import Validator
 from skep.controller.admission.volume_checks import VolumeChecks
 from skep.controller.repository.specs import SpecCatalog

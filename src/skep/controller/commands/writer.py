@@ -6,9 +6,9 @@ from random import Random
 
 from skep.controller.admission.preview import EffectPredictor, change_of
 from skep.controller.admission.volume_checks import with_notes
-from skep.controller.aside import aside
 from skep.controller.kinds.handler import Update
 from skep.controller.loop.observations import Observations
+from skep.controller.off_loop import aside
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution, changes, fields
 from skep.controller.repository.specs import Author, OtherGenerationError, SpecCatalog, require_generation

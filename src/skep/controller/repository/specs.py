@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 from weakref import WeakValueDictionary
 
-from skep.controller.aside import LARGE_BYTES, aside
+from skep.controller.off_loop import LARGE_BYTES, aside
 from skep.controller.repository.outside_texts import hidden_in
 from skep.controller.repository.revisions import attribution, kept
 from skep.controller.repository.workload_index import WorkloadIndex, deleted_terms

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from skep.controller.aside import aside
+from skep.controller.off_loop import aside
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import adopts, current_deploy, stack_of
 from skep.controller.repository.workload_index import stack_term

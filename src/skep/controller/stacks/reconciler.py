@@ -13,9 +13,9 @@ from functools import partial
 from weakref import WeakValueDictionary
 
 from skep.controller.admission.preview import change_of
-from skep.controller.aside import aside
 from skep.controller.loop import rounds
 from skep.controller.loop.reconciler import AUTHOR, ReconcileResult, backup_hold
+from skep.controller.off_loop import aside
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.records import RecordRepository
 from skep.controller.repository.revisions import attribution, is_automatic, paused_by

@@ -4,7 +4,7 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 
-from skep.controller.aside import aside
+from skep.controller.off_loop import aside
 from skep.controller.repository.revisions import fields, is_automatic
 from skep.controller.repository.specs import SpecCatalog, require_generation, with_revision
 from skep.controller.repository.stack_history import current_deploy, rollback_target, since_deletion, stack_of, summary

@@ -5,10 +5,10 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.controller.aside import aside
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology, unplaced
+from skep.controller.off_loop import aside
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import is_kept, workloads_of

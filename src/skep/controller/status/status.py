@@ -5,9 +5,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol
 
-from skep.controller.aside import aside
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.wakeups import Wakeups
+from skep.controller.off_loop import aside
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import shown_spec
 from skep.controller.repository.specs import SpecCatalog

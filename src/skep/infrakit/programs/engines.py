@@ -4,8 +4,8 @@ import os
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
 
+from skep.docker.endpoints import Access, docker_folder
 from skep.docker.engine import DockerEngines
-from skep.docker.routes import Access, docker_folder
 from skep.model.engine import TlsFiles
 from skep.system.folders import home_or_root
 

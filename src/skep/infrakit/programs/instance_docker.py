@@ -7,8 +7,8 @@ from pathlib import Path
 
 import click
 
+from skep.docker.endpoints import check_for_machines, find_engine, host_tls
 from skep.docker.node_image import NodeImages
-from skep.docker.routes import check_for_machines, find_engine, host_tls
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.engines import open_engines
 from skep.infrakit.programs.program import default_folder, plugin_command, run
