@@ -10,9 +10,9 @@ from skep.cli.find_server import socket_path
 from skep.cli.output import Table, age, localised, moment
 from skep.cli.tables import READY, REPLICAS
 from skep.cli.values import seconds
-from skep.controller.control_plane import UNOBSERVED
 from skep.model.errors import RefusedError, UnavailableError
-from skep.planner.explain.messages import UNCOUNTED, UNREADABLE, UNSEEN
+from skep.model.phrases import UNCOUNTED, UNOBSERVED, UNREADABLE
+from skep.planner.explain.messages import UNSEEN
 from skep.settings import load
 from skep.system.folders import state_dir
 

@@ -80,6 +80,11 @@ def test_the_page_finds_the_command_that_gives_a_link() -> None:
     assert re.findall(pattern, phrases.ask_for_link("no key")) == [("no key", "skep open")]
 
 
+def test_the_errors_of_infrakit_are_recognised() -> None:
+    assert phrases.NOT_WATCHED.read("Group 'cattle' is not being watched") == {"group": "cattle"}
+    assert phrases.PLUGIN_NOT_FOUND.read("Plugin not found: instance-file") == {"name": "instance-file"}
+
+
 def test_the_texts_of_earlier_releases_are_recognised() -> None:
     """Stores hold these texts, and older servers send them. Keep recognising them after a rewording."""
     hold = "group db lives on server a. Run `skep leader take` on that server"

@@ -48,6 +48,11 @@ def _text(body: Mapping[str, Any]) -> str:
     return f"{len(faults)} errors, nothing was changed:\n{text}"
 
 
+def unreachable(server: object, why: object) -> str:
+    """The message for one server that cannot be reached."""
+    return f"cannot reach the server at {server}: {why}"
+
+
 def texts_of(error: BaseException) -> list[str] | None:
     """The messages of a SkepError or a group of them, otherwise None."""
     if isinstance(error, BaseExceptionGroup):

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 from unicodedata import combining, east_asian_width
 
 from skep.cli.errors import Failure
+from skep.model.phrases import NEXT_TRY
 
 Given = TypeVar("Given")
 
@@ -230,19 +231,16 @@ def soon(seconds: float, at_s: float) -> str:
     return f"in {round(seconds / 60)} min ({clock})"
 
 
-RETRY = "next try at "
-
-
 def localised(text: str) -> str:
-    """Convert the UTC timestamp after `next try at` to the local time of day."""
-    before, mark, after = text.partition(RETRY)
-    if not mark or len(after) < ISO_CHARACTERS:
+    """Convert the UTC timestamp of the next try to the local time of day."""
+    utc = NEXT_TRY.find(text).get("time", "")[:ISO_CHARACTERS]
+    if len(utc) < ISO_CHARACTERS:
         return text
     try:
-        at_s = datetime.fromisoformat(after[:ISO_CHARACTERS]).timestamp()
+        at_s = datetime.fromisoformat(utc).timestamp()
     except ValueError:
         return text
-    return f"{before}{mark}{time.strftime('%H:%M:%S %Z', time.localtime(at_s))}{after[ISO_CHARACTERS:]}"
+    return text.replace(NEXT_TRY(time=utc), NEXT_TRY(time=time.strftime("%H:%M:%S %Z", time.localtime(at_s))), 1)
 
 
 def moment(seconds: float) -> str:

@@ -11,7 +11,7 @@ from socket import socket
 
 from skep.cli.api_requests import api_request
 from skep.cli.client import Client, UnusableError, stale_age_s
-from skep.cli.errors import Failure, NoServer
+from skep.cli.errors import Failure, NoServer, unreachable
 from skep.system.blocking_http import Request, Response, ResponseError, exchange
 
 HEAD_START_S = 1.0
@@ -152,7 +152,7 @@ class ServerList(Client):
         is_final = all(isinstance(error, UnusableError) for error in errors.values())
         kind = Failure if is_final else NoServer
         if len(self._servers) == 1:
-            return kind("cannot reach the server at {}: {}".format(*reasons[0]))
+            return kind(unreachable(*reasons[0]))
         return kind("\n".join(["cannot reach any server:", *(f"  {path}: {reason}" for path, reason in reasons)]))
 
 

@@ -15,7 +15,7 @@ from typing import IO
 
 from skep.cli import client, relay
 from skep.cli.client import Client, UnusableError
-from skep.cli.errors import Failure
+from skep.cli.errors import Failure, unreachable
 from skep.model import user_text
 from skep.specs.endpoints import WANTED, SshTarget, ssh_target, without_password
 from skep.system import server_socket
@@ -111,7 +111,7 @@ class SshClient(Client):
         try:
             return self._logged_in().uid, _destination(self._target)
         except OSError as error:
-            raise Failure(f"cannot reach the server at {self.path}: {error}") from error
+            raise Failure(unreachable(self.path, error)) from error
 
     def close(self) -> None:
         with self._lock:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from skep.cli.output import Table, age, localised, moment, plain, soon
+from skep.model.phrases import LEADER, LIVES_ELSEWHERE, WAITS, blamed_service, cause_of_wait, hides_count
 
 View = Mapping[str, Any]
 Column = tuple[str, Callable[[View], str]]
@@ -62,8 +63,7 @@ def service_state(state: str) -> str:
 def state_of(view: View) -> State:
     """An object is Ready only once it has converged on its newest generation (W50, W51)."""
     if view["observedGeneration"] < view["generation"]:
-        failures = (c["message"] for c in view["conditions"] if c["reason"] in ("LookFailed", "SpecUnreadable"))
-        detail = next(failures, f"generation {view['generation']} is not reconciled yet")
+        detail = reconcile_error(view) or f"generation {view['generation']} is not reconciled yet"
         return State("Removing" if view["removed"] else "Pending", plain(detail))
     if view["converged"] and not view["removed"]:
         remarks = (c for c in view["conditions"] if c["type"] in REMARKS or c["reason"] == "Held")
@@ -84,6 +84,11 @@ def state_of(view: View) -> State:
     return State("Removing" if view["removed"] else "Progressing", _activity(view, found.get("Progressing")))
 
 
+def reconcile_error(view: View) -> str:
+    """The reason why the object cannot be reconciled, or an empty string."""
+    return next((c["message"] for c in view["conditions"] if c["reason"] in ("LookFailed", "SpecUnreadable")), "")
+
+
 def shown_state(view: View) -> State:
     """Like `state_of`, but an object that runs without its data is not shown as Ready. No wait depends on that."""
     state = state_of(view)
@@ -95,15 +100,18 @@ def shown_state(view: View) -> State:
 def troubled_services(stack: View) -> list[str]:
     """The workloads of the services that are not ready, or that caused an automatic rollback."""
     failed = [one["id"] for one in stack["members"] if one["life"] == "failed"]
-    if cause := rollback_detail(stack).partition(": service ")[2].partition(":")[0]:
+    if cause := blamed_service(_rollback(stack)):
         failed = list(dict.fromkeys([f"{stack['name']}_{cause}", *failed]))  # the rollback may have removed it
     return failed or [one["id"] for one in stack["members"] if one["life"] in {"deploying", "degraded"}]
 
 
 def rollback_detail(view: View) -> str:
     """Describe an automatic rollback of the last change, if there was one (W47)."""
-    told = (c["message"] for c in view["conditions"] if c["type"] == "RolledBack" and c["status"])
-    return plain(next((f"rolled back: {message}" for message in told), ""))
+    return plain(f"rolled back: {why}") if (why := _rollback(view)) else ""
+
+
+def _rollback(view: View) -> str:
+    return next((c["message"] for c in view["conditions"] if c["type"] == "RolledBack" and c["status"]), "")
 
 
 def _activity(view: View, progressing: View | None) -> str:
@@ -122,26 +130,13 @@ def _words(reason: str, message: str) -> str:
 STALE_S = 3.0
 """Requests refresh observations older than a second. Beyond this age, an engine or plugin is not responding."""
 
-LEADER = "leader"
-"""The detail of the manager that leads its Swarm."""
-
-UNCOUNTED: tuple[str, ...] = (
-    "the number of running members is unknown",
-    "the replica count is unknown",
-    "cannot be counted",
-)
-"""Mark a condition of an object whose members were not listed, as in control_plane.py and explain/messages.py."""
-
-LIVES_ELSEWHERE = "lives on server"
-"""Marks a service whose Swarm only another server reaches, as in model/leadership.py."""
-
 
 def known(count: int, view: View) -> str:
     """A count of the object's members, or `?` if the server could not list them. The API reports 0 in that case."""
-    texts, marks = [one["message"] for one in view["conditions"]], UNCOUNTED
+    unlisted = (hides_count(one["message"]) for one in view["conditions"])
     if view["kind"] == "stack":
-        texts, marks = [one["detail"] for one in view["members"]], (*UNCOUNTED, LIVES_ELSEWHERE)
-    return "?" if not count and any(mark in text for text in texts for mark in marks) else str(count)
+        unlisted = (hides_count(one["detail"]) or bool(LIVES_ELSEWHERE.find(one["detail"])) for one in view["members"])
+    return "?" if not count and any(unlisted) else str(count)
 
 
 def _replicas(stack: View) -> str:
@@ -280,14 +275,13 @@ def _condition(member: View, kind: str) -> str:
 
 def _is_in_conditions(text: str, view: View) -> bool:
     """Whether a condition's message already contains the text."""
-    bare = text.removeprefix("waiting: ").removeprefix("waits: ")
-    return any(bare in one["message"] for one in view["conditions"])
+    return any(cause_of_wait(text) in one["message"] for one in view["conditions"])
 
 
 def _next(member: View, view: View) -> str:
     """The member's current and next action. A reason that a condition already shows is not repeated."""
     coming = member["next"]
-    if coming.startswith("waits: ") and _is_in_conditions(coming, view):
+    if WAITS.read(coming) and _is_in_conditions(coming, view):
         coming = "waiting (see conditions)"
     if coming and member["nextInSeconds"] >= 0:
         coming += f" {soon(member['nextInSeconds'], member['nextAtSeconds'])}"
@@ -357,7 +351,7 @@ def facts(view: View, advice: str) -> list[str]:
         ("Paused", view["paused"]),
         ("To do", advice),
         *(("Doing", one) for one in view["doing"]),
-        *(("Waiting", one.removeprefix("waiting: ")) for one in view["waiting"] if not _is_in_conditions(one, view)),
+        *(("Waiting", cause_of_wait(one)) for one in view["waiting"] if not _is_in_conditions(one, view)),
     )
     return [f"{name + ':':<12}{plain(value)}" for name, value in pairs if value]
 

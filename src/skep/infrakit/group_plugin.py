@@ -24,6 +24,7 @@ from skep.model.errors import (
 )
 from skep.model.json import NULL, RawJson
 from skep.model.machine import CommittedGroup, GroupDescription, InstanceDescription
+from skep.model.phrases import NOT_WATCHED, PLUGIN_NOT_FOUND
 from skep.model.plan import REMOVALS
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Updating
 from skep.model.state import EVERYTHING, Life, Phase
@@ -74,7 +75,7 @@ def read_group_request(group: CommittedGroup) -> GroupRequest:
 
 def not_found(kind: str, name: str) -> NotFoundError:
     """InfraKit writes no space after the colon."""
-    return NotFoundError(f"Failed to find {kind} plugin '{name}':Plugin not found: {name}")
+    return NotFoundError(f"Failed to find {kind} plugin '{name}':{PLUGIN_NOT_FOUND(name=name)}")
 
 
 def _invalid(message: str) -> InvalidError:
@@ -402,7 +403,7 @@ class CommittedGroups:
     async def _required(self, group: str) -> SpecDocument:
         document = await self._catalog.get(Key(Kind.GROUP, group))
         if document is None:
-            raise NotFoundError(f"Group '{group}' is not being watched")
+            raise NotFoundError(NOT_WATCHED(group=group))
         return document
 
 
@@ -420,7 +421,7 @@ async def _found(kind: str, ref: PluginRef, answer: Awaitable[None]) -> None:
     try:
         await answer
     except NotFoundError as error:
-        if str(error) != f"Plugin not found: {ref.plugin}":
+        if str(error) != PLUGIN_NOT_FOUND(name=ref.plugin):
             raise
         raise not_found(kind, ref.plugin) from error
 

@@ -24,6 +24,7 @@ from skep.model.errors import (
 )
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, GroupDescription
+from skep.model.phrases import NOT_WATCHED
 from skep.ports import Clock
 from skep.specs.go_json import written
 from skep.system.logs import log
@@ -158,7 +159,7 @@ class Manager:
         document = await self._store.load()
         _refuse_if_destroying(document, group)
         if group not in document.groups:
-            raise NotFoundError(f"Group '{group}' is not being watched")
+            raise NotFoundError(NOT_WATCHED(group=group))
         return document.groups[group].group
 
     async def free(self, group: str, who: str = "") -> None:
@@ -189,7 +190,7 @@ class Manager:
             async with self._lock(group):
                 document = await self._store.change(lambda document: document.doomed(group))
             if group not in document.destroying:
-                raise NotFoundError(f"Group '{group}' is not being watched")
+                raise NotFoundError(NOT_WATCHED(group=group))
         task = self._settle_soon(group, who)
         await asyncio.wait({task})
         if task.cancelled():
@@ -431,4 +432,4 @@ def _refuse_if_destroying(document: GroupDocument, group: str) -> None:
 
 def _is_unwatched(error: SkepError) -> bool:
     """Whether a local or remote group plugin reported an unknown group (3.8)."""
-    return "is not being watched" in str(error)
+    return bool(NOT_WATCHED.find(str(error)))

@@ -20,6 +20,7 @@ from skep.model.errors import Fault, InvalidError, NotFoundError, NotReadyError,
 from skep.model.json import RawJson
 from skep.model.leadership import ON_ONE_HOST
 from skep.model.machine import CommittedGroup, GroupDescription, InstanceDescription, InstanceSpec, MemberHealth
+from skep.model.phrases import PLUGIN_NOT_FOUND
 from skep.model.spec import Allocation
 from skep.model.state import Health
 from skep.ports import Advance, DrainRequest, Fence, no_fence
@@ -317,7 +318,7 @@ class PluginFolder:
                 if parts.hostname and parts.port:
                     return Address(found.address, url=f"{SCHEMES[parts.scheme]}://{parts.netloc}/", mark=found.mark)
             self._warn(str(self._folder / f"{name}{LISTEN}"))
-        raise NotFoundError(f"Plugin not found: {name}{self._hint}")
+        raise NotFoundError(PLUGIN_NOT_FOUND(name=name) + self._hint)
 
     def _warn(self, path: str) -> None:
         """Warn once per file, because plugins are looked up before every call."""

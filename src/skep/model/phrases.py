@@ -45,9 +45,6 @@ LIVES_ELSEWHERE = Phrase("group {group} lives on server {where}")
 NEXT_TRY = Phrase("next try at {time}")
 """The time is in UTC, and clients convert it. web/core/time.js has a copy."""
 
-NOT_STARTED = Phrase("container cannot be started: {why}")
-"""The error of a crash loop in which no program ran, so that there is no output to read."""
-
 SERVICE_FAILED = Phrase("service {service}: {why}")
 UNDONE = Phrase("generation {generation} failed: {why}")
 """The reason of an automatic rollback."""
@@ -134,6 +131,11 @@ def ask_for_link(why: str) -> str:
     """The usual case of SIGN_IN."""
     return SIGN_IN(why=why, command="skep open", where=" on the server for a link")
 
+
+# --- InfraKit's errors, which its protocol sends as text
+
+PLUGIN_NOT_FOUND = Phrase("Plugin not found: {name}")
+NOT_WATCHED = Phrase("Group '{group}' is not being watched")
 
 # --- Events
 

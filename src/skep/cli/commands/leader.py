@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import Failure, Refusal, unreachable
 from skep.cli.output import Table, age, emit, plain, show
 from skep.cli.tables import View
 
@@ -70,7 +70,7 @@ def _ask_all(servers: Sequence[Client]) -> list[View]:
         try:
             return _ask(server, timeout_s=ASK_S)
         except Failure as error:
-            reason = str(error).removeprefix(f"cannot reach the server at {server.path}: ")
+            reason = str(error).removeprefix(unreachable(server.path, ""))
             return {"url": str(server.path), "role": "unreachable", "error": reason}
 
     with ThreadPoolExecutor(len(servers)) as threads:

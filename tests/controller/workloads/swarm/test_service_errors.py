@@ -7,7 +7,6 @@ import pytest
 
 from skep.controller.workloads.swarm.status import Trouble, counted, trouble_of
 from skep.model.engine import Service, Task
-from skep.model.phrases import NOT_STARTED
 from skep.model.plan import Cause
 from skep.model.plan import NoteKind as N
 from skep.model.spec import WorkloadSpec
@@ -18,6 +17,7 @@ NOWHERE = "no suitable node (insufficient resources on 2 nodes)"
 EXIT = "task: non-zero exit (3)"
 KILLED, MOVED = "task: non-zero exit (255)", "assigned node no longer meets constraints"
 GONE = "No such container: web.1.x"
+NOT_STARTED = "container cannot be started"
 NO_PATH = 'invalid mount config for type "bind": bind source path does not exist: /data'
 NO_LOG = "starting container failed: failed to initialize logging driver: unauthorized"
 
@@ -43,8 +43,8 @@ PENDING, COMING, RUNS = task("pending", NOWHERE), task("ready"), task("running")
         ("four drains", [[*[task("rejected", MOVED)] * 4, COMING]], None, MOVED),
         ("four restarts of its machine", [[*[task("failed", GONE)] * 4, COMING]], None, GONE),
         ("a drain hides no crashes", [[ENDED, ENDED, task("rejected", MOVED)]], N.CRASH_LOOPING, EXIT),
-        ("it is rejected", [[task("rejected", NO_PATH)] * 2], N.CRASH_LOOPING, NOT_STARTED(why=NO_PATH)),
-        ("it does not start", [[task("failed", NO_LOG)] * 2], N.CRASH_LOOPING, NOT_STARTED(why=NO_LOG)),
+        ("it is rejected", [[task("rejected", NO_PATH)] * 2], N.CRASH_LOOPING, f"{NOT_STARTED}: {NO_PATH}"),
+        ("it does not start", [[task("failed", NO_LOG)] * 2], N.CRASH_LOOPING, f"{NOT_STARTED}: {NO_LOG}"),
         ("our clock was set back", [[*[task("failed", EXIT, -300.0)] * 2, RUNS]], N.CRASH_LOOPING, EXIT),
         ("it was set back far", [[*[task("failed", EXIT, -7000.0)] * 2, RUNS]], None, EXIT),
         ("that was long ago", [[*[task("failed", EXIT, 700.0)] * 3, RUNS]], None, EXIT),

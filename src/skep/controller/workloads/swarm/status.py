@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 
 from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
-from skep.model.phrases import NOT_STARTED
 from skep.model.plan import Cause, NoteKind
 from skep.model.service_drain import is_halted
 from skep.model.spec import Restart, WorkloadSpec
@@ -89,7 +88,7 @@ def _replica_trouble(tasks: Sequence[Task], wall_s: float, window_s: float) -> T
         return Trouble(None, failed[-1].error)
     crash = (crashes or failed)[-1]
     if crash.state == "rejected" or is_failed_start(crash.error):
-        return Trouble(NoteKind.CRASH_LOOPING, NOT_STARTED(why=crash.error), cause=Cause.NOT_STARTED)
+        return Trouble(NoteKind.CRASH_LOOPING, f"container cannot be started: {crash.error}", cause=Cause.NOT_STARTED)
     return Trouble(NoteKind.CRASH_LOOPING, crash.error, cause=Cause.OUT_OF_MEMORY if crash.oom_killed else None)
 
 
