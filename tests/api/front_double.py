@@ -45,7 +45,7 @@ from skep.model.views import (
 )
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView
 from skep.ports import Attach
-from skep.specs.parse import SourceFile
+from skep.specs.parse import SourceFile, parse
 from tests.fakes.logs import LogCluster
 from tests.fakes.process import EchoProcess
 
@@ -226,7 +226,7 @@ class FrontDouble:
         return tuple([change for key in keys for change in await self.delete(key, by, cascade=cascade)])
 
     async def free_files(self, files: Sequence[SourceFile], by: Caller) -> tuple[ChangeView, ...]:
-        return tuple([await self.free(Key(Kind.WORKLOAD, name), by) for name, _ in _documents(files)])
+        return tuple([await self.free(one.spec.key, by) for one in parse(files)])
 
     async def delete(self, key: Key, by: Caller, *, cascade: bool, dissolve: bool = False) -> tuple[ChangeView, ...]:
         self._ask(by)

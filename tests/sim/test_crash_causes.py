@@ -15,7 +15,7 @@ from tests.sim.test_stack_deploys import Shop, play
 async def crash_causes(sim: Simulation) -> dict[str, str]:
     assert sim.core is not None
     await sim.clock.sleep(40)
-    return {one.name: one.cause for one in await sim.core.problems() if one.reason == "CrashLooping"}
+    return {one.name: one.cause for one in await sim.core.status.problems() if one.reason == "CrashLooping"}
 
 
 def test_services_whose_containers_cannot_start_say_so(monkeypatch: pytest.MonkeyPatch) -> None:
