@@ -19,7 +19,7 @@ from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
 from skep.cli.errors import ConnectionLost, Failure, NoServer, Refusal, Stale
 from skep.cli.last_output import last_outputs
 from skep.cli.output import Table, localised, moment, plain
-from skep.cli.tables import View, objects, service_state, shown_state, state_of, troubled_services
+from skep.cli.tables import View, objects, reconcile_error, service_state, shown_state, state_of, troubled_services
 from skep.model.durations import duration_text
 
 Revision = Mapping[str, Any]
@@ -285,7 +285,8 @@ def _with_services(line: Line, view: View | None) -> list[Line]:
     if view is None or view["kind"] != "stack":
         return [line]
     if view["observedGeneration"] < view["generation"]:
-        return [replace(line, ready="-", detail="") if line.detail.endswith("not reconciled yet") else line]
+        is_routine = line.word in {"Pending", "Removing"} and not reconcile_error(view)
+        return [replace(line, ready="-", detail="") if is_routine else line]
     services = [_service_line(one) for one in view["members"]]
     is_repeated = line.word == "Progressing" or (line.word == "Removing" and (services or line.detail == line.word))
     return [*services, replace(line, detail="") if is_repeated else line]
