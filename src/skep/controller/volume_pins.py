@@ -368,4 +368,4 @@ async def _relabel(manager: Engine, node: Node, volume: str, *, is_pinned: bool)
             node = next((one for one in await manager.nodes() if one.id == node.id), node)
             continue
         return
-    raise UnavailableError(f"node {node.hostname or node.id} changed {TRIES} times while it was being labelled")
+    raise UnavailableError(f"node {node.name} changed {TRIES} times while it was being labelled")

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from skep.model.json import JsonObject
+from skep.model.json import JsonObject, value_at
 from skep.model.lookups import Unresolved
 
 
@@ -95,6 +95,16 @@ class Node:
     os_type: str = ""
     architecture: str = ""
     capacity: Compute = NO_COMPUTE
+
+    @property
+    def name(self) -> str:
+        """The hostname, or the ID until the node has reported one."""
+        return self.hostname or self.id
+
+
+def is_global(spec: JsonObject) -> bool:
+    """Whether a service's spec asks for a task on each eligible node, as a job or not."""
+    return any(value_at(spec, "Mode", mode) is not None for mode in ("Global", "GlobalJob"))
 
 
 @dataclass(frozen=True, slots=True)

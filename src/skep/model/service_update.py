@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from skep.model.engine import Service, Task
+from skep.model.engine import Service, Task, is_global
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.service_drain import is_updating, nodes_left
 
@@ -121,9 +121,9 @@ def _may_complete(service: Service) -> bool:
 
 def last_tasks(service: Service, tasks: Sequence[Task]) -> Sequence[Task]:
     """The newest task of each replica of the current run, except for replicas that were scaled away."""
-    is_global = any(mode.startswith("Global") for mode in object_at(service.spec, "Mode"))
+    by_node = is_global(service.spec)
     run = sorted((t for t in tasks if t.job_iteration == service.job_iteration), key=lambda t: t.created_s)
-    last = {task.node_id if is_global else task.slot: task for task in run}
+    last = {task.node_id if by_node else task.slot: task for task in run}
     return [task for task in last.values() if task.desired_state != "remove"]
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Literal
 
-from skep.model.engine import Node
+from skep.model.engine import Node, is_global
 from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.spec import Mount, WorkloadSpec
 
@@ -130,9 +130,9 @@ def mount_of(sent: JsonObject) -> Mount:
 
 def is_single(service: JsonObject) -> bool:
     """Whether a service's spec has at most one replica."""
-    mode = object_at(service, "Mode")
-    if any(mode.get(name) is not None for name in ("Global", "GlobalJob")):
+    if is_global(service):
         return False
+    mode = object_at(service, "Mode")
     counts = (value_at(mode, "Replicated", "Replicas"), value_at(mode, "ReplicatedJob", "MaxConcurrent"))
     return all(count <= 1 for count in counts if isinstance(count, int))
 

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TypeVar, get_args
 
+from skep.model.engine import is_global
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import Json, JsonObject, RawJson, list_at, object_at, value_at
 from skep.model.placeholders import go_template_fields
@@ -65,15 +66,14 @@ def workload_of(
     """The workload that runs a stack's service. Raises InvalidError only for invalid `engine_only` fields."""
     body = service.body
     task, mode = object_at(body, "TaskTemplate"), object_at(body, "Mode")
-    is_global = any(mode.get(name) is not None for name in ("Global", "GlobalJob"))
     is_job = any(mode.get(name) is not None for name in ("ReplicatedJob", "GlobalJob"))
     restart = _restart(task.get("RestartPolicy"), is_job=is_job)
     networks = [_network(one) for one in list_at(task, "Networks") or list_at(body, "Networks")]
     spec = replace(
         _container(_text(body, "Name") or f"{stack}_{service.name}", task.get("ContainerSpec"), service.options),
-        count=0 if is_global else _count(mode),
+        count=0 if is_global(body) else _count(mode),
         cluster=cluster,
-        mode="global" if is_global else "replicated",
+        mode="global" if is_global(body) else "replicated",
         service_labels=_labels(body),
         ports=tuple(dict.fromkeys(map(_port, list_at(body, "EndpointSpec", "Ports")))),
         endpoint_mode="dnsrr" if _text(body, "EndpointSpec", "Mode").lower() == "dnsrr" else "vip",

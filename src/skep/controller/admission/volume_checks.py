@@ -29,7 +29,7 @@ from skep.planner.volumes.checks import (
     writer_of,
 )
 from skep.planner.volumes.pins import pinned_by, unmet
-from skep.planner.volumes.sites import SwarmData, name_of, site_of
+from skep.planner.volumes.sites import SwarmData, site_of
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
 
@@ -145,9 +145,9 @@ class VolumeChecks:
         seen = await self.pins.look_for(cluster.name, volume, nodes)
         if seen.remote:
             return ""
-        if holders := sorted(name_of(node) for node in nodes if node.id in seen.has):
+        if holders := sorted(node.name for node in nodes if node.id in seen.has):
             return f"volume {volume} exists on {listing(holders)}"
-        unasked = sorted(name_of(node) for node in nodes if node.id not in seen.lacks and not unmet(spec, node))
+        unasked = sorted(node.name for node in nodes if node.id not in seen.lacks and not unmet(spec, node))
         if not unasked or len(nodes) == 1:
             return f"volume {volume} is new, and will be pinned to one node"
         return (

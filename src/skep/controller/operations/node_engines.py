@@ -233,7 +233,7 @@ class NodeEngines:
 
         Raises UnavailableError if the node is down, and NoNodeEndpointError if it has no endpoint.
         """
-        name = node.hostname or node.id
+        name = node.name
         if node.state == "down":
             raise UnavailableError(f"node {name} is down")
         configured = (await self._static.sight(cluster)).engines if self._static.has(cluster) else ()
@@ -292,7 +292,7 @@ class NodeEngines:
                     return self._reach.login_endpoint(document.key.name, cluster, machine) if self._reach else ""
                 endpoint = await plugin.endpoint(machine.id) if machine.life in (Life.RUNNING, Life.PENDING) else None
                 if endpoint is None:
-                    raise UnavailableError(f"the machine of node {node.hostname or node.id} is not running")
+                    raise UnavailableError(f"the machine of node {node.name} is not running")
                 return endpoint
         return ""
 

@@ -191,7 +191,7 @@ class Nodes:
         node, machine, drain = found.node, found.machine, drain_of(found.node)
         return NodeView(
             id=node.id,
-            name=node.hostname or node.id,
+            name=node.name,
             cluster=found.cluster,
             address=address_of(node),
             role=node.role,

@@ -25,7 +25,7 @@ from skep.model.volumes import VolumeSite, VolumeState, constraint_of, is_local,
 from skep.planner.volumes import changes
 from skep.planner.volumes.changes import Survey
 from skep.planner.volumes.pins import Sightings
-from skep.planner.volumes.sites import SwarmData, name_of, pin_to, sites
+from skep.planner.volumes.sites import SwarmData, pin_to, sites
 from skep.ports import Clock, Engine
 from skep.service_updates import send_update
 
@@ -243,7 +243,7 @@ class Volumes:
                 await engine.remove_volume(volume)
         except (SkepError, TimeoutError) as error:
             why = str(error) or "its engine does not respond"
-            return f"volume {volume} is given up, but not deleted: {why}. {_by_hand(volume, name_of(node))}"
+            return f"volume {volume} is given up, but not deleted: {why}. {_by_hand(volume, node.name)}"
         return ""
 
     async def _clear(self, engine: Engine, volume: str) -> None:
@@ -278,7 +278,7 @@ def _pin_plan(cluster: str, survey: Survey, seen: Mapping[str, Sightings], node:
     return VolumeChangeView(
         volumes[0],
         cluster,
-        name_of(node),
+        node.name,
         steps=(*labels, *changes.service_steps(survey, volumes, node, jobs)),
         losses=tuple(filter(None, (changes.loss(survey, survey.site(one), node, seen[one]) for one in volumes))),
         notes=tuple(changes.notes(survey, seen, node, jobs)),
@@ -300,7 +300,7 @@ def _removal_plan(
         plan = _pin_plan(cluster, survey, {volume: seen}, target)
         lost = f"{', '.join(site.services)} will lose all data of volume {volume}, and start empty on node {plan.node}"
         plan = replace(plan, losses=(lost,))
-    deletion = [f"delete volume {volume} and all its data on node {name_of(holder)}"] if holder else []
+    deletion = [f"delete volume {volume} and all its data on node {holder.name}"] if holder else []
     return replace(plan, steps=(*deletion, *plan.steps), notes=(*plan.notes, *_kept(survey, site, seen, holder)))
 
 
@@ -312,7 +312,7 @@ def _kept(survey: Survey, site: VolumeSite, seen: Sightings, holder: Node | None
         yield f"skep cannot reach node {pin.node_name}{why}, so the data stays. {_by_hand(volume, pin.node_name)}"
     for node in survey.data.nodes:
         if node.id in seen.has and node != holder:
-            yield f"the volume on node {name_of(node)} stays. {_by_hand(volume, name_of(node))}"
+            yield f"the volume on node {node.name} stays. {_by_hand(volume, node.name)}"
 
 
 async def _constrain(manager: Engine, service: Service, volumes: Sequence[str]) -> None:

@@ -89,7 +89,7 @@ class SwarmObjects:
             return None
 
         answers = list(zip(nodes, await asyncio.gather(*map(ask, nodes)), strict=True))
-        by_node = {node.hostname or node.id: volumes for node, volumes in answers if volumes is not None}
+        by_node = {node.name: volumes for node, volumes in answers if volumes is not None}
         return by_node, len(by_node) == len(nodes)
 
     async def kept_volumes(self) -> Sequence[str]:

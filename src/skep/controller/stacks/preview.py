@@ -13,7 +13,7 @@ from skep.controller.repository.specs import SpecCatalog, next_document
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
-from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task
+from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task, is_global
 from skep.model.errors import NotFoundError
 from skep.model.service_update import with_earlier_login
 from skep.model.spec import Kind, Spec, WorkloadSpec
@@ -207,8 +207,7 @@ async def _live_tasks(manager: Engine, service: Service) -> list[Task]:
 
 
 def _replicas(service: Service, tasks: Sequence[Task]) -> int:
-    is_global = mode_of(service.spec).startswith("Global")
-    return len({task.node_id for task in tasks}) if is_global else replicas_of(service.spec)
+    return len({task.node_id for task in tasks}) if is_global(service.spec) else replicas_of(service.spec)
 
 
 async def _dirty_tasks(

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.addresses import normal_address
-from skep.model.engine import Node, PinnedImage, Service
+from skep.model.engine import Node, PinnedImage, Service, is_global
 from skep.model.errors import BugError
 from skep.model.images import is_of_tag, unaliased
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
@@ -56,7 +56,7 @@ def replicas_of(service: JsonObject) -> int:
 
 def with_mode_of(spec: WorkloadSpec, live: JsonObject) -> WorkloadSpec:
     """The workload with the mode and count of the live service, which another tool may have changed."""
-    return replace(spec, mode="global" if mode_of(live).startswith("Global") else "replicated", count=replicas_of(live))
+    return replace(spec, mode="global" if is_global(live) else "replicated", count=replicas_of(live))
 
 
 def progress_deadline_s(spec: WorkloadSpec) -> float:

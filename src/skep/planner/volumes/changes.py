@@ -11,7 +11,7 @@ from skep.model.spec import WorkloadSpec
 from skep.model.volumes import VolumeSite, VolumeState, kept_volumes, pins_of, volumes_on, without_pins
 from skep.planner.render.constraints import holds
 from skep.planner.volumes.pins import Newcomer, Sightings, first_node, linked, pinned_by, unmet
-from skep.planner.volumes.sites import SwarmData, name_of, site_of, successor
+from skep.planner.volumes.sites import SwarmData, site_of, successor
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,13 +106,13 @@ def fresh_node(survey: Survey, site: VolumeSite, seen: Sightings) -> Node:
     if others := volumes[1:]:
         raise RefusedError(
             f"the data of {', '.join(others)} would stay behind too, because it shares the services of {volume}. To "
-            f"start them all empty, run `skep volume pin {volume} {name_of(found)} --force`"
+            f"start them all empty, run `skep volume pin {volume} {found.name} --force`"
         )
     return found
 
 
 def _names(nodes: Sequence[Node]) -> str:
-    return ", ".join(sorted(map(name_of, nodes)))
+    return ", ".join(sorted(node.name for node in nodes))
 
 
 # --- Consequences
@@ -128,7 +128,7 @@ def loss(survey: Survey, site: VolumeSite, node: Node, seen: Sightings) -> str:
     """The data that the volume's services lose by a pin to this node, or "". UnavailableError if the node fails."""
     if not moves(site, node) or site.state is VolumeState.REMOTE:
         return ""
-    volume, name, is_empty = site.volume, name_of(node), node.id in seen.lacks
+    volume, name, is_empty = site.volume, node.name, node.id in seen.lacks
     behind = _behind(survey, site, node, seen)
     if not behind and node.id in seen.errors:
         raise UnavailableError(f"cannot look for volume {volume} on node {name}: {seen.errors[node.id]}")
@@ -157,8 +157,8 @@ def _behind(survey: Survey, site: VolumeSite, node: Node, seen: Sightings) -> li
         ids.add(pin.node_id)
     if not is_open:
         ids.update(task.node_id for one in data.users(site.volume) for task in data.tasks_of(one) if task.runs)
-    names = {name_of(one) for one in data.nodes if one.id in ids and one.id != node.id}
-    return sorted(names | ({pin.strayed_to} - {"", name_of(node)} if pin else set()))
+    names = {one.name for one in data.nodes if one.id in ids and one.id != node.id}
+    return sorted(names | ({pin.strayed_to} - {"", node.name} if pin else set()))
 
 
 def to_constrain(survey: Survey, volumes: Sequence[str]) -> list[Service]:
@@ -181,7 +181,7 @@ def label_step(site: VolumeSite, node: Node) -> str:
     if not moves(site, node) and site.volume in volumes_on(node):
         return ""
     before = f" instead of {site.pin.node_name}" if site.pin and site.pin.node_id != node.id else ""
-    return f"pin volume {site.volume} to node {name_of(node)}{before}"
+    return f"pin volume {site.volume} to node {node.name}{before}"
 
 
 def service_steps(survey: Survey, volumes: Sequence[str], node: Node, jobs: Sequence[Service]) -> Iterator[str]:
@@ -193,14 +193,14 @@ def service_steps(survey: Survey, volumes: Sequence[str], node: Node, jobs: Sequ
         if service in jobs:
             continue
         if is_bound and runs_elsewhere:
-            yield f"restart service {service.name} on node {name_of(node)}"
+            yield f"restart service {service.name} on node {node.name}"
         elif service in unpinned:
             yield f"add the constraint to service {service.name}, which may restart"
 
 
 def notes(survey: Survey, seen: Mapping[str, Sightings], node: Node, jobs: Sequence[Service]) -> Iterator[str]:
     """What else the user must know about the pins of these volumes."""
-    name = name_of(node)
+    name = node.name
     for service, constraints in _excluded(survey, list(seen), node).items():
         yield f"{service} waits until you deploy it with other constraints: node {name} does not meet {constraints}"
     if node.state == "down" or node.availability != "active":

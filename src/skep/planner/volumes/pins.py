@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from skep.model.engine import LIVE, Node, Service, Task
+from skep.model.engine import LIVE, Node, Service, Task, is_global
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject, number_at, object_at
 from skep.model.spec import WorkloadSpec
@@ -22,7 +22,7 @@ from skep.model.volumes import (
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.render.constraints import holds
-from skep.planner.volumes.sites import SwarmData, name_of
+from skep.planner.volumes.sites import SwarmData
 
 # --- Constraints
 
@@ -55,11 +55,11 @@ class ServicePins:
         """The spec of a new service. Replicas that are meant to spread keep their own copies."""
         self._require_places()
         spreads = not is_single(spec) and number_at(spec, "TaskTemplate", "Placement", "MaxReplicas")
-        return spec if _is_global(spec) or spreads else with_pins(spec, self.due)
+        return spec if is_global(spec) or spreads else with_pins(spec, self.due)
 
     def on_update(self, spec: JsonObject, live: JsonObject, *, replaces: bool) -> JsonObject:
         """The spec of an update. `replaces`: it creates new tasks anyway."""
-        if _is_global(spec):
+        if is_global(spec):
             return spec
         volumes = [volume for volume in pins_of(live) if volume in self.kept]
         if replaces or object_at(live, "Mode", "Replicated").get("Replicas") == 0:
@@ -70,10 +70,6 @@ class ServicePins:
     def _require_places(self) -> None:
         if self.hold:
             raise NotReadyError(self.hold)
-
-
-def _is_global(spec: JsonObject) -> bool:
-    return any(mode.startswith("Global") for mode in object_at(spec, "Mode"))
 
 
 def pinned_by(spec: WorkloadSpec) -> tuple[str, ...]:
@@ -135,7 +131,7 @@ def first_node(new: Newcomer, data: SwarmData, seen: Sightings) -> Node | Volume
     allowed = [node for node in allowed if all(node.id == other for other in new.beside)]
     holders = [node for node in data.nodes if node.id in seen.has]
     unasked = [node for node in allowed if node.id not in seen.has | seen.lacks]
-    if error := next((f"{name_of(node)}: {seen.errors[node.id]}" for node in unasked if node.id in seen.errors), ""):
+    if error := next((f"{node.name}: {seen.errors[node.id]}" for node in unasked if node.id in seen.errors), ""):
         return _open(new.volume, f"cannot look for volume {new.volume} on node {error}")
     if len(allowed) == 1 and allowed[0] in holders:
         return allowed[0]
@@ -169,7 +165,7 @@ def _best_node(new: Newcomer, data: SwarmData, allowed: Sequence[Node]) -> Node 
 
 
 def _names(nodes: Iterable[Node]) -> str:
-    return listing(sorted(map(name_of, nodes)))
+    return listing(sorted(node.name for node in nodes))
 
 
 def _open(volume: str, cause: str) -> VolumeTrouble:
@@ -250,7 +246,7 @@ def _absent(site: VolumeSite) -> VolumeTrouble | None:
         return waiting(f"{waits}, which is down", f"Bring the node back, or {start_empty(volume)}.")
     if node.availability != "active":
         state = "drained" if node.availability == "drain" else "paused"
-        return waiting(f"{waits}, which is {state}", f"Run `skep activate {name_of(node)}`, or {start_empty(volume)}.")
+        return waiting(f"{waits}, which is {state}", f"Run `skep activate {node.name}`, or {start_empty(volume)}.")
     if is_closed(node, volume):
         return waiting(f"{waits}, where its old container has yet to stop", "If this lasts, restart Docker there.")
     return None

@@ -46,7 +46,7 @@ def site_of(data: SwarmData, volume: str) -> VolumeSite:
     if pin and not (pin.exempt or pin.strayed_to):
         writers = [one for one in unpinned if volume in local_volumes(one.spec, written=True)]
         running = ((data.node(task.node_id), one) for one in writers for task in data.tasks_of(one) if task.runs)
-        to, by = next(((name_of(at), one.name) for at, one in running if at and at.id != pin.node_id), ("", ""))
+        to, by = next(((at.name, one.name) for at, one in running if at and at.id != pin.node_id), ("", ""))
         pin = replace(pin, strayed_to=to, strayed_by=by)
     site = VolumeSite(volume, VolumeState.UNKNOWN, pin, node, _names(users), _names(unpinned))
     return replace(site, state=_state(data, site))
@@ -54,11 +54,6 @@ def site_of(data: SwarmData, volume: str) -> VolumeSite:
 
 def _names(services: Sequence[Service]) -> tuple[str, ...]:
     return tuple(sorted(service.name for service in services))
-
-
-def name_of(node: Node) -> str:
-    """The name by which users know a node."""
-    return node.hostname or node.id
 
 
 def pin_to(volume: str, node: Node, *, labelled: bool) -> Pin:

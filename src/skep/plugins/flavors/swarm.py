@@ -274,7 +274,7 @@ class SwarmFlavor:
             n for n in nodes_of(instance, await self._nodes(wanted, instance.tags)) if n.reachability == "reachable"
         ]
         if alive:
-            name = alive[0].hostname or alive[0].id
+            name = alive[0].name
             raise NotReadyError(f"manager {name} has no machine in this group, but is still reachable in its Swarm")
 
     def _clusters_for(self, wanted: SwarmProperties) -> Clusters:

@@ -131,7 +131,7 @@ def strays_of(
                 or (None if node.hostname else _address(node) or None),
                 tags={GROUP_TAG: group, ASSOCIATION: node.engine_labels.get(ASSOCIATION, "")},
                 life=Life.GONE,
-                detail=f"node {node.hostname or node.id} is {node.state} and has no machine",
+                detail=f"node {node.name} is {node.state} and has no machine",
                 votes=bool(node.reachability),
             )
 

@@ -249,5 +249,5 @@ def _group_warnings(group: HostGroup, checked: Sequence[_Checked], swarm: _Swarm
     elif count > MANAGERS_MAX:
         yield f"{count} managers make the Swarm slow: use at most {MANAGERS_MAX}"
     managed = {one.facts.node_id for one in checked if one.facts} | {r.node_id for r in swarm.records.values()}
-    if adopt and (others := sorted(n.hostname or n.id for n in (swarm.nodes or {}).values() if n.id not in managed)):
+    if adopt and (others := sorted(n.name for n in (swarm.nodes or {}).values() if n.id not in managed)):
         yield f"these files do not list the nodes {listing(others)}, which stay as they are"

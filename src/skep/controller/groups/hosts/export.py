@@ -82,7 +82,7 @@ def _ssh_name(login: SshTarget, user: str) -> str:
 
 
 def _shown(node: Node) -> str:
-    return _text(node.hostname or node.id)
+    return _text(node.name)
 
 
 def _text(text: str) -> str:

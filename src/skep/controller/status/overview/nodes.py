@@ -78,7 +78,7 @@ def _cores(amount: Compute) -> float:
 def _swarm_node(reader: ClusterReader, node: Node) -> NodeFacts:
     state = NodeState.DOWN if node.reachability == "unreachable" else _SWARM_STATES.get(node.state, NodeState.UNKNOWN)
     summary = replace(
-        _node(reader, node.id, node.hostname or node.id, state, node.capacity),
+        _node(reader, node.id, node.name, state, node.capacity),
         node_id=node.id,
         address=address_of(node),
         role=node.role,
