@@ -20,7 +20,8 @@ def test_a_phrase_reads_the_fields_that_it_wrote(name: str, last: str) -> None:
     *names, final = re.findall(r"{(\w+)}", phrase.template)
     fields = {one: f"{one}-1" for one in names} | {final: last}
     text = phrase(**fields)
-    assert phrase.read(text) == phrase.find(text) == fields
+    assert phrase.read(text) == fields
+    assert phrase.find(f"before: {text}")
     assert not phrase.find("something else")
 
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from skep.model.phrases import NAME_CONFLICT
 from skep.model.plan import Action, ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key, Kind
 from skep.model.state import (
@@ -200,7 +201,7 @@ def test_the_worst_failure_is_told_with_the_others_words() -> None:
 
 def test_a_name_that_is_taken_has_a_condition_of_its_own() -> None:
     """W25."""
-    failures = (Failure("service", ActionKind.CREATE, 1, 0.0, "NameConflict: there is a service web"),)
+    failures = (Failure("service", ActionKind.CREATE, 1, 0.0, NAME_CONFLICT(why="there is a service web")),)
     found = stated(seen(), Ledger(failures=failures), desired=SERVICE)
     assert found[ConditionType.NAME_CONFLICT].reason == "FailedCreate"
     assert ConditionType.REPLICA_FAILURE not in found
