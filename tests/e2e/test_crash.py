@@ -57,11 +57,11 @@ def the_swarm_is_formed(world: World) -> bool:
 
 
 def a_worker_has_joined(world: World) -> bool:
-    return bool(world.swarm()) and len(ask(world.manager(), "/nodes") or ()) == 2
+    return any(len(ask(world.socket(machine), "/nodes") or ()) == 2 for machine in world.machines("managers"))
 
 
 def the_service_is_made(world: World) -> bool:
-    return bool(world.swarm()) and "web" in world.services()
+    return any(ask(world.socket(machine), "/services/web") for machine in world.machines("managers"))
 
 
 def a_container_runs(world: World) -> bool:
