@@ -11,6 +11,7 @@ from tests.sim.container_farm import Farm, farmed
 from tests.sim.controller import Simulation
 from tests.sim.database import VOLUME, Database, with_database
 from tests.sim.stack_files import SHOP
+from tests.sim.test_restored_backups import either_copy
 from tests.sim.test_volume_checks import never_two, stored_in
 
 STOP_S = 40.0
@@ -145,3 +146,24 @@ async def test_a_volume_is_not_free_while_the_release_that_drops_it_may_be_undon
     await shop.sim.apply(stored_in("memos"))
     with pytest.raises(RefusedError, match="notes would write to volume notes while memos still does"):
         await shop.core.commands.rollback(NOTES, 1, Caller("ann"))
+
+
+@either_copy
+def test_a_store_from_before_a_rename_starts_no_second_writer(take):
+    async def test(shop):
+        await shop.deploy()
+        copy = await take(shop.sim)
+        shop.file["services"] = {"postgres": shop.db}
+        await shop.deploy(prune=True)
+        tasks, shop.sim.store = shop.tasks(), copy
+        never_two(shop, "shop_db", "shop_postgres")
+        await shop.restart()
+        await shop.sim.clock.sleep(120)
+        assert "differs from the restored backup" in " ".join((await shop.core.status.view(SHOP)).doing)
+        with pytest.raises(RefusedError, match="while shop_postgres still does"):
+            await shop.core.commands.retry(SHOP, Caller("ann"))
+        await shop.send(prune=True, adopt=True)
+        await shop.settle()
+        assert shop.tasks() == tasks
+
+    with_database(test)()

@@ -70,9 +70,12 @@ class _Cluster:
     sites: Mapping[str, VolumeSite] = field(default_factory=dict)
 
     def writers(self) -> dict[str, Writer]:
-        """By name. A live service overrules its stored spec."""
-        found, swarm = {name: writer_of(spec) for name, spec in self.stored.items()}, self.swarm
-        return found | ({one.name: live_writer(one, swarm.tasks_of(one)) for one in swarm.services} if swarm else {})
+        """By name. A live service overrules its stored spec, and one without a spec may have taken that one's data."""
+        swarm = self.swarm
+        live = {one.name: live_writer(one, swarm.tasks_of(one)) for one in swarm.services} if swarm else {}
+        taken = {source for name, one in live.items() if name not in self.stored for source in one.sources}
+        stored = map(writer_of, self.stored.values())
+        return {one.name: replace(one, sources=one.sources - taken) for one in stored} | live
 
 
 @dataclass(frozen=True, slots=True)

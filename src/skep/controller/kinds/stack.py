@@ -133,6 +133,7 @@ class StackKind(KindHandler):
 
     async def retried(self, document: SpecDocument) -> Update:
         spec, deploy = retried(document)
+        await self.requests.admit_retry(spec, deploy, self._data_faults)
         return Update(spec, again=True, deploy=deploy, outside=await self.requests.outside_deploy(document))
 
     async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:
@@ -159,6 +160,8 @@ class StackKind(KindHandler):
         return replace(back.plan, changed=(), fields=(), restores=back.deploy.restores)
 
     async def plan_again(self, document: SpecDocument, *, is_retry: bool) -> PlanView:
+        if is_retry:
+            await self.requests.admit_retry(*retried(document), self._data_faults)
         stack = await self.requests.plan_again(document, *retried(document), is_retry=is_retry)
         return PlanView(str(document.key), "configured", stack=stack)
 

@@ -17,12 +17,11 @@ from skep.controller.stacks.objects import Ensured, StackObjects, contents_of, t
 from skep.controller.stacks.resync import ClusterListing
 from skep.controller.workloads.backend import CONTAINERS
 from skep.controller.workloads.swarm.actuator import until_stopped
-from skep.controller.workloads.swarm.stack_removals import UNDECIDED, declared_names, surviving
+from skep.controller.workloads.swarm.stack_removals import UNDECIDED, declared_names, has_newer_service, surviving
 from skep.model.engine import Service
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, UnavailableError
 from skep.model.service_drain import written_mounts
 from skep.model.spec import Key, Kind
-from skep.model.spec_time import spec_ms_of
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_objects import ClusterObject
 from skep.model.state import Record
@@ -69,7 +68,7 @@ class StackClusters:
             if why := unplaced(cluster, await self._clusters.names()):
                 raise NotReadyError(why)
             labelled = await self._labelled(document.key.name, cluster)
-            if not current_deploy(document).succeeded and await self._has_newer_service(document, labelled):
+            if not current_deploy(document).succeeded and await has_newer_service(self._catalog, document, labelled):
                 return ClusterFacts(backup_hold(document.key), is_outrun=True)
             if has_run and not (is_left_alone or surviving(document, labelled)):
                 return ClusterFacts(UNDECIDED)
@@ -113,16 +112,6 @@ class StackClusters:
 
     async def _labelled(self, stack: str, cluster: str) -> list[Service]:
         return await self._services(cluster, {"label": [f"{NAMESPACE_LABEL}={stack}"]})
-
-    async def _has_newer_service(self, document: SpecDocument, labelled: Sequence[Service]) -> bool:
-        """Whether a service of the stack is newer than its stored spec."""
-        times = {one.name: spec_ms_of(one.labels) for one in labelled}
-        self._catalog.note_time(max(times.values(), default=0))
-        for name, spec_ms in times.items():
-            workload = await self._catalog.get(Key(Kind.WORKLOAD, name))
-            if spec_ms > max(document.spec_ms, workload.spec_ms if workload else 0):
-                return True
-        return False
 
     async def has_service(self, cluster: str, name: str) -> bool:
         return any(service.name == name for service in await self._services(cluster, {"name": [name]}))

@@ -8,7 +8,7 @@ from skep.controller.off_loop import aside
 from skep.controller.repository.revisions import fields, is_automatic
 from skep.controller.repository.specs import SpecCatalog, require_generation, with_revision
 from skep.controller.repository.stack_history import current_deploy, rollback_target, since_deletion, stack_of, summary
-from skep.controller.repository.stack_workloads import OwnedWorkloads
+from skep.controller.repository.stack_workloads import OwnedWorkloads, workloads_of
 from skep.controller.stacks.admission import stack_faults
 from skep.controller.stacks.changed_volumes import earlier_settings
 from skep.controller.stacks.images import StackImages
@@ -126,6 +126,14 @@ class StackRequests:
             raise NotReadyError(survey.unreachable)
         faults = () if is_automatic(document) else stack_faults(survey, adopt=False)
         return "; ".join(map(str, [*faults, *await data_faults(survey)]))
+
+    async def admit_retry(self, spec: StackSpec, rollback: Deploy | None, data_faults: DataFaults) -> None:
+        """Raise RefusedError if repeating the newest deploy would harm data."""
+        if not any(one.mounts for one in workloads_of(spec, "")):
+            return
+        if faults := await data_faults(replace(await self._survey(spec, [spec]), rollback=rollback)):
+            heading = f"cannot retry {spec.key}. Fix this, or deploy from the files:"
+            raise RefusedError("\n".join([heading, *map(str, faults)]))
 
     async def plan_again(
         self, document: SpecDocument, spec: StackSpec, rollback: Deploy | None, *, is_retry: bool

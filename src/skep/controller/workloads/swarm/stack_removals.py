@@ -4,17 +4,22 @@ Docker removes a stack's services one by one. A missing service therefore waits 
 moment. If none stays, all of them wait for the user: their next generation creates them again.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.loop.reconciler import backup_hold
+from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.workloads.swarm.actuator import Timers, service_named
 from skep.controller.workloads.swarm.workload import Workload
 from skep.model.engine import Service
 from skep.model.errors import NotFoundError, NotReadyError, UnavailableError
+from skep.model.spec import Key, Kind
+from skep.model.spec_time import spec_ms_of
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.state import Record
+from skep.planner.render.service_spec import writes_to_data
 from skep.planner.stacks.deploy import removal_hold
 from skep.ports import Clock, Engine
 from skep.store.documents import SpecDocument
@@ -35,12 +40,27 @@ def surviving(stack: SpecDocument, services: Iterable[Service]) -> frozenset[str
     return declared_names(stack) & {service.name for service in services}
 
 
+async def has_newer_service(catalog: SpecCatalog, stack: SpecDocument, labelled: Iterable[Service]) -> bool:
+    """Whether a service of the stack is newer than its stored spec."""
+    times = {one.name: spec_ms_of(one.labels) for one in labelled}
+    catalog.note_time(max(times.values(), default=0))
+    for name, spec_ms in times.items():
+        workload = await catalog.get(Key(Kind.WORKLOAD, name))
+        if spec_ms > max(stack.spec_ms, workload.spec_ms if workload else 0):
+            return True
+    return False
+
+
+async def _labelled(stack: SpecDocument, manager: Engine) -> Sequence[Service]:
+    return await manager.services({"label": [f"{NAMESPACE_LABEL}={stack.key.name}"]})
+
+
 class StackRemovals:
     """Decides whether a stack's missing service may be created again."""
 
-    def __init__(self, clusters: ClusterRegistry, clock: Clock, timers: Timers) -> None:
+    def __init__(self, catalog: SpecCatalog, clusters: ClusterRegistry, clock: Clock, timers: Timers) -> None:
         """`timers` are shared between reconciles."""
-        self._clusters, self._clock, self._timers = clusters, clock, timers
+        self._catalog, self._clusters, self._clock, self._timers = catalog, clusters, clock, timers
 
     async def check(
         self, stack: SpecDocument, workload: Workload, record: Record, *, is_expected: bool
@@ -49,13 +69,22 @@ class StackRemovals:
 
         `is_expected`: this generation has reached the service.
         """
-        if stack.fault or len(stack_of(stack.spec).contents.services) < 2:
-            return replace(record, seen_on=""), ""
         try:
+            if is_expected and await self._may_be_renamed(stack, workload):
+                return record, backup_hold(stack.key)
+            if stack.fault or len(stack_of(stack.spec).contents.services) < 2:
+                return replace(record, seen_on=""), ""
             return await self._check(stack, workload, record, is_expected)
         except (UnavailableError, NotFoundError, NotReadyError) as error:
             self._clusters.doubt(workload.cluster)
             return record, str(error)
+
+    async def _may_be_renamed(self, stack: SpecDocument, workload: Workload) -> bool:
+        """Whether a deploy that the store does not know may have given the missing service's data to another one."""
+        engine, spec = workload.engine, workload.spec
+        if engine is None or not writes_to_data(spec) or await service_named(engine, spec.name):
+            return False
+        return await has_newer_service(self._catalog, stack, await _labelled(stack, engine))
 
     async def _check(
         self, stack: SpecDocument, workload: Workload, record: Record, is_expected: bool
@@ -79,6 +108,6 @@ class StackRemovals:
         return replace(record, seen_on=""), ""
 
     async def _others(self, stack: SpecDocument, cluster: str, manager: Engine) -> frozenset[str]:
-        services = await manager.services({"label": [f"{NAMESPACE_LABEL}={stack.key.name}"]})
+        services = await _labelled(stack, manager)
         await self._clusters.confirm(cluster, manager)
         return surviving(stack, services)

@@ -224,7 +224,7 @@ class StackServices:
         hold = "another tool has deployed the stack" if deploy.yielded else ""
         if stack and not (deploy.yielded or deploy.orphaned or document.removed):
             removals, is_expected = (
-                StackRemovals(self.clusters, self.clock, self.timers),
+                StackRemovals(self.catalog, self.clusters, self.clock, self.timers),
                 deploy.delivered or deploy.settled,
             )
             record, hold = await removals.check(stack, workload, record, is_expected=is_expected)
