@@ -41,10 +41,11 @@ async def a_job_that_failed_is_tried_again_when_it_is_asked_for(bed: Bed) -> Non
 
 
 async def what_ended_as_often_as_it_may_is_left_alone_and_tried_again_when_it_is_asked_for(bed: Bed) -> None:
-    """A Swarm takes the new try for an update, and pauses it."""
-    web = name()
-    await bed.ask(web, 1, Command=ENDS_BADLY, Restart={"MaxAttempts": 1})
-    and_then = "RevisionFailed" if bed.kind is ClusterKind.SWARM else "RetriesExhausted"
+    """A Swarm takes the new try for an update, and pauses it. On a busy host, the exit comes after its usual 5 s."""
+    web, is_swarm = name(), bed.kind is ClusterKind.SWARM
+    watched = {"Updating": {"Monitor": "2m"}} if is_swarm else {}
+    await bed.ask(web, 1, Command=ENDS_BADLY, Restart={"MaxAttempts": 1}, **watched)
+    and_then = "RevisionFailed" if is_swarm else "RetriesExhausted"
     await _tried_again(bed, web, "RetriesExhausted", and_then)
 
 
