@@ -1,0 +1,139 @@
+"""Runs: single executions of a job that is copied from a workload.
+
+The docstrings of `Run` and `RunPlanView` become OpenAPI descriptions, so they use the JSON field names.
+"""
+
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+TIMEOUT_S = 6 * 3600.0
+"""The deadline of a run, unless its schedule or its request sets one."""
+
+
+class RunState(StrEnum):
+    """The state of a run. Only `starting` and `running` ever change."""
+
+    STARTING = "starting"
+    RUNNING = "running"
+    SUCCEEDED = "succeeded"
+    FAILED = "failed"
+    CANCELLED = "cancelled"
+    MISSED = "missed"
+    """No server could start it in time."""
+    SKIPPED = "skipped"
+    """It was not started on purpose, for example because the previous run had not ended."""
+
+    @property
+    def is_active(self) -> bool:
+        return self in (RunState.STARTING, RunState.RUNNING)
+
+
+class RunFailure(StrEnum):
+    """Why a run has failed."""
+
+    EXITED = "exited"
+    NOT_STARTED = "not-started"
+    TIMED_OUT = "timed-out"
+    NODE_DOWN = "node-down"
+    INTERRUPTED = "interrupted"
+    """Its container was stopped or removed, by a drain or outside skep."""
+
+
+@dataclass(frozen=True, slots=True)
+class RunRequest:
+    """A request for one run of a workload.
+
+    due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
+    command: replaces the workload's command, as in `docker run IMAGE COMMAND`. It may hold secrets.
+    timeout_s: 0 selects the timeout of the workload's schedule, or else TIMEOUT_S.
+    replicas: containers that run at once, and must all succeed. A global workload gets one on each node.
+    share_volumes: run even if a running service writes one of its pinned volumes.
+    """
+
+    workload: str
+    who: str
+    why: str = ""
+    due_s: float = 0.0
+    command: tuple[str, ...] = field(default=(), repr=False)
+    timeout_s: float = 0.0
+    replicas: int = 1
+    share_volumes: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """One run of a workload. `name` is also the name of its Swarm service or container.
+
+    Times are wall times, or 0 if they do not apply. `dueSeconds` is 0 if a user started the run. A missed or skipped
+    run stands for `count` due times, of which `dueSeconds` is the last.
+    `program` is the first word of the command that a user gave, and empty if the workload's own command runs.
+    `failure` has fixed values for programs. `message` says why the run waits, or why it did not succeed.
+    `exitCode` is null unless a container has exited by itself.
+    """
+
+    name: str
+    workload: str
+    state: RunState
+    cluster: str = ""
+    who: str = ""
+    why: str = ""
+    program: str = ""
+    due_s: float = 0.0
+    count: int = 1
+    created_s: float = 0.0
+    started_s: float = 0.0
+    ended_s: float = 0.0
+    deadline_s: float = 0.0
+    image: str = ""
+    node: str = ""
+    exit_code: int | None = None
+    failure: RunFailure | None = None
+    message: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class RunHistory:
+    """The active and the kept runs of a workload, newest first.
+
+    last_due_s: the latest due time that was ever started, missed or skipped, or 0. It outlasts the run itself.
+    """
+
+    runs: tuple[Run, ...] = ()
+    last_due_s: float = 0.0
+
+    @property
+    def of_job(self) -> tuple[Run, ...]:
+        """The runs of the workload's own command."""
+        return tuple(run for run in self.runs if not run.program)
+
+    @property
+    def active(self) -> tuple[Run, ...]:
+        """The runs of the workload's own command that have not ended."""
+        return tuple(run for run in self.of_job if run.state.is_active)
+
+    def named(self, name: str) -> Run | None:
+        return next((run for run in self.runs if run.name == name), None)
+
+
+@dataclass(frozen=True, slots=True)
+class RunPlanView:
+    """What a run would use. `variables` are names without values. `node` is set if a volume or an engine decides it.
+
+    `containers` is 0 for one on each node. `refusal` says why the run would be refused, or is empty. `needsSharing`:
+    `shareVolumes` overrules that refusal.
+    """
+
+    workload: str
+    cluster: str
+    image: str
+    timeout_s: float
+    containers: int = 1
+    node: str = ""
+    variables: tuple[str, ...] = ()
+    secrets: tuple[str, ...] = ()
+    configs: tuple[str, ...] = ()
+    networks: tuple[str, ...] = ()
+    volumes: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+    refusal: str = ""
+    needs_sharing: bool = False
