@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 
 from skep.controller.admission.preview import OBSERVE_S, Worlds
 from skep.controller.admission.volume_checks import DataRequest
@@ -18,7 +17,7 @@ from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.preview import ServicePreview
 from skep.controller.stacks.reconciler import StackReconciler, WorkloadAccess
-from skep.controller.stacks.requests import StackRequests
+from skep.controller.stacks.requests import StackRequests, data_request
 from skep.controller.stacks.survey import Survey, Surveyor
 from skep.controller.status.status import Status
 from skep.model.errors import Fault, RefusedError, SkepError, UnavailableError
@@ -49,7 +48,7 @@ class _Candidate:
     options: ApplyOptions
 
     def data(self) -> Sequence[DataRequest]:
-        return [_data_of(self.survey)]
+        return [data_request(self.survey)]
 
     def line_of(self, path: str) -> int:
         """Only the client knows the lines of the stack files."""
@@ -68,10 +67,6 @@ class _Candidate:
         return await self.requests.deploy(self.spec, self.request, self.options, if_generation, store)
 
 
-def _data_of(survey: Survey) -> DataRequest:
-    return DataRequest(survey.spec.key, survey.workloads, survey.pruned(), survey.kept())
-
-
 class StackKind(KindHandler):
     """A stack has no members. It owns one workload for each service."""
 
@@ -82,13 +77,15 @@ class StackKind(KindHandler):
     ) -> None:
         self._parts, self._catalog, self._status, self._logs = parts, parts.catalog, status, logs
         services = ServicePreview(parts.catalog, parts.predictor, parts.observations, images)
-        self.requests = StackRequests(parts.catalog, surveyor, surveyor.objects, services, self._redeploy_reasons)
+        self.requests = StackRequests(
+            parts.catalog, surveyor, surveyor.objects, services, parts.checks.volumes, self._redeploy_reasons
+        )
         self._reconciler: StackReconciler | None = None
 
     def reconciler(self, records: RecordRepository, actions: Actions) -> StackReconciler:
         parts, status, one = self._parts, self._status, self.requests.surveyor
         clusters = StackClusters(one.catalog, one.topology, one.clusters, one.static, one.objects, one.controller)
-        check_rollback = partial(self.requests.check_rollback, data_faults=self._data_faults)
+        check_rollback = self.requests.check_rollback
         workloads = WorkloadAccess(status.views_of, status.spec_changed, self._logs.keep_last_failure, check_rollback)
         self._reconciler = StackReconciler(
             parts.catalog, records, parts.event_log, clusters, workloads, parts.clock, parts.rng, parts.late_calls.hold
@@ -133,18 +130,15 @@ class StackKind(KindHandler):
 
     async def retried(self, document: SpecDocument) -> Update:
         spec, deploy = retried(document)
-        await self.requests.admit_retry(spec, deploy, self._data_faults)
+        await self.requests.admit_retry(spec, deploy)
         return Update(spec, again=True, deploy=deploy, outside=await self.requests.outside_deploy(document))
 
     async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:
         """A stack also restores its counts and images."""
-        back = await self.requests.admit_rollback(document, to, self._data_faults)
+        back = await self.requests.admit_rollback(document, to)
         return Update(
             back.spec, True, restores=back.deploy.restores, deploy=back.deploy, outside=back.outside, plan=back.plan
         )
-
-    async def _data_faults(self, survey: Survey) -> Sequence[Fault]:
-        return (await self._parts.checks.volumes.faults([_data_of(survey)])).get(survey.spec.key, ())
 
     async def free(self, key: Key, forget: Callable[[], Awaitable[SpecDocument]]) -> ChangeView:
         document = await forget()
@@ -156,12 +150,10 @@ class StackKind(KindHandler):
     # --- Plans
 
     async def plan_rollback(self, document: SpecDocument, to: int | None) -> PlanView:
-        back = await self.requests.admit_rollback(document, to, self._data_faults)
+        back = await self.requests.admit_rollback(document, to)
         return replace(back.plan, changed=(), fields=(), restores=back.deploy.restores)
 
     async def plan_again(self, document: SpecDocument, *, is_retry: bool) -> PlanView:
-        if is_retry:
-            await self.requests.admit_retry(*retried(document), self._data_faults)
         stack = await self.requests.plan_again(document, *retried(document), is_retry=is_retry)
         return PlanView(str(document.key), "configured", stack=stack)
 

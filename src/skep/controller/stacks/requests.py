@@ -4,6 +4,7 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 
+from skep.controller.admission.volume_checks import DataRequest, VolumeChecks
 from skep.controller.off_loop import aside
 from skep.controller.repository.revisions import fields, is_automatic
 from skep.controller.repository.specs import SpecCatalog, require_generation, with_revision
@@ -40,8 +41,6 @@ from skep.planner.stacks.objects import data_of
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
 
-DataFaults = Callable[[Survey], Awaitable[Sequence[Fault]]]
-
 _NO_ACTION = frozenset({"unchanged", "orphaned", "differs"})
 
 _OWN_FIELD = re.compile(r"(Cluster|RollbackOnFailure|ResolveImage|[^.]+\.DependsOn)\b")
@@ -58,6 +57,11 @@ class Rollback:
     outside: Revision | None
 
 
+def data_request(survey: Survey) -> DataRequest:
+    """What the volume checks need to know about a deploy."""
+    return DataRequest(survey.spec.key, survey.workloads, survey.pruned(), survey.kept())
+
+
 @dataclass(frozen=True, slots=True)
 class StackRequests:
     """Handles the stacks in check, plan and apply. `request` always holds all specs that are applied together.
@@ -69,6 +73,7 @@ class StackRequests:
     surveyor: Surveyor
     objects: StackObjects
     services: ServicePreview
+    volumes: VolumeChecks
     redeploy_reasons: Callable[[StackSpec], Awaitable[Sequence[str]]]
 
     async def unmanaged(self) -> tuple[UnmanagedStackView, ...]:
@@ -78,7 +83,7 @@ class StackRequests:
     async def deployed(self, stack: str, only: Sequence[str] = ()) -> list[str]:
         """The names of the stack's workloads, or of those among `only`. Raises NotFoundError without the stack."""
         await self.catalog.require(Key(Kind.STACK, stack))
-        owned = [d.key.name for d in await self.catalog.list(Kind.WORKLOAD) if d.owner and d.owner.stack == stack]
+        owned = sorted(one.key.name for one in (await OwnedWorkloads(self.catalog).of(stack)).values())
         return [one for one in owned if one in only or not only]
 
     async def _survey(self, spec: StackSpec, request: Sequence[Spec]) -> Survey:
@@ -101,13 +106,13 @@ class StackRequests:
     def _images(self, options: ApplyOptions) -> StackImages:
         return replace(self.services.images, options=options, failed={})
 
-    async def admit_rollback(self, document: SpecDocument, to: int | None, data_faults: DataFaults) -> Rollback:
+    async def admit_rollback(self, document: SpecDocument, to: int | None) -> Rollback:
         """Choose the revision to restore, and plan it. Raises RefusedError if a deploy of it would be refused."""
         outside = await self.outside_deploy(document)
         target = rollback_target(with_revision(document, outside) if outside else document, to)
         spec, deploy = restored(document, target, await OwnedWorkloads(self.catalog).of(document.key.name))
         survey = replace(await self._survey(spec, [spec]), rollback=deploy)
-        if faults := [*stack_faults(survey, adopt=False), *await data_faults(survey)]:
+        if faults := [*stack_faults(survey, adopt=False), *await self._data_faults(survey)]:
             heading = (
                 f"cannot roll back {spec.key} to generation {deploy.restores}. Fix this, or deploy from the files:"
             )
@@ -115,7 +120,7 @@ class StackRequests:
         deploy = replace(deploy, unchecked=bool(survey.unreachable))
         return Rollback(spec, deploy, await self.plan(survey, ApplyOptions()), outside)
 
-    async def check_rollback(self, document: SpecDocument, data_faults: DataFaults) -> str:
+    async def check_rollback(self, document: SpecDocument) -> str:
         """Why a stored rollback may not start, or "". Raises NotReadyError if the cluster is still unreachable.
 
         Only harm to data stops an automatic one, which otherwise restores as much as it can.
@@ -125,15 +130,20 @@ class StackRequests:
         if survey.unreachable:
             raise NotReadyError(survey.unreachable)
         faults = () if is_automatic(document) else stack_faults(survey, adopt=False)
-        return "; ".join(map(str, [*faults, *await data_faults(survey)]))
+        return "; ".join(map(str, [*faults, *await self._data_faults(survey)]))
 
-    async def admit_retry(self, spec: StackSpec, rollback: Deploy | None, data_faults: DataFaults) -> None:
+    async def admit_retry(self, spec: StackSpec, rollback: Deploy | None) -> None:
         """Raise RefusedError if repeating the newest deploy would harm data."""
-        if not any(one.mounts for one in workloads_of(spec, "")):
-            return
-        if faults := await data_faults(replace(await self._survey(spec, [spec]), rollback=rollback)):
-            heading = f"cannot retry {spec.key}. Fix this, or deploy from the files:"
+        if any(one.mounts for one in workloads_of(spec, "")):
+            await self._require_safe_retry(replace(await self._survey(spec, [spec]), rollback=rollback))
+
+    async def _require_safe_retry(self, survey: Survey) -> None:
+        if faults := await self._data_faults(survey):
+            heading = f"cannot retry {survey.spec.key}. Fix this, or deploy from the files:"
             raise RefusedError("\n".join([heading, *map(str, faults)]))
+
+    async def _data_faults(self, survey: Survey) -> Sequence[Fault]:
+        return (await self.volumes.faults([data_request(survey)])).get(survey.spec.key, ())
 
     async def plan_again(
         self, document: SpecDocument, spec: StackSpec, rollback: Deploy | None, *, is_retry: bool
@@ -142,6 +152,8 @@ class StackRequests:
         if not is_retry and current_deploy(document).succeeded:
             return StackPlanView()
         survey = replace(await self._survey(spec, [spec]), rollback=rollback)
+        if is_retry:
+            await self._require_safe_retry(survey)
         plan = await self.plan(survey, ApplyOptions(resolve=rollback is None and spec.resolve_image == "always"))
         return replace(plan.stack or StackPlanView(), notes=tuple(_notes(survey, document)))
 
@@ -151,7 +163,7 @@ class StackRequests:
         return outside_revision(await self._survey(spec, [spec]), taken_over) if taken_over else None
 
     async def _taken_over(self, stack: str) -> list[str]:
-        own = [one for one in await self.catalog.list(Kind.WORKLOAD) if one.owner and one.owner.stack == stack]
+        own = (await OwnedWorkloads(self.catalog).of(stack)).values()
         return [one.key.name for one in own if is_taken_over(one, await self.services.observations.record(one.key))]
 
     async def deploy(
