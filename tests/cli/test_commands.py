@@ -10,7 +10,7 @@ from ruamel.yaml import YAML
 from skep import __version__
 from skep.cli.command_table import COMMANDS
 from skep.cli.parameters import Command
-from skep.model.errors import NotReadyError, RefusedError
+from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.overview import Attention, ProblemView
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType, Event
@@ -261,6 +261,21 @@ def test_who_paused_it_and_what_to_do_is_told(shell: Shell, front: FrontDouble) 
     assert "State:      Paused: the rollout is paused: by ann: to look" in lines
     assert "Paused:     by ann: to look" in lines
     assert "To do:      Resume them when you are ready. Command: `skep workload resume web`" in lines
+
+
+def test_describe_says_what_it_could_not_find_out(
+    shell: Shell, front: FrontDouble, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def fail(*_: object) -> None:
+        raise UnavailableError("the store is away")
+
+    waiting = Condition(ConditionType.PROGRESSING, False, "Paused", "the rollout is paused", 1.0)
+    _show(front, replace(WORKLOAD, paused="by ann", converged=False, conditions=(waiting,)))
+    monkeypatch.setattr(front.status, "problems", fail)
+    monkeypatch.setattr(front.logs, "open", fail)
+    lines = shell.skep("workload", "describe", "web").out.splitlines()
+    assert "To do:      Run `skep status`. The advice could not be fetched: the store is away" in lines
+    assert lines[-1] == "The last output of web could not be read: the store is away"
 
 
 def test_a_refusal_is_told_and_cascade_overrules_it(shell: Shell, front: FrontDouble) -> None:

@@ -33,8 +33,8 @@ def fetch_advice(client: Client, view: View) -> str:
         return ""
     try:
         return advice_for(view, client.get("/v1/status").get("problems", ()))  # an older server reports none
-    except Failure:  # the description is worth printing without it
-        return ""
+    except Failure as error:  # the description is worth printing without it
+        return f"Run `skep status`. The advice could not be fetched: {error}"
 
 
 def advice_for(view: View, problems: Sequence[View]) -> str:

@@ -2,10 +2,11 @@
 
 import time
 from collections.abc import Callable, Iterator, Sequence
+from http import HTTPStatus
 
 from skep.cli.api_requests import path_of
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import Failure, Refusal
 from skep.cli.event_stream import EventStream
 from skep.cli.output import INDENT, cut, moment, plain, without_controls
 from skep.cli.values import parse_time_ns
@@ -18,12 +19,13 @@ LAST_LINES_TIMEOUT_S = 3.0
 
 def last_output(client: Client, workload: str, since_s: float = 0.0) -> list[str]:
     """A paragraph with the last lines of the container that failed last. Empty if it has written none since that Unix
-    time, or on any error."""
+    time, or if the workload is gone."""
     path = f"{path_of('workload', workload)}/logs?failed=true&tail={LAST_LINES}&since={int(since_s)}"
     try:
         events = list(EventStream(client, path, LAST_LINES_TIMEOUT_S))
-    except Failure:
-        return []
+    except Failure as error:
+        is_gone = isinstance(error, Refusal) and error.status == HTTPStatus.NOT_FOUND
+        return [] if is_gone else ["", f"The last output of {workload} could not be read: {plain(str(error))}"]
     lines = [line for kind, data in events if kind == "lines" for line in data]
     if not lines:
         return []
