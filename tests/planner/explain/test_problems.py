@@ -217,3 +217,9 @@ def test_a_crash_loop_with_a_known_cause_does_not_point_to_the_output(cause: Cau
     [problem] = object_problems(ObjectFacts(view("CrashLooping"), (Note(NoteKind.CRASH_LOOPING, cause=cause),)))
     assert (problem.reason, problem.command) == ("CrashLooping", "skep workload describe web")
     assert "output" not in problem.advice
+
+
+def test_nobody_is_advised_to_remove_a_node_with_data() -> None:
+    problem = node_problem(replace(node("down"), volumes=("shop_data",)))
+    assert problem is not None
+    assert problem.advice == "Start its machine: it holds the data of shop_data."

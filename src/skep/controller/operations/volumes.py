@@ -298,7 +298,8 @@ def _removal_plan(
     plan = VolumeChangeView(volume, cluster, steps=(f"remove the pin of volume {volume}",))
     if target:
         plan = _pin_plan(cluster, survey, {volume: seen}, target)
-        lost = f"{', '.join(site.services)} will lose all data of volume {volume}, and start empty on node {plan.node}"
+        fate = "lose all data" if holder else "go on without the data"
+        lost = f"{', '.join(site.services)} will {fate} of volume {volume}, and start empty on node {plan.node}"
         plan = replace(plan, losses=(lost,))
     deletion = [f"delete volume {volume} and all its data on node {holder.name}"] if holder else []
     return replace(plan, steps=(*deletion, *plan.steps), notes=(*plan.notes, *_kept(survey, site, seen, holder)))

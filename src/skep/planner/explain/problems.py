@@ -81,6 +81,7 @@ class NodeFacts:
     step, then: the next steps for the machine or engine.
     overdue: the machine has been joining, or of unknown health, for too long.
     is_host: its machine is somebody's own host, which skep cannot start or replace.
+    volumes: the volumes that are pinned to it.
     """
 
     node: NodeSummary
@@ -92,6 +93,7 @@ class NodeFacts:
     drain: Drain | None = None
     overdue: bool = False
     is_host: bool = False
+    volumes: tuple[str, ...] = ()
 
 
 def node_problem(facts: NodeFacts) -> ProblemView | None:
@@ -151,6 +153,8 @@ def _unmanaged_problem(facts: NodeFacts) -> ProblemView:
     if node.node_id:
         demotion = f"`docker node demote {node.node_id}` and " if node.role == Role.MANAGER else ""
         advice = f"Start its machine, or remove the node with {demotion}`docker node rm {node.node_id}`."
+        if facts.volumes:
+            advice = f"Start its machine: it holds the data of {listing([*facts.volumes])}."
         return _on_node(
             facts, Attention.NEEDS_YOU, "NodeDown", "node is down, and no group replaces it", advice, command
         )

@@ -15,6 +15,7 @@ from skep.model.nodes import address_of, drain_of
 from skep.model.overview import ClusterSummary, NodeState, NodeSummary
 from skep.model.plan import REMOVALS, ActionKind, Reason
 from skep.model.state import EVERYTHING, HEALTH, Health, Life, Member, Role
+from skep.model.volumes import volumes_on
 from skep.planner.explain.forecast import Forecast
 from skep.planner.explain.object_problems import NO_STEP, RETRYING_S, Step
 from skep.planner.explain.problems import NodeFacts
@@ -85,7 +86,7 @@ def _swarm_node(reader: ClusterReader, node: Node) -> NodeFacts:
         leader=node.leader,
         availability=node.availability,
     )
-    return NodeFacts(summary, error=node.message, drain=drain_of(node))
+    return NodeFacts(summary, error=node.message, drain=drain_of(node), volumes=volumes_on(node))
 
 
 def _engines(reader: ClusterReader, sight: ClusterSnapshot, static: StaticClusters, now: Now) -> Iterator[NodeFacts]:
