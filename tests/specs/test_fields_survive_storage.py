@@ -46,7 +46,7 @@ SAMPLES: Mapping[object, tuple[object, ...]] = {
         "rw",
         "NONE",
         "node.role==worker",
-        *("10.0.0.1", "SIGINT", "CAP_KILL", "nofile", "node.labels.zone", "no-new-privileges"),
+        *("10.0.0.1", "SIGINT", "CAP_KILL", "nofile", "node.labels.zone", "no-new-privileges", "@daily", "Asia/Tokyo"),
     ),
     RawJson: (b'{"b":1e3,"a":[null]}',),
     JsonObject: ({}, {"Privileged": True}),
@@ -134,7 +134,8 @@ def completed_contents(stack: StackSpec) -> StackContents:
 
     contents = stack.contents
     jobs = [StackService(d.service, {"Mode": {"GlobalJob": {}}}) for one in contents.services for d in one.depends_on]
-    services = {one.name: one for one in (*jobs, *contents.services)}
+    idle = [replace(one, body={"Mode": {"GlobalJob": {}}}) for one in contents.services if one.options.schedule]
+    services = {one.name: one for one in (*jobs, *contents.services, *idle)}
     return replace(
         contents,
         services=tuple(replace(s, body=named(s.body, f"{stack.name}_{name}")) for name, s in sorted(services.items())),

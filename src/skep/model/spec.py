@@ -5,7 +5,8 @@ from enum import StrEnum
 from typing import Literal
 
 from skep.model.json import NULL, RawJson
-from skep.model.stack import LeftField, ResolveImage, StackContents, StackOrigin
+from skep.model.runs import TIMEOUT_S
+from skep.model.stack import LeftField, Overlap, ResolveImage, StackContents, StackOrigin
 
 Pairs = tuple[tuple[str, str], ...]
 """An immutable map of names to values."""
@@ -345,6 +346,9 @@ class WorkloadSpec:
     With `mode` global there is one container on each node and `count` is not used.
     `attachments` has an entry for each of `networks` that has aliases or options.
     `leave` names the fields that another tool owns.
+
+    At each due time of `schedule`, a copy of the workload runs as a job with `replicas_per_run` replicas, for at most
+    `timeout_s`. An empty `timezone` is UTC. These fields and `overlap` enter no request and no fingerprint.
     """
 
     name: str
@@ -402,7 +406,17 @@ class WorkloadSpec:
     pid_mode: Literal["host"] | None = None
     ipc_mode: Literal["host", "private", "shareable", "none"] | None = None
     leave: tuple[LeftField, ...] = ()
+    schedule: str = ""
+    timezone: str = ""
+    overlap: Overlap = "skip"
+    timeout_s: float = TIMEOUT_S
+    replicas_per_run: int = 1
     stack: StackOrigin | None = None
+
+    @property
+    def never_exits(self) -> bool:
+        """Whether the workload has replicas, and starts them again even after exit code 0."""
+        return not self.restart.may_complete and (self.count > 0 or self.mode == "global")
 
     @property
     def key(self) -> Key:

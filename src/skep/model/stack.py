@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from skep.model.json import JsonObject
+from skep.model.runs import TIMEOUT_S
 
 NAMESPACE_LABEL = "com.docker.stack.namespace"
 """The stack's name. `docker stack` and Portainer find a stack's objects by this label."""
@@ -22,6 +23,9 @@ ResolveImage = Literal["always", "changed", "never"]
 LeftField = Literal["image", "replicas"]
 """A field of a service that another tool may own."""
 
+Overlap = Literal["skip", "allow", "replace"]
+"""What a due time does while an earlier run is active: nothing, start beside it, or end it and start."""
+
 
 @dataclass(frozen=True, slots=True)
 class Dependency:
@@ -39,11 +43,18 @@ class ServiceOptions:
     leave: the fields that skep does not repair.
     rollback: with `keep`, a rollback of the stack leaves the service as it is.
     disposable: the full names of the volumes whose data may be lost.
+
+    The other fields are those of `WorkloadSpec`.
     """
 
     leave: tuple[LeftField, ...] = ()
     rollback: Literal["restore", "keep"] = "restore"
     disposable: tuple[str, ...] = ()
+    schedule: str = ""
+    timezone: str = ""
+    overlap: Overlap = "skip"
+    timeout_s: float = TIMEOUT_S
+    replicas_per_run: int = 1
 
 
 @dataclass(frozen=True, slots=True)

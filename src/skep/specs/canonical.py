@@ -30,7 +30,7 @@ from skep.model.spec import (
     StackSpec,
     WorkloadSpec,
 )
-from skep.model.stack import ServiceOptions, StackOrigin, StackService
+from skep.model.stack import StackOrigin, StackService
 from skep.specs import stack
 from skep.specs.hidden_values import NO_VALUES, PUBLIC_FIELDS, HiddenValues, looks_secret
 from skep.specs.json_reader import Shape, read_json
@@ -133,9 +133,8 @@ def _stack_service(spec: WorkloadSpec, origin: StackOrigin) -> bytes:
 def _read_stack_service(text: bytes) -> WorkloadSpec:
     try:
         stored = json.loads(text)["StackService"]
-        written = stored.get("Options", {}).items()
-        given: dict[str, Any] = {name.lower(): tuple(one) if isinstance(one, list) else one for name, one in written}
-        service = StackService(stored["Service"], stored["Body"], (), stored["EngineOnly"], ServiceOptions(**given))
+        options = stack.options_of(stored.get("Options", {}))
+        service = StackService(stored["Service"], stored["Body"], (), stored["EngineOnly"], options)
         spec = workload_of(service, stored["Stack"], stored["Cluster"], stored["ResolveImage"])
         return replace(spec, count=int(stored["Count"]))
     except (ValueError, KeyError, TypeError) as error:

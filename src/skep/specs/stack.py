@@ -5,10 +5,16 @@
 
 import base64
 import json
+from collections.abc import Mapping
+from dataclasses import fields
+from typing import Any
 
 from skep.model.json import Json, JsonObject
 from skep.model.spec import StackSpec
 from skep.model.stack import ServiceOptions, StackData, StackService
+from skep.specs.schema import documented
+
+_OPTIONS = {documented(field.name.removesuffix("_s")): field for field in fields(ServiceOptions)}
 
 
 def request_text(spec: StackSpec) -> str:
@@ -46,8 +52,14 @@ def _service(service: StackService) -> JsonObject:
 
 def options_document(options: ServiceOptions) -> JsonObject:
     """A service's options without their defaults."""
-    rollback = "" if options.rollback == "restore" else options.rollback
-    return _nonempty(Leave=options.leave, Rollback=rollback, Disposable=options.disposable)
+    values = ((name, getattr(options, field.name), field.default) for name, field in _OPTIONS.items())
+    return {name: value for name, value, default in values if value != default}
+
+
+def options_of(document: Mapping[str, Any]) -> ServiceOptions:
+    """The reverse of `options_document`. It validates nothing."""
+    values: dict[str, Any] = {name: tuple(one) if isinstance(one, list) else one for name, one in document.items()}
+    return ServiceOptions(**{_OPTIONS[name].name: value for name, value in values.items()})
 
 
 def _data(data: StackData, with_content: bool) -> JsonObject:

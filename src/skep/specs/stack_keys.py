@@ -63,6 +63,11 @@ _FIELDS = {
     "user": ("User",),
     "volumes": ("Mounts",),
     "working_dir": ("Dir", "WorkingDir"),
+    "x-skep.overlap": ("Overlap",),
+    "x-skep.replicas_per_run": ("ReplicasPerRun",),
+    "x-skep.schedule": ("Schedule",),
+    "x-skep.timeout": ("Timeout",),
+    "x-skep.timezone": ("Timezone",),
 }
 _KEYS = {field: key for key, fields in _FIELDS.items() for field in fields} | {"Updating.ProgressDeadline": ""}
 

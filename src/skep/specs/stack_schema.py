@@ -10,11 +10,13 @@ import msgspec
 
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.json import JsonObject, value_at
+from skep.model.runs import TIMEOUT_S
 from skep.model.spec import StackSpec
 from skep.model.stack import (
     NAMESPACE_LABEL,
     Dependency,
     LeftField,
+    Overlap,
     ResolveImage,
     ServiceOptions,
     StackContents,
@@ -28,6 +30,7 @@ from skep.specs.stack import compact
 from skep.specs.stack import document as stored_document
 from skep.specs.stack_service import workload_of
 from skep.specs.validation import COUNT_MAX, Name, bind, prefixed, validated_by
+from skep.specs.workload import ReplicasPerRun, RunTimeout, Zone, schedule_faults
 
 
 def _base64_fault(text: str) -> str:
@@ -54,9 +57,18 @@ class OptionsPart(Properties):
     leave: tuple[LeftField, ...] = ()
     rollback: Literal["restore", "keep"] = "restore"
     disposable: tuple[str, ...] = ()
+    schedule: str = ""
+    timezone: Zone = ""
+    overlap: Overlap = "skip"
+    timeout: RunTimeout = TIMEOUT_S
+    replicas_per_run: ReplicasPerRun = 1
+
+    @classmethod
+    def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
+        yield from schedule_faults(given)
 
     def spec(self) -> ServiceOptions:
-        return ServiceOptions(self.leave, self.rollback, self.disposable)
+        return ServiceOptions(*msgspec.structs.astuple(self))
 
 
 class ServicePart(Properties):
@@ -151,6 +163,8 @@ def _workload_faults(service: StackService, stack: StackSpec, path: str) -> list
     if service.name in awaited and workload.restart.policy == "always":
         message = "another service waits for it to complete, but it always restarts. Set `restart` to no or on-failure"
         return [Fault(message, path)]
+    if workload.schedule and workload.never_exits:
+        return [Fault("has a schedule, but would also run all the time; it must have 0 replicas", path)]
     return [] if 0 <= workload.count <= COUNT_MAX else [Fault(f"must have between 0 and {COUNT_MAX} replicas", path)]
 
 

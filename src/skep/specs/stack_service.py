@@ -88,6 +88,11 @@ def workload_of(
         updating=_updating(body.get("UpdateConfig"), is_job=restart.once),
         rollback=_rollback(body),
         leave=service.options.leave,
+        schedule=service.options.schedule,
+        timezone=service.options.timezone,
+        overlap=service.options.overlap,
+        timeout_s=service.options.timeout_s,
+        replicas_per_run=service.options.replicas_per_run,
         stack=StackOrigin(stack, service.name, body, resolve_image, service.engine_only, service.options),
     )
     spec = replace(spec, go_templates=True) if go_template_fields(spec) else spec

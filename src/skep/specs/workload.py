@@ -6,6 +6,7 @@ The order of a schema's fields is their order in the stored JSON. Do not reorder
 import math
 import re
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from typing import Annotated, Literal, get_args
 
 import msgspec
@@ -13,6 +14,7 @@ from msgspec import Meta
 
 from skep.model.errors import Fault
 from skep.model.placeholders import example
+from skep.model.runs import TIMEOUT_S
 from skep.model.spec import (
     Amount,
     Capabilities,
@@ -36,7 +38,8 @@ from skep.model.spec import (
     Rolling,
     WorkloadSpec,
 )
-from skep.model.stack import LeftField
+from skep.model.stack import LeftField, Overlap
+from skep.model.timetable import schedule_fault, zone_fault
 from skep.specs import short_forms
 from skep.specs.devices import DevicePart, GpusPart, expand_device, expand_gpus
 from skep.specs.runtime_options import (
@@ -309,6 +312,9 @@ CheckTime = Annotated[Duration, _at_least(DURATION_MIN_S, "1ms")]
 Label = Annotated[str, validated_by(label_fault)]
 ScopedLabels = Annotated[dict[Annotated[str, validated_by(scoped_label_fault)], str], Short(short_forms.labels)]
 Variable = Annotated[str, validated_by(_variable_fault)]
+Zone = Annotated[str, validated_by(zone_fault)]
+RunTimeout = Annotated[Duration, _at_least(1, "1s: every run has a deadline", or_zero=False)]
+ReplicasPerRun = Annotated[int, Meta(ge=1, le=COUNT_MAX)]
 FileMode = Annotated[int, Before(_octal), Meta(ge=0, le=0o7777)]
 
 _MOUNT_TYPES_BY_FIELD = {
@@ -582,10 +588,16 @@ class WorkloadDocument(Properties, kw_only=True):
     pid_mode: Literal["host"] | None = None
     ipc_mode: Literal["host", "private", "shareable", "none"] | None = None
     leave: tuple[LeftField, ...] = ()
+    schedule: str = ""
+    timezone: Zone = ""
+    overlap: Overlap = "skip"
+    timeout: RunTimeout = TIMEOUT_S
+    replicas_per_run: ReplicasPerRun = 1
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
         yield from _count_faults(given)
+        yield from schedule_faults(given)
         if given.get("Mode") == "global":
             yield from faults_of_global(given.get("Updating"))
         if policy := _job_policy(given.get("Restart")):
@@ -605,6 +617,16 @@ class WorkloadDocument(Properties, kw_only=True):
         yield from _resource_faults(given.get("Resources"))
 
     def spec(self) -> WorkloadSpec:
+        return replace(
+            self._unscheduled(),
+            schedule=self.schedule,
+            timezone=self.timezone,
+            overlap=self.overlap,
+            timeout_s=self.timeout,
+            replicas_per_run=self.replicas_per_run,
+        )
+
+    def _unscheduled(self) -> WorkloadSpec:
         return WorkloadSpec(
             name=self.name,
             image=self.image,
@@ -682,8 +704,17 @@ def _count_faults(given: Mapping[str, object]) -> Iterator[Fault]:
     everywhere = given.get("Mode") == "global"
     if everywhere and "Count" in given:
         yield Fault("is not used with Mode global, which runs one replica on each node; leave it out", "Count")
-    if not everywhere and "Count" not in given:
+    if not everywhere and given.keys().isdisjoint(("Count", "Schedule")):
         yield Fault("is required", "Count")
+
+
+def schedule_faults(given: Mapping[str, object]) -> Iterator[Fault]:
+    """Check `Schedule` in its `Timezone`."""
+    schedule, timezone = given.get("Schedule"), given.get("Timezone")
+    if isinstance(schedule, str) and (
+        message := schedule_fault(schedule, timezone if isinstance(timezone, str) else "")
+    ):
+        yield Fault(message, "Schedule")
 
 
 def _published(port: Mapping[str, object]) -> str | None:

@@ -54,6 +54,11 @@ class WorkloadKind(MemberKind):
                 f"`skep stack deploy -c FILE {document.owner.stack}` first, or use `docker service scale`"
             )
         spec = self.with_count(spec_of(document.spec), count)
+        if spec.schedule and spec.never_exits:
+            raise RefusedError(
+                f"cannot scale {key}: it has a schedule, and would also run all the time. To run it once, use "
+                f"`skep job run {key.name}`"
+            )
         if document.owner is None:
             await checks.validate("scale", spec)
         elif not 0 <= count <= COUNT_MAX:

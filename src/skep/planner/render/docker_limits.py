@@ -8,6 +8,7 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
+from skep.model.cron_labels import ENABLE, TRUE
 from skep.model.engine import ClusterKind, EngineState
 from skep.model.errors import Fault
 from skep.model.placeholders import OF_NODES, asked_for, templated_fields
@@ -57,10 +58,23 @@ def _always(spec: WorkloadSpec) -> Iterator[Fault]:
         yield Fault(f"the name before the tag must have at most {REPOSITORY_MAX} characters", "Image")
     yield from _mounts(spec.mounts)
     yield from _too_long(spec)
+    yield from _of_schedule(spec)
     if len(spec.networks) > 1:
         for index, name in enumerate(spec.networks):
             if name in _ALONE:
                 yield Fault(f"{name} can't be combined with other networks", f"Networks[{index}]")
+
+
+def _of_schedule(spec: WorkloadSpec) -> Iterator[Fault]:
+    if not spec.schedule:
+        unused = {"Timezone": bool(spec.timezone), "Overlap": spec.overlap != "skip"}
+        yield from (Fault("is used only with Schedule; leave it out", name) for name in unused if unused[name])
+        return
+    if spec.never_exits:
+        fix = "Restart to none" if spec.mode == "global" else "Count to 0"
+        yield Fault(f"the workload would also run all the time; set {fix}", "Schedule")
+    if dict((*spec.labels, *spec.service_labels)).get(ENABLE) in TRUE:
+        yield Fault(f"swarm-cronjob would run the workload too; remove the label {ENABLE}", "Schedule")
 
 
 def _repository(image: str) -> str:

@@ -5,6 +5,7 @@ skep neither repairs such a field nor resets it with a release, unless that rele
 
 from collections.abc import Collection
 
+from skep.model.cron_labels import ENABLE, PREFIX, TRUE
 from skep.model.json import JsonObject, object_at, value_at
 from skep.model.service_update import replaces_tasks
 from skep.model.spec import WorkloadSpec
@@ -12,27 +13,24 @@ from skep.model.stack import LeftField
 
 SCALED_TO_ZERO = "ScaledToZero"
 
-_CRON = "swarm.cronjob."
-_CRON_MARK = "swarm.cronjob.scaledown"
+_CRON_MARK = f"{PREFIX}scaledown"
 """swarm-cronjob sets this label while it restarts a service with several replicas."""
 
 _BACKUP = "docker-volume-backup.stop-during-backup"
 
-_TRUE = ("1", "t", "T", "true", "True", "TRUE")
-"""The values that Go's ParseBool takes as true."""
-
 
 def is_scheduled(live: JsonObject) -> bool:
     """Whether swarm-cronjob starts the service."""
-    return value_at(live, "Labels", f"{_CRON}enable") in _TRUE
+    return value_at(live, "Labels", ENABLE) in TRUE
 
 
 def left_fields(spec: WorkloadSpec, live: JsonObject) -> frozenset[LeftField]:
     """The fields that the spec leaves to other tools, and those that a known tool claims with a label."""
     is_in_backup = value_at(live, "Labels", _BACKUP) is not None and _count(live) == 0
+    is_theirs = is_scheduled(live) and not spec.schedule
     claimed: dict[LeftField, bool] = {
-        "replicas": is_scheduled(live) or is_in_backup,
-        "image": is_scheduled(live) and value_at(live, "Labels", f"{_CRON}query-registry") in _TRUE,
+        "replicas": is_theirs or is_in_backup,
+        "image": is_theirs and value_at(live, "Labels", f"{PREFIX}query-registry") in TRUE,
     }
     return frozenset((*spec.leave, *(name for name, is_claimed in claimed.items() if is_claimed)))
 

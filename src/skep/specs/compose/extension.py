@@ -1,16 +1,38 @@
-"""The key `x-skep`, which holds skep's own settings. Docker ignores it, so it never changes a request."""
+"""The key `x-skep`, which holds skep's own settings. Docker ignores it."""
 
 from typing import get_args
 
-from skep.model.stack import LeftField, ServiceOptions
-from skep.specs.compose import scalars
+from skep.model.stack import LeftField, Overlap, ServiceOptions
+from skep.model.timetable import zone_fault
+from skep.specs.compose import scalars, schedules
 from skep.specs.compose.bodies import Namespace
-from skep.specs.compose.shapes import EXTENSION, Section, choice, list_of, record, scalar
+from skep.specs.compose.shapes import EXTENSION, Section, choice, list_of, record, scalar, text
 
-ON_FILE = {EXTENSION: record({})}
+
+def _zone(name: str) -> str:
+    if message := zone_fault(name):
+        raise ValueError(message)
+    return name
+
+
+def _labels(word: str) -> str:
+    if word != "labels":
+        raise ValueError("must be labels; a schedule belongs in the x-skep of a service")
+    return word
+
+
+ON_FILE = {EXTENSION: record({"schedule": scalar(_labels)})}
 ON_SERVICE = {
     EXTENSION: record(
-        {"leave": list_of(choice(*get_args(LeftField)), or_single=True), "rollback": choice("restore", "keep")}
+        {
+            "leave": list_of(choice(*get_args(LeftField)), or_single=True),
+            "rollback": choice("restore", "keep"),
+            "schedule": text,
+            "timezone": scalar(_zone),
+            "overlap": choice(*get_args(Overlap)),
+            "timeout": scalar(schedules.timeout_s),
+            "replicas_per_run": scalar(schedules.replicas_per_run),
+        }
     )
 }
 ON_VOLUME = {EXTENSION: record({"disposable": scalar(scalars.boolean)})}
@@ -22,8 +44,9 @@ def service_options(service: Section, namespace: Namespace) -> ServiceOptions:
     own, volumes = service.section(EXTENSION), namespace.project.section("volumes")
     mounted = {one.get("source", "") for one in service.get("volumes", ()) if one["type"] in ("volume", "")}
     disposable = (key for key in mounted if volumes.section(key, EXTENSION).get("disposable"))
-    return ServiceOptions(
+    options = ServiceOptions(
         leave=tuple(sorted(set(filter(None, own.get("leave", ()))))),
         rollback=own.get("rollback") or "restore",
         disposable=tuple(sorted({namespace.name(key, volumes[key]) for key in disposable})),
     )
+    return schedules.with_schedule(options, service, namespace.report)

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from functools import reduce
 
-from skep.specs.compose import sops
+from skep.specs.compose import schedules, sops
 from skep.specs.compose.env_files import differences, parse_dotenv
 from skep.specs.compose.host import STDIN, Files, Host, absolute
 from skep.specs.compose.merge import OBJECT_KINDS, ComposeMerger, DockerMerger
@@ -111,6 +111,7 @@ class Loader:
         project = reduce(merger.project, documents) if documents else Section(Place())
         if self._report.as_compose:  # Docker reads a service's files before it merges, and Compose afterwards.
             self._with_files(project, scope)
+        schedules.mark_services(project)
         return project
 
     def _resolved(self, path: str, place: Place, scope: _Scope) -> Section:

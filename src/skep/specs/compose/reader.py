@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.model.stack import StackContents, StackData
-from skep.specs.compose import compose_behaviour, objects
+from skep.specs.compose import compose_behaviour, objects, schedules
 from skep.specs.compose.bodies import Namespace, omit_empty
 from skep.specs.compose.dependencies import dependencies
 from skep.specs.compose.host import Files, Host
@@ -101,6 +101,7 @@ def read_stack(
     report.count(SERVICES, len(project.section("services")), project.at("services"))
     namespace = Namespace(_stack_name(name, project, report), project, report)
     compose_behaviour.apply_host_names(project, report)
+    schedules.take_over_labels(project, report)
     depends_on = dependencies(project, report)
     awaited = {one.service for entries in depends_on.values() for one in entries if one.condition == "completed"}
     services = tuple(

@@ -1,0 +1,191 @@
+"""Parses schedules such as `30 2 * * *`, and finds their due times. Times are whole seconds since 1970.
+
+The syntax is that of Go's robfig/cron, which swarm-cronjob and Kubernetes use. cronsim reads the fields. It follows
+Debian's cron when the clocks change: a fixed time of day is due once each day.
+"""
+
+import math
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime, tzinfo
+from functools import cache, lru_cache
+from importlib.resources import files
+from typing import Protocol
+from zoneinfo import ZoneInfo
+
+from cronsim import CronSim, CronSimError
+
+from skep.model.durations import parse_duration
+from skep.model.errors import did_you_mean
+
+SCHEDULE_MAX = 500
+"""Characters. Enough to list every second and every minute."""
+
+INTERVAL_MAX_S = 366 * 86_400
+
+_ORIGIN = datetime(2026, 1, 1, tzinfo=UTC)
+"""The start of the search for a first due time. It is fixed, so that a stored schedule stays valid."""
+
+_NAMED = {
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+    "@monthly": "0 0 1 * *",
+    "@weekly": "0 0 * * 0",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@hourly": "0 * * * *",
+}
+_RANGES = {
+    "second": "0 to 59",
+    "minute": "0 to 59",
+    "hour": "0 to 23",
+    "day of the month": "1 to 31",
+    "month": "1 to 12, or JAN to DEC",
+    "day of the week": "0 to 7, or SUN to SAT",
+}
+_ZONE_PREFIXES = ("CRON_TZ=", "TZ=")
+_NEVER = "is never due: no date has this day and time"
+
+
+class Timetable(Protocol):
+    """The due times of a schedule."""
+
+    def after(self, time_s: float) -> Iterator[int]:
+        """The due times that are later than `time_s`, in order."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Interval:
+    """Counts from 1970, so that neither a deploy nor a restart moves the due times."""
+
+    every_s: int
+
+    def after(self, time_s: float) -> Iterator[int]:
+        due_s = math.floor(time_s) // self.every_s * self.every_s
+        while True:
+            yield (due_s := due_s + self.every_s)
+
+
+@dataclass(frozen=True, slots=True)
+class _Calendar:
+    """cronsim gets five fields. With six, it would skip or repeat a time of day when the clocks change."""
+
+    minutes: str
+    seconds: tuple[int, ...]
+    zone: tzinfo
+
+    def after(self, time_s: float) -> Iterator[int]:
+        start = datetime.fromtimestamp(time_s // 60 * 60 - 1, self.zone)
+        for minute in CronSim(self.minutes, start):
+            for due_s in (int(minute.timestamp()) + second for second in self.seconds):
+                if due_s > time_s:  # the clocks can repeat an hour, or join the times of a skipped one
+                    yield due_s
+                    time_s = due_s
+
+
+@lru_cache(maxsize=4096)
+def timetable(schedule: str, timezone: str = "") -> Timetable:
+    """Parse a schedule. The default zone is UTC. Raises ValueError with a message that does not quote the text."""
+    if len(schedule) > SCHEDULE_MAX:
+        raise ValueError(f"must have at most {SCHEDULE_MAX} characters")
+    own_zone, words = _split(schedule)
+    if own_zone is not None and (message := zone_fault(own_zone)):
+        raise ValueError(f"its CRON_TZ {message}")
+    if own_zone and timezone not in ("", own_zone):
+        raise ValueError("its CRON_TZ differs from the time zone beside it; leave one out")
+    if words[:1] == ["@every"]:
+        return _interval(" ".join(words[1:]))
+    if words and words[0].startswith("@"):
+        words = _named(words)
+    return _calendar(words, own_zone or timezone)
+
+
+def next_due_s(schedule: str, timezone: str, time_s: float) -> int | None:
+    """The first due time after `time_s`, or None if there is none in 50 years."""
+    return next(timetable(schedule, timezone).after(time_s), None)
+
+
+def zone_name(schedule: str, timezone: str) -> str:
+    """The zone in which a valid schedule is read."""
+    return _split(schedule)[0] or timezone or "UTC"
+
+
+def schedule_fault(schedule: str, timezone: str = "") -> str:
+    """The reason why a schedule is invalid, or "". An invalid `timezone` is left to `zone_fault`."""
+    try:
+        timetable(schedule, "" if zone_fault(timezone) else timezone)
+    except ValueError as error:
+        return str(error)
+    return ""
+
+
+def zone_fault(name: str) -> str:
+    """The reason why a time zone is invalid, or ""."""
+    if name in _zone_names():
+        return ""
+    cities = {one.rpartition("/")[2].casefold(): one for one in sorted(_zone_names(), key=len)}
+    hint = did_you_mean(cities.get(name.casefold(), name[:64]), _zone_names()) if name else ""
+    return f"must be a time zone such as UTC or Europe/Berlin{hint}"
+
+
+@cache
+def _zone_names() -> frozenset[str]:
+    """The names in the package tzdata. A host may know none, or its own, such as `localtime`."""
+    return frozenset(files("tzdata").joinpath("zones").read_text().split())
+
+
+def _split(schedule: str) -> tuple[str | None, list[str]]:
+    """The zone in front of a schedule, if any, and the other words."""
+    words = schedule.split()
+    if words and words[0].startswith(_ZONE_PREFIXES):
+        return words[0].partition("=")[2], words[1:]
+    return None, words
+
+
+def _interval(text: str) -> _Interval:
+    every_s = parse_duration(text)
+    if every_s is None:
+        raise ValueError("@every needs a duration such as 30s, 15m or 24h")
+    if not 1 <= every_s <= INTERVAL_MAX_S or every_s != round(every_s, 0):
+        raise ValueError(f"@every needs whole seconds, from 1s to {INTERVAL_MAX_S // 3600}h")
+    return _Interval(int(every_s))
+
+
+def _named(words: list[str]) -> list[str]:
+    if len(words) > 1 or words[0] not in _NAMED:
+        raise ValueError("after @ must come yearly, monthly, weekly, daily or hourly, or every and a duration")
+    return _NAMED[words[0]].split()
+
+
+def _calendar(words: list[str], zone: str) -> _Calendar:
+    if len(words) not in (5, 6):
+        raise ValueError(
+            'must have 5 fields (minute, hour, day, month, day of the week) as in "30 2 * * *", or 6 with seconds '
+            f"first, or be like @daily or @every 10m; it has {len(words)}"
+        )
+    second, minute, hour, day, month, weekday = (word.replace("?", "*") for word in ["0", *words][-6:])
+    weekday = re.sub(r"(?<![^,])(\w+)/", lambda start: f"{start[1]}-6/", weekday)  # cronsim would go on to 7
+    fields = [second, minute, hour, _days(day, "1-31"), month, _days(weekday, "0-6")]
+    if faults := [*_field_faults(fields)]:
+        raise ValueError("; ".join(faults))
+    seconds = tuple(sorted(CronSim(f"{second} * * * * *", _ORIGIN).seconds))
+    calendar = _Calendar(" ".join(fields[1:]), seconds, ZoneInfo(zone) if zone else UTC)
+    try:
+        next(calendar.after(_ORIGIN.timestamp()))
+    except (CronSimError, StopIteration):
+        raise ValueError(_NEVER) from None
+    return calendar
+
+
+def _days(field: str, whole: str) -> str:
+    """If both fields of days restrict, either one may match. cronsim takes `*/2` for no restriction."""
+    return "*" if {"*", "*/1"} & {*field.split(",")} else field.replace("*/", f"{whole}/")
+
+
+def _field_faults(fields: list[str]) -> Iterator[str]:
+    for index, (name, values) in enumerate(_RANGES.items()):
+        try:
+            CronSim(" ".join(field if at == index else "*" for at, field in enumerate(fields)), _ORIGIN)
+        except (CronSimError, ValueError, TypeError, AssertionError):  # it fails on some forms, such as 1#2/3
+            yield f"the {name} must be *, or {values}, or a list, range or step of these"
