@@ -193,6 +193,7 @@ def test_a_swarm_made_by_hand_is_taken_over_and_given_back(ssh_hosts: SshHosts) 
         assert told.endswith("Total: 2 created; 2 nodes adopted, 0 restart\n")
         skep.apply(exported.replace("Type: worker", "Type: worker, NodeLabels: {zone: a}"))
         labels = json.loads(manager.docker("node", "inspect", worker.name, "--format", "{{json .Spec.Labels}}"))
+        assert labels.pop("skep.spec_time")
         assert labels == {"disk": "ssd", "zone": "a", "skep.labels": "zone"}
         assert skep.run("exec", f"web.{worker.name}", "--", "echo", "there") == "there\n"
         for group in ("prod-workers", "prod-managers"):

@@ -19,6 +19,7 @@ from tests.sim.controller import workload
 from tests.sim.loop import run
 from tests.sim.own_hosts import INSTALL_S, A, B, C, D, E, F, Site, managers, new_site, on_hosts, workers
 from tests.sim.test_own_hosts import FIVE, MANAGERS, WORKERS, delete, effects, five, problems, settle
+from tests.sim.test_restored_backups import snapshot
 
 
 async def backup(site: Site) -> MemoryStore:
@@ -331,5 +332,35 @@ def test_a_restored_backup_does_not_promote_a_host_that_was_demoted_since() -> N
         async with site.sim.running():
             await site.sim.clock.sleep(200)
         assert site.roles() == FIVE | {A: "worker", D: "manager"}
+
+    run(main)
+
+
+@pytest.mark.parametrize(
+    "since",
+    [
+        [managers(D, B, C), workers(A, E, NodeLabels={"zone": "a"})],
+        [workers(D, E, NodeLabels={"zone": "b"})],
+        [workers(E, NodeLabels={"zone": "a"})],
+        [workers(F, E, NodeLabels={"zone": "b"})],
+    ],
+    ids=["roles", "labels", "removed", "replaced"],
+)
+def test_a_snapshot_reverts_no_group_of_hosts(since: list[dict]) -> None:
+    async def main() -> None:
+        site = new_site(docker=True)
+        async with site.sim.running():
+            await settle(site, managers(A, B, C), workers(D, E, NodeLabels={"zone": "a"}))
+            older = await snapshot(site.sim)
+            await settle(site, *since)
+        site.sim.store, acts = older, sum(site.sim.world.acts.values())
+        async with site.sim.running():
+            await site.sim.clock.sleep(200)
+            assert sum(site.sim.world.acts.values()) == acts
+            assert "`skep group retry " in " ".join(why for view in await site.sim.views() for why in view.waiting)
+            roles = site.roles()
+            await site.apply(*since, adopt=True)
+            await site.sim.converged(400)
+        assert site.roles() == roles
 
     run(main)

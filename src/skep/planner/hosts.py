@@ -14,6 +14,7 @@ from skep.model.json import list_at
 from skep.model.machine import MemberHealth, node_health
 from skep.model.nodes import address_of, disowned, label_drift, relabelled, serves
 from skep.model.plan import REMOVALS, Action, ActionKind, HostChange, NoteKind, Reason
+from skep.model.spec_time import spec_ms_of
 from skep.model.state import HEALTH, Desired, Health, Life, Member, Observed, Role
 from skep.model.views import EffectView
 from skep.planner.data_holds import holds_data
@@ -175,6 +176,7 @@ def _member(sight: HostSight, address: str) -> Member | None:
         votes=bool(node and node.reachability),
         node=health.node,
         moves_to="" if is_listed else wanting,
+        spec_ms=spec_ms_of(node.labels) if node and is_listed else 0,
     )
 
 

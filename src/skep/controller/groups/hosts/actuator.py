@@ -12,6 +12,7 @@ from skep.model.engine import Node
 from skep.model.errors import BugError, NotReadyError, UnavailableError
 from skep.model.hosts import HostRecord
 from skep.model.nodes import summary_of
+from skep.model.spec_time import spec_ms_of, time_label
 from skep.model.state import Desired, Entry, Member, Observed, Role
 from skep.planner import hosts
 from skep.planner.hosts import HostSight
@@ -43,6 +44,7 @@ class HostActuator:
         self._group, self._parts, self._listed, self._listed_now = group, parts, listed, listed_now
         self._drain_wait_s, self._adopts, self._ends = drain_wait_s, adopts, ends
         self._cluster, self._is_dry_run = group.cluster, True
+        self._labelling, self._labelled = asyncio.Lock(), set[str]()
 
     async def prepare(self) -> None:
         """Precedes the observation of a reconcile. Stores changed logins, and takes in the workers that move here."""
@@ -100,12 +102,14 @@ class HostActuator:
         return replace(member, node=summary_of(node)) if node else member
 
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
+        await self._leave_time(desired)
         await Joining(self._group, self._parts, entry.slot or "", entry.request, adopts=self._adopts).join(advance)
 
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
         await Joining(self._group, self._parts, member.id, "", adopts=self._adopts).adopt()
 
     async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        await self._leave_time(desired)
         if member.node and (node := self._parts.nodes.get(self._cluster, {}).get(member.node.id)):
             await self._parts.swarm(self._cluster).relabel(node, self._group.labels)
 
@@ -113,7 +117,22 @@ class HostActuator:
         async def is_listed() -> bool:
             return entry.member in await self._listed_now()
 
+        await self._leave_time(desired)
         await Leaving(self._group, self._parts, entry, is_listed, self._drain_wait_s, ends=self._ends).run(advance)
+
+    async def _leave_time(self, desired: Desired) -> None:
+        """Label the group's nodes with the spec's time. The host of the action alone would not do: it may leave."""
+
+        def has_time(node: Node) -> bool:
+            return spec_ms_of(node.labels) >= desired.spec_ms
+
+        async with self._labelling:
+            swarm, label = self._parts.swarm(self._cluster), time_label(desired.spec_ms)
+            for address, record in (await self._parts.roster.of(self._cluster)).items():
+                node = self._parts.nodes.get(self._cluster, {}).get(record.node_id)
+                if node and address in self._group.hosts.keys() - self._labelled and not has_time(node):
+                    await swarm.update(node, has_time, labels=lambda now: {**now.labels, **label})
+                    self._labelled.add(address)
 
     async def start(self, desired: Desired, member: Member) -> None:
         raise BugError("skep does not start hosts")

@@ -175,6 +175,7 @@ class HostBackend:
             desired_of(group, document.generation),
             removed=document.removed,
             frees=frees,
+            spec_ms=document.spec_ms,
             formed=is_formed or place.role is Role.WORKER,
             hold=astray,
             hold_removal=(removed_first(place, places) or astray) if document.removed else "",
