@@ -9,6 +9,7 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Protocol, TypeGuard, TypeVar, runtime_checkable
 
+from skep.model.alerts import Message, Receiver, ReceiverAnswer
 from skep.model.engine import (
     Compute,
     Container,
@@ -651,6 +652,17 @@ class Secrets(Protocol):
     """Keyed hashes that detect a change of a secret without revealing its value."""
 
     def keyed_hash(self, value: str) -> str: ...
+
+
+# --- Alerts
+
+
+class Senders(Protocol):
+    """Reaches the receivers of alerts. Each call is one attempt with a time limit, and a failure is an answer."""
+
+    async def send(self, receiver: Receiver, message: Message) -> ReceiverAnswer: ...
+    async def ping(self, receiver: Receiver) -> ReceiverAnswer:
+        """Send a heartbeat."""
 
 
 # --- Optional interfaces

@@ -12,6 +12,7 @@ from typing import Any, TypeVar, get_type_hints
 
 import msgspec
 
+from skep.model.alerts import Outbox
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.hosts import HostRecord
 from skep.model.leadership import Home, Host
@@ -230,6 +231,10 @@ class ReportedProblems:
     problems: tuple[tuple[str, ProblemView], ...] = ()
 
 
+OUTBOXES_PATH = "outbox/"
+"""Followed by the name of a receiver of alerts. The document is its `Outbox`."""
+
+
 CLOSED_PATH = "closed"
 
 
@@ -273,6 +278,7 @@ def encode(
     | ClusterState
     | Event
     | ReportedProblems
+    | Outbox
     | ServerSettings
     | Home
     | HostRecord

@@ -1,0 +1,153 @@
+"""Receivers of alerts, the messages for them, and their stored outboxes. All times are wall times."""
+
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+
+class Topic(StrEnum):
+    """What a receiver can ask for, with the setting `on`."""
+
+    NEEDS_YOU = "needs-you"
+    RESOLVED = "resolved"
+    DEPLOYS = "deploys"
+    JOBS = "jobs"
+
+
+class ReceiverKind(StrEnum):
+    """How a receiver is reached. A heartbeat gets no messages."""
+
+    WEBHOOK = "webhook"
+    APPRISE = "apprise"
+    HEARTBEAT = "heartbeat"
+
+
+@dataclass(frozen=True, slots=True)
+class Receiver:
+    """A table `[notify.NAME]`. The URL is a secret. The timings are Alertmanager's defaults.
+
+    key: signs a webhook, if it is not empty.
+    wait_s: how long a problem must last to be told, and be gone to be resolved.
+    update_s: the least time between two messages about problems that overlap, and between two about events.
+    repeat_s: the silence after which open problems are told again.
+    """
+
+    name: str
+    kind: ReceiverKind
+    url: str = field(repr=False)
+    key: bytes = field(default=b"", repr=False)
+    on: tuple[Topic, ...] = (Topic.NEEDS_YOU, Topic.RESOLVED)
+    wait_s: float = 30.0
+    update_s: float = 300.0
+    repeat_s: float = 4 * 3600.0
+
+    def __str__(self) -> str:
+        if self.kind is ReceiverKind.HEARTBEAT:
+            return self.kind
+        return f"{self.url.partition(':')[0]}{', signed' if self.key else ''}: {', '.join(self.on)}"
+
+
+@dataclass(frozen=True, slots=True)
+class ReceiverAnswer:
+    """The result of one attempt to reach a receiver. Its texts hold no part of the URL.
+
+    `status` sums it up, such as `HTTP 200`. `detail` quotes the start of the response, or Apprise's log.
+    """
+
+    accepted: bool
+    status: str
+    detail: str = ""
+
+
+class AlertState(StrEnum):
+    """A problem's state in a message. It is `open` if the receiver has been told before."""
+
+    NEW = "new"
+    OPEN = "open"
+    RESOLVED = "resolved"
+
+
+@dataclass(frozen=True, slots=True)
+class Alert:
+    """A problem as a receiver gets it, with the fields of ProblemView. `affects` names the first few services.
+
+    `outcome` is set if it has ended by a user's choice, such as a drain.
+    """
+
+    id: str
+    kind: str
+    name: str
+    cluster: str
+    reason: str
+    cause: str
+    error: str
+    affects: str
+    advice: str
+    command: str
+    since_s: float
+    state: AlertState = AlertState.NEW
+    ended_s: float = 0.0
+    outcome: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Notice:
+    """The result of a deploy or of a run, with the fields of an event."""
+
+    at_s: float
+    key: str
+    reason: str
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """One delivery. It has either problems or events, and a test has neither. Every attempt sends the same content.
+
+    more: open problems that did not fit.
+    dropped: resolved problems and events that the receiver will never get, because its outbox was full.
+    """
+
+    id: str
+    controller: str
+    at_s: float
+    problems: tuple[Alert, ...] = ()
+    events: tuple[Notice, ...] = ()
+    more: int = 0
+    dropped: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Watched:
+    """A problem that has needed a user at `seen_s`. Its alert has an `ended_s` while it is gone.
+
+    has_lasted: it needed a user after the receiver's wait, so the receiver will hear of it.
+    told: the reason that the receiver knows, or "".
+    """
+
+    alert: Alert
+    seen_s: float
+    has_lasted: bool = False
+    told: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Outbox:
+    """What one receiver knows, and what it is still to be told.
+
+    message: is sent until the receiver accepts it. Meanwhile, the other fields collect the next one.
+    problems_s, events_s: when the last message of each sort was written.
+    more: the `more` of the last message about problems.
+    on, cursor: the receiver's topics, and the number of the last event that was searched for them.
+    deploying: the keys of the objects whose deploy has not ended.
+    """
+
+    message: Message | None = None
+    watched: tuple[Watched, ...] = ()
+    events: tuple[Notice, ...] = ()
+    deploying: tuple[str, ...] = ()
+    problems_s: float = 0.0
+    events_s: float = 0.0
+    more: int = 0
+    dropped: int = 0
+    on: tuple[Topic, ...] = ()
+    cursor: int = 0

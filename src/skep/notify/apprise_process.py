@@ -1,0 +1,66 @@
+"""Runs `apprise_program.py` for each message. Apprise is large and blocks, so the server never loads it."""
+
+import asyncio
+import json
+import subprocess
+import sys
+from collections.abc import Sequence
+from importlib.util import find_spec
+
+from skep.model.alerts import AlertState, Message, Receiver, ReceiverAnswer, ReceiverKind
+from skep.model.errors import Fault, InvalidError
+from skep.planner.alerts.text import has_failed, text_of, title_of
+
+COMMAND = (sys.executable, "-P", "-m", "skep.notify.apprise_program")
+"""The URL goes through standard input, because every user of a host can read command lines."""
+
+TIMEOUT_S = 45.0
+"""Loading takes a second, or many on a busy host. A mail takes several round trips."""
+
+
+async def send(receiver: Receiver, message: Message) -> ReceiverAnswer:
+    """The process is killed after the timeout, and when the term ends."""
+    request = {"url": receiver.url, "title": title_of(message), "text": text_of(message), "type": _type(message)}
+    process = await asyncio.create_subprocess_exec(
+        *COMMAND, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
+    )
+    try:
+        async with asyncio.timeout(TIMEOUT_S):
+            output, _ = await process.communicate(json.dumps(request).encode())
+    except TimeoutError:
+        return ReceiverAnswer(False, f"no response within {TIMEOUT_S:g} s")
+    finally:
+        if process.returncode is None:
+            process.kill()
+            await process.wait()
+    if process.returncode:
+        return ReceiverAnswer(False, f"Apprise exited with code {process.returncode}")
+    return ReceiverAnswer(**json.loads(output))
+
+
+def _type(message: Message) -> str:
+    """Services choose a colour or a sound by it."""
+    states = {alert.state for alert in message.problems}
+    if AlertState.NEW in states or states == {AlertState.OPEN} or any(map(has_failed, message.events)):
+        return "failure"
+    return "success" if states or message.events else "info"
+
+
+def check(receivers: Sequence[Receiver], file: str) -> None:
+    """Raise InvalidError if Apprise is needed and missing, or rejects a URL. Blocks for a second if it is needed."""
+    needing = [receiver for receiver in receivers if receiver.kind is ReceiverKind.APPRISE]
+    if not needing:
+        return
+    found = _faults([receiver.url for receiver in needing])
+    if faults := [Fault(text, f"notify.{one.name}", file) for one, text in zip(needing, found, strict=True) if text]:
+        raise InvalidError(faults)
+
+
+def _faults(urls: Sequence[str]) -> list[str]:
+    if find_spec("apprise") is None:
+        return ["this URL needs Apprise: install skep with the extra `notify`, or use an https:// webhook"] * len(urls)
+    done = subprocess.run(COMMAND, input=json.dumps({"check": urls}).encode(), capture_output=True, check=False)
+    if done.returncode:
+        return [f"Apprise exited with code {done.returncode}: install skep again with the extra `notify`"] * len(urls)
+    wrong = "Apprise does not accept this URL: check its scheme and its parts in Apprise's list of services"
+    return ["" if is_valid else wrong for is_valid in json.loads(done.stdout)]

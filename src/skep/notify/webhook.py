@@ -1,0 +1,91 @@
+"""Posts a message as JSON, signed as in Standard Webhooks, and sends heartbeats. docs/alerts.md has the format."""
+
+import base64
+import hmac
+import json
+import os
+import ssl
+from dataclasses import asdict
+from http import HTTPStatus
+from typing import Any
+
+import aiohttp
+
+from skep import __version__
+from skep.model.alerts import Message, Receiver, ReceiverAnswer
+from skep.planner.alerts.text import text_of, title_of
+from skep.system.http_client import KIB, read_start, system_tls_context
+
+TIMEOUT_S = 15.0
+"""For a whole request. Standard Webhooks recommends 15 to 30 s."""
+
+RESPONSE_MAX = 64 * KIB
+
+_Result = tuple[int, ReceiverAnswer]
+"""With the HTTP status, or 0 if there was no response."""
+
+
+async def post(receiver: Receiver, message: Message, now_s: float) -> ReceiverAnswer:
+    """A message that is too large for the receiver goes without its lists, or it would block all later ones."""
+    whole = payload(message)
+    status, answer = await _post(receiver, message, whole, now_s)
+    if status != HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
+        return answer
+    more = message.more + len(message.problems) + len(message.events)
+    _, answer = await _post(receiver, message, whole | {"problems": [], "events": [], "more": more}, now_s)
+    return answer
+
+
+async def _post(receiver: Receiver, message: Message, fields: dict[str, Any], now_s: float) -> _Result:
+    body, timestamp = json.dumps(fields).encode(), str(int(now_s))
+    headers = {"Content-Type": "application/json", "webhook-id": message.id, "webhook-timestamp": timestamp}
+    if receiver.key:
+        digest = hmac.digest(receiver.key, f"{message.id}.{timestamp}.".encode() + body, "sha256")
+        headers["webhook-signature"] = f"v1,{base64.b64encode(digest).decode()}"
+    return await _request("POST", receiver.url, headers, body)
+
+
+async def ping(receiver: Receiver) -> ReceiverAnswer:
+    """A GET, which all services for heartbeats accept."""
+    _, answer = await _request("GET", receiver.url, {}, None)
+    return answer
+
+
+def payload(message: Message) -> dict[str, Any]:
+    """`title` and `text` are safe to show in a chat. The other texts are exact."""
+    sort = "problems" if message.problems else "events" if message.events else "test"
+    fields = asdict(message, dict_factory=lambda pairs: {_json_name(name): value for name, value in pairs})
+    return {"type": sort, "title": title_of(message), "text": text_of(message), **fields}
+
+
+def _json_name(name: str) -> str:
+    return f"{name[:-2]}Seconds" if name.endswith("_s") else name
+
+
+async def _request(method: str, url: str, headers: dict[str, str], body: bytes | None) -> _Result:
+    """A redirect is a failure: it would turn the POST into a GET, or carry the message to another host."""
+    try:
+        async with (
+            aiohttp.ClientSession(
+                connector=aiohttp.TCPConnector(ssl=system_tls_context()),
+                timeout=aiohttp.ClientTimeout(total=TIMEOUT_S),
+                headers={"User-Agent": f"skep/{__version__}"},
+                trust_env=True,
+            ) as session,
+            session.request(method, url, headers=headers, data=body, allow_redirects=False) as response,
+        ):
+            detail = (await read_start(response, RESPONSE_MAX)).decode(errors="replace")
+    except TimeoutError:
+        return 0, ReceiverAnswer(False, f"no response within {TIMEOUT_S:g} s")
+    except aiohttp.ClientConnectorError as error:
+        return 0, ReceiverAnswer(False, f"cannot connect: {_cause(error.os_error)}")
+    except (aiohttp.ClientError, OSError) as error:
+        return 0, ReceiverAnswer(False, f"no valid response: {type(error).__name__}", str(error))
+    hint = ", a redirect, which skep does not follow" if 300 <= response.status < 400 else ""
+    return response.status, ReceiverAnswer(200 <= response.status < 300, f"HTTP {response.status}{hint}", detail)
+
+
+def _cause(error: OSError) -> str:
+    """asyncio words a refused connection as `Connect call failed`."""
+    is_system = error.errno and error.errno > 0 and not isinstance(error, ssl.SSLError)
+    return os.strerror(error.errno or 0) if is_system else error.strerror or str(error)

@@ -1,0 +1,209 @@
+"""Decides what a receiver is told, and when. Call `watch` and `collect` with the news, and then `compose`.
+
+An outbox has at most one message. Whatever happens until the receiver accepts it goes into the next one, so an outage
+of any length ends with a few messages, not with a storm.
+"""
+
+import hashlib
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from skep.model.alerts import (
+    Alert,
+    AlertState,
+    Message,
+    Notice,
+    Outbox,
+    Receiver,
+    ReceiverAnswer,
+    ReceiverKind,
+    Topic,
+    Watched,
+)
+from skep.model.errors import shortened
+from skep.model.overview import Attention, ProblemView
+from skep.planner.explain.object_problems import listing
+
+KEPT_MAX = 100
+"""Problems in an outbox, and also events and deploys. A full outbox then fits into one document of any store."""
+
+TEXT_MAX = 400
+"""Characters of a cause, an error or an event. The command in an alert leads to the whole text."""
+
+RETRY_FIRST_S, RETRY_MAX_S = 2.0, 60.0
+"""The back-off doubles up to a minute, so a receiver that returns has its alerts within that time."""
+
+RECEIVER = "receiver"
+"""The kind of a failing receiver's problem."""
+
+
+@dataclass(frozen=True, slots=True)
+class Findings:
+    """The problems at `now_s`, by ID. A watched problem that is neither among them nor `ruled_out` may still exist."""
+
+    problems: Mapping[str, ProblemView]
+    ruled_out: Collection[str]
+    now_s: float
+
+
+def _has_passed(span_s: float, since_s: float, now_s: float) -> bool:
+    """Also true if the clock was set back, which must not silence a receiver."""
+    return not 0 <= now_s - since_s < span_s
+
+
+def _needing(receiver: Receiver, findings: Findings) -> dict[str, ProblemView]:
+    """The problems to tell this receiver about. Its own failure would reach it only when it is over."""
+    if Topic.NEEDS_YOU not in receiver.on:
+        return {}
+    own = f"{RECEIVER}/{receiver.name}"
+    return {id: one for id, one in findings.problems.items() if one.attention is Attention.NEEDS_YOU and id != own}
+
+
+def _alert(problem: ProblemView) -> Alert:
+    return Alert(
+        id=problem.id,
+        kind=problem.kind,
+        name=problem.name,
+        cluster=problem.cluster,
+        reason=problem.reason,
+        cause=shortened(problem.cause, TEXT_MAX),
+        error=shortened(problem.error, TEXT_MAX),
+        affects="" if problem.kind == "workload" else listing(list(problem.services)),
+        advice=shortened(problem.advice, TEXT_MAX),
+        command=problem.command,
+        since_s=problem.since_s,
+    )
+
+
+def _is_resolved(one: Watched) -> bool:
+    return one.alert.state is AlertState.RESOLVED
+
+
+# --- News
+
+
+def watch(outbox: Outbox, receiver: Receiver, findings: Findings) -> Outbox:
+    """Follow the watched problems, and add new ones. In a full outbox, these displace the oldest resolved ones."""
+    needing = _needing(receiver, findings)
+    before = outbox.watched if Topic.NEEDS_YOU in receiver.on else ()
+    watched = [after for one in before if (after := _followed(one, receiver.wait_s, findings))]
+    known, resolved = {one.alert.id for one in watched}, [one for one in watched if _is_resolved(one)]
+    room = KEPT_MAX - len(watched)
+    new = [problem for id, problem in needing.items() if id not in known][: room + len(resolved)]
+    displaced = resolved[: max(0, len(new) - room)]
+    watched = [one for one in watched if one not in displaced] + [Watched(_alert(p), findings.now_s) for p in new]
+    return replace(outbox, watched=tuple(watched), dropped=outbox.dropped + len(displaced))
+
+
+def _followed(one: Watched, wait_s: float, findings: Findings) -> Watched | None:
+    """None forgets a problem that did not last. A gap shorter than the wait is no end, so flapping is one problem."""
+    alert, problem, now_s = one.alert, findings.problems.get(one.alert.id), findings.now_s
+    if problem and problem.attention is Attention.NEEDS_YOU:
+        alert = _alert(problem) if alert.ended_s or alert.reason != problem.reason else alert
+        return replace(one, alert=alert, has_lasted=one.has_lasted or _has_passed(wait_s, one.seen_s, now_s))
+    if _is_resolved(one):
+        return one
+    is_chosen = problem is not None and problem.attention is Attention.ON_PURPOSE
+    is_brief = problem is not None and not one.has_lasted
+    if not (is_chosen or is_brief or alert.id in findings.ruled_out):
+        return replace(one, alert=replace(alert, ended_s=0.0))  # it is being repaired, or out of sight
+    alert = replace(alert, ended_s=alert.ended_s or now_s)
+    if not _has_passed(wait_s, alert.ended_s, now_s):
+        return replace(one, alert=alert)
+    outcome = shortened(problem.cause, TEXT_MAX) if problem else ""
+    return replace(one, alert=replace(alert, state=AlertState.RESOLVED, outcome=outcome)) if one.has_lasted else None
+
+
+def collect(outbox: Outbox, events: Sequence[Notice], deploying: Sequence[str]) -> Outbox:
+    """Add events, and replace the unfinished deploys. Of too many, the oldest are dropped."""
+    queued = (*outbox.events, *(replace(one, message=shortened(one.message, TEXT_MAX)) for one in events))
+    dropped = outbox.dropped + len(queued[:-KEPT_MAX]) + len(deploying[:-KEPT_MAX])
+    return replace(outbox, events=queued[-KEPT_MAX:], deploying=tuple(deploying[-KEPT_MAX:]), dropped=dropped)
+
+
+# --- Messages
+
+
+def compose(outbox: Outbox, receiver: Receiver, findings: Findings, controller: str) -> Outbox:
+    """Write the next message, if one is due and the last one was accepted. Events never delay problems."""
+    if outbox.message:
+        return outbox
+    now_s, needing = findings.now_s, _needing(receiver, findings)
+    more = len(needing.keys() - {one.alert.id for one in outbox.watched})
+    message = replace(blank_message(controller, receiver, now_s), dropped=outbox.dropped)
+    if _are_problems_due(outbox, receiver, needing, more, now_s):
+        return _with_problems(outbox, receiver, needing, replace(message, more=more))
+    if _are_events_due(outbox, receiver, now_s):
+        return replace(outbox, message=replace(message, events=outbox.events), events=(), events_s=now_s, dropped=0)
+    return outbox
+
+
+def blank_message(controller: str, receiver: Receiver, now_s: float) -> Message:
+    """A message without content is a test. Its ID uses no counter, which a restored store would repeat."""
+    return Message(
+        hashlib.sha256(f"{controller} {receiver.name} {now_s!r}".encode()).hexdigest()[:16], controller, now_s
+    )
+
+
+def _are_problems_due(outbox: Outbox, receiver: Receiver, needing: Collection[str], more: int, now_s: float) -> bool:
+    lasting = [one for one in outbox.watched if one.has_lasted and one.alert.id in needing]
+    has_news = any(one.told != one.alert.reason for one in lasting) or any(map(_is_resolved, outbox.watched))
+    if not any(one.told for one in outbox.watched):
+        return has_news
+    if has_news or more > outbox.more:
+        return _has_passed(receiver.update_s, outbox.problems_s, now_s)
+    return bool(lasting) and _has_passed(receiver.repeat_s, outbox.problems_s, now_s)
+
+
+def _with_problems(outbox: Outbox, receiver: Receiver, needing: Mapping[str, ProblemView], message: Message) -> Outbox:
+    """A problem that came and went untold is included even for a receiver that wants no resolutions."""
+    alerts, watched = [], []
+    for one in outbox.watched:
+        if problem := needing.get(one.alert.id):
+            state = AlertState.OPEN if one.told == problem.reason else AlertState.NEW
+            alerts.append(replace(_alert(problem), state=state))
+            watched.append(Watched(_alert(problem), one.seen_s, has_lasted=True, told=problem.reason))
+        elif not _is_resolved(one):
+            watched.append(one)
+        elif Topic.RESOLVED in receiver.on or not one.told:
+            alerts.append(one.alert)
+    is_unwanted = len(watched) < len(outbox.watched) and all(one.state is AlertState.OPEN for one in alerts)
+    if is_unwanted or not alerts:
+        return replace(outbox, watched=tuple(one for one in outbox.watched if not _is_resolved(one)), more=message.more)
+    message = replace(message, problems=tuple(alerts))
+    return replace(
+        outbox, message=message, watched=tuple(watched), problems_s=message.at_s, more=message.more, dropped=0
+    )
+
+
+def _are_events_due(outbox: Outbox, receiver: Receiver, now_s: float) -> bool:
+    if not outbox.events or not _has_passed(receiver.update_s, outbox.events_s, now_s):
+        return False
+    return len(outbox.events) == KEPT_MAX or _has_passed(receiver.wait_s, outbox.events[0].at_s, now_s)
+
+
+# --- Failures
+
+
+def retry_after_s(failures: int) -> float:
+    """The pause after this many failed attempts in a row."""
+    return min(RETRY_MAX_S, RETRY_FIRST_S * 2.0 ** min(failures - 1, 10))
+
+
+def receiver_problem(receiver: Receiver, answer: ReceiverAnswer, retry_s: float) -> ProblemView:
+    """The problem of a failing receiver. It omits the answer's detail, because viewers can read problems."""
+    is_heartbeat = receiver.kind is ReceiverKind.HEARTBEAT
+    return ProblemView(
+        id=f"{RECEIVER}/{receiver.name}",
+        attention=Attention.UNDER_WAY,
+        kind=RECEIVER,
+        subject=receiver.name,
+        name=receiver.name,
+        reason="ReceiverFailed",
+        cause="heartbeats do not reach it" if is_heartbeat else "alerts do not reach it",
+        error=answer.status,
+        next="skep retries",
+        next_at_s=retry_s,
+        advice=f"Check the receiver, and [notify.{receiver.name}] in the settings.",
+        command=f"skep notify test {receiver.name}",
+    )

@@ -1,0 +1,166 @@
+"""Writes a message as a title and a plain text that fit a phone, and that no chat reads as mentions or markup."""
+
+import re
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+
+from skep.model.alerts import Alert, AlertState, Message, Notice
+from skep.model.durations import duration_text
+
+BODY_BYTES_MAX = 1500
+"""With the title and the last lines, this fits Discord's 2,000 characters, the lowest limit of the common chats."""
+
+IN_FULL_MAX = 3
+"""More problems than these get one line each."""
+
+EVENT_WORDS = {
+    "Deployed": "deployed",
+    "DeployFailed": "deploy failed",
+    "RevisionFailed": "release failed",
+    "ProgressDeadlineExceeded": "rollout stalled",
+    "RolledBack": "rolled back",
+    "RunSucceeded": "run succeeded",
+    "RunFailed": "run failed",
+    "RunCancelled": "run cancelled",
+    "RunMissed": "run missed",
+    "RunSkipped": "run skipped",
+}
+
+_LOOKALIKES = str.maketrans("@<>[]`*~|", "＠‹›()'∗∼¦")
+_ACTIVE = (
+    (re.compile(r"&(?=#?\w+;)"), "＆"),  # HTML entities
+    (re.compile(r"(?<![^\W_])_|_(?![^\W_])"), "＿"),  # emphasis; `shop_web` is none
+    (re.compile(r"(?<!\w)#"), "＃"),  # channels and headings
+    (re.compile(r"=\?"), "= ?"),  # encoded words in mail headers
+)
+
+
+def inert(text: str) -> str:
+    """One line of printable text. Characters that begin a mention or markup in some service become lookalikes.
+
+    Escaping would not do: Apprise reaches hundreds of services, and many parse even text that is declared plain.
+    """
+    text = " ".join("".join(one if one.isprintable() else " " for one in text).split()).translate(_LOOKALIKES)
+    for pattern, lookalike in _ACTIVE:
+        text = pattern.sub(lookalike, text)
+    return text
+
+
+def in_state(message: Message, state: AlertState) -> list[Alert]:
+    """The message's problems that are new, open or resolved."""
+    return [alert for alert in message.problems if alert.state is state]
+
+
+def _leading(message: Message) -> list[Alert]:
+    """The problems that the title is about."""
+    new, still, resolved = (in_state(message, state) for state in AlertState)
+    return new or resolved or still
+
+
+def title_of(message: Message) -> str:
+    """The most urgent news, such as `Needs you: node worker-2 in prod`."""
+    new, still, resolved = (in_state(message, state) for state in AlertState)
+    if new:
+        title = f"Needs you: {_subjects(new, message.more)}"
+    elif resolved:
+        title = f"Resolved: {_subjects(resolved)}"
+    elif still:
+        title = f"Still needs you: {_subjects(still, message.more)}"
+    elif len(message.events) == 1:
+        title = _headline(message.events[0])
+    else:
+        title = _tally(message.events) or "Test from skep"
+    return inert(title)
+
+
+def text_of(message: Message) -> str:
+    """Paragraphs, the most urgent first. Those that do not fit are counted."""
+    shown: list[str] = []
+    paragraphs = ["\n".join(map(inert, lines)) for lines in _paragraphs(message)]
+    for paragraph in paragraphs:
+        if shown and len("\n\n".join([*shown, paragraph]).encode()) > BODY_BYTES_MAX:
+            break
+        shown.append(paragraph)
+    if left := len(paragraphs) - len(shown) + message.more:
+        shown.append(f"And {left} more: skep {'events' if message.events else 'status'}")
+    elif len(_leading(message)) > IN_FULL_MAX and not _leading(message)[0].ended_s:
+        shown.append("Command: skep status")
+    if message.dropped:
+        shown.append(f"Older results dropped from a full outbox: {message.dropped}. See skep events")
+    return "\n\n".join([*shown, inert(f"{message.controller}, message {message.id}")])
+
+
+def _paragraphs(message: Message) -> Iterator[Sequence[str]]:
+    """One for each problem or event. If the title names a single one, its paragraph does not repeat the name."""
+    new, still, resolved = (in_state(message, state) for state in AlertState)
+    leading = _leading(message)
+    is_named = len(leading) == 1 and (leading == resolved or not message.more)
+    for alert in (*new, *resolved, *still):
+        if alert not in leading:
+            yield [f"{'Resolved' if alert in resolved else 'Still open'}: {_subject(alert)}: {alert.cause}"]
+        elif leading == resolved:
+            yield list(_resolution(alert, "Was" if is_named else _subject(alert)))
+        elif len(leading) > IN_FULL_MAX:
+            yield [f"{_subject(alert)}: {alert.cause}"]
+        else:
+            yield list(_details(alert, "" if is_named else _subject(alert), message.at_s))
+    for event in sorted(message.events, key=lambda event: (not has_failed(event), -event.at_s)):
+        head = [_headline(event)] if len(message.events) > 1 else []
+        yield [*head, _sentence(event.message), f"At: {_time(event.at_s)}"]
+    if not message.problems and not message.events:
+        yield ["Alerts will arrive here. Nothing is wrong."]
+
+
+def has_failed(event: Notice) -> bool:
+    """Whether the event is bad news."""
+    return event.reason not in ("Deployed", "RunSucceeded", "RunCancelled", "RunSkipped")
+
+
+def _details(alert: Alert, subject: str, now_s: float) -> Iterator[str]:
+    yield f"{subject}: {alert.cause}" if subject else _sentence(alert.cause)
+    pairs = (
+        ("Detail", alert.error),
+        ("Affects", alert.affects),
+        ("Since", f"{_time(alert.since_s)} ({_span(now_s - alert.since_s)})"),
+        ("To do", alert.advice),
+        ("Command", alert.command),
+    )
+    yield from (f"{label}: {value}" for label, value in pairs if value)
+
+
+def _resolution(alert: Alert, label: str) -> Iterator[str]:
+    yield f"{label}: {alert.cause}"
+    if alert.outcome:
+        yield f"Now: {alert.outcome}"
+    yield f"Lasted: {_span(alert.ended_s - alert.since_s)}, until {_time(alert.ended_s)}"
+
+
+def _subject(alert: Alert) -> str:
+    return f"{alert.kind} {alert.name}" + (f" in {alert.cluster}" if alert.cluster and alert.kind != "cluster" else "")
+
+
+def _subjects(alerts: Sequence[Alert], more: int = 0) -> str:
+    return _subject(alerts[0]) if len(alerts) + more == 1 else f"{len(alerts) + more} problems"
+
+
+def _headline(event: Notice) -> str:
+    return f"{_sentence(EVENT_WORDS[event.reason])}: {event.key.replace('/', ' ')}"
+
+
+def _tally(events: Sequence[Notice]) -> str:
+    failed = sum(map(has_failed, events))
+    sorts = " and ".join(sorted({"runs" if event.reason.startswith("Run") else "deploys" for event in events}))
+    return f"{len(events)} results of {sorts}" + (f", {failed} failed" if failed else "") if events else ""
+
+
+def _sentence(text: str) -> str:
+    return text[:1].upper() + text[1:]
+
+
+def _time(at_s: float) -> str:
+    moment = datetime.fromtimestamp(at_s, UTC)
+    return f"{moment.day} {moment:%b %H:%M} UTC"
+
+
+def _span(seconds: float) -> str:
+    return duration_text(max(0, seconds // 1) if seconds < 60 else seconds // 60 * 60)

@@ -1,0 +1,168 @@
+"""Real receivers of alerts on loopback ports: ntfy, an SMTP server and a webhook."""
+
+import json
+import shutil
+import subprocess
+import tempfile
+import threading
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from email import message_from_bytes, policy
+from email.message import EmailMessage
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+
+from aiosmtpd.controller import Controller
+
+from tests.e2e.waiting import WITHIN_S, eventually
+from tests.engines.cache import cached
+from tests.engines.ports import reserved_port
+
+NTFY_VERSION = "2.21.0"
+
+TOKEN = "Zq7Xtoken"
+"""Part of every receiver's URL."""
+
+
+# --- A webhook
+
+
+@dataclass(frozen=True)
+class Request:
+    method: str
+    path: str
+    headers: dict[str, str]
+    body: bytes
+    status: int
+
+    @property
+    def json(self) -> Any:
+        return json.loads(self.body)
+
+
+@dataclass
+class Webhook:
+    """Answers with `status` and `reply`. It keeps a request waiting while `is_open` is not set."""
+
+    port: int = 0
+    status: int = 200
+    reply: bytes = b"{}"
+    requests: list[Request] = field(default_factory=list)
+    is_open: threading.Event = field(default_factory=threading.Event)
+
+    @property
+    def url(self) -> str:
+        return f"http://127.0.0.1:{self.port}/hook/{TOKEN}"
+
+    def accepted(self) -> list[Any]:
+        """The accepted messages, without repeats."""
+        return list({one.json["id"]: one.json for one in self.requests if one.status == 200}.values())
+
+
+@contextmanager
+def webhook() -> Iterator[Webhook]:
+    hook = Webhook()
+    hook.is_open.set()
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            body, status = self.rfile.read(int(self.headers.get("Content-Length", 0))), hook.status
+            hook.requests.append(Request(self.command, self.path, dict(self.headers), body, status))
+            if not hook.is_open.is_set():
+                hook.is_open.wait(WITHIN_S)
+                return
+            self.send_response(status)
+            self.send_header("Location", "/moved")
+            self.send_header("Content-Length", str(len(hook.reply)))
+            self.end_headers()
+            self.wfile.write(hook.reply)
+
+        def do_GET(self) -> None:
+            self.do_POST()
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        hook.port = server.server_port
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            yield hook
+        finally:
+            hook.is_open.set()
+            server.shutdown()
+
+
+# --- Mail
+
+
+@dataclass
+class Mailbox:
+    port: int
+    mails: list[EmailMessage] = field(default_factory=list)
+    recipients: list[str] = field(default_factory=list)
+
+    @property
+    def url(self) -> str:
+        return f"mailto://127.0.0.1:{self.port}?from=skep@example.org&to=ops@example.org&mode=insecure"
+
+    async def handle_DATA(self, server: object, session: object, envelope: Any) -> str:  # noqa: N802
+        self.recipients += envelope.rcpt_tos
+        self.mails.append(message_from_bytes(envelope.content, EmailMessage, policy=policy.default))
+        return "250 OK"
+
+
+@contextmanager
+def smtp_server() -> Iterator[Mailbox]:
+    with reserved_port() as port:
+        mailbox = Mailbox(port)
+        server = Controller(mailbox, "127.0.0.1", port, ready_timeout=WITHIN_S, server_hostname="localhost")
+        server.start()
+        try:
+            yield mailbox
+        finally:
+            server.stop()
+
+
+# --- ntfy
+
+
+@dataclass(frozen=True)
+class Ntfy:
+    port: int
+
+    @property
+    def url(self) -> str:
+        return f"ntfy://127.0.0.1:{self.port}/{TOKEN}?mode=private"
+
+    def messages(self) -> list[dict[str, Any]] | None:
+        """All messages of the topic. None while the server does not respond."""
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        try:
+            with direct.open(f"http://127.0.0.1:{self.port}/{TOKEN}/json?poll=1", timeout=WITHIN_S) as response:
+                return [json.loads(line) for line in response]
+        except OSError:
+            return None
+
+
+def _install_ntfy(folder: Path) -> None:
+    assert shutil.which("micromamba"), f"The tests install ntfy {NTFY_VERSION} from conda-forge. Install micromamba."
+    command = ["micromamba", "create", "-qy", "-p", str(folder / "env"), "-c", "conda-forge", f"ntfy={NTFY_VERSION}"]
+    subprocess.run(command, check=True)
+
+
+@contextmanager
+def ntfy_server() -> Iterator[Ntfy]:
+    program = cached("ntfy", NTFY_VERSION, _install_ntfy) / "env/bin/ntfy"
+    with reserved_port() as port, tempfile.NamedTemporaryFile("w", suffix=".yml") as config:
+        config.write(f"listen-http: 127.0.0.1:{port}\nlog-level: error\nvisitor-request-limit-burst: 100000\n")
+        config.flush()
+        with subprocess.Popen([program, "serve", "--config", config.name]) as process:
+            try:
+                eventually(Ntfy(port).messages, [])
+                yield Ntfy(port)
+            finally:
+                process.kill()

@@ -1,0 +1,92 @@
+"""The words of alerts."""
+
+import re
+from dataclasses import replace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from skep.model.alerts import AlertState, Message, Notice
+from skep.planner.alerts.outbox import TEXT_MAX
+from skep.planner.alerts.text import inert, text_of, title_of
+from tests.planner.alerts.samples import HOSTILE, MARKUP, NODE_DOWN, NOON_S, message
+
+RESOLVED = replace(NODE_DOWN, state=AlertState.RESOLVED, since_s=NOON_S - 4000, ended_s=NOON_S - 60)
+OPEN = replace(NODE_DOWN, state=AlertState.OPEN, name="worker-3")
+DEPLOYED = Notice(NOON_S, "stack/shop", "Deployed", "generation 4 by ann: new prices")
+FAILED = Notice(NOON_S - 60, "workload/shop_report", "RunFailed", "exit code 3")
+
+
+def shown(sent: Message) -> str:
+    return f"{title_of(sent)}\n{text_of(sent)}".removesuffix("\n\nskep, message 0123456789abcdef")
+
+
+def test_a_problem_says_what_where_since_when_and_what_helps() -> None:
+    assert shown(message(NODE_DOWN)).splitlines() == [
+        "Needs you: node worker-2 in prod",
+        "Node is down, and no group replaces it",
+        "Detail: heartbeat failure",
+        "Affects: shop_db, shop_web",
+        "Since: 15 Jan 11:59 UTC (31s)",
+        "To do: Start its machine, or remove the node with 'docker node rm n2'.",
+        "Command: skep cluster describe prod",
+    ]
+
+
+def test_a_resolution_names_the_problems_that_are_left() -> None:
+    assert shown(message(OPEN, RESOLVED)).splitlines() == [
+        "Resolved: node worker-2 in prod",
+        "Was: node is down, and no group replaces it",
+        "Lasted: 1h5m, until 15 Jan 11:59 UTC",
+        "",
+        "Still open: node worker-3 in prod: node is down, and no group replaces it",
+    ]
+
+
+def test_failed_results_come_first() -> None:
+    assert shown(replace(message(), events=(DEPLOYED, FAILED), dropped=7)).split("\n\n") == [
+        "2 results of deploys and runs, 1 failed\nRun failed: workload shop_report\nExit code 3\nAt: 15 Jan 11:59 UTC",
+        "Deployed: stack shop\nGeneration 4 by ann: new prices\nAt: 15 Jan 12:00 UTC",
+        "Older results dropped from a full outbox: 7. See skep events",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("sent", "title"),
+    [
+        (message(OPEN), "Still needs you: node worker-3 in prod"),
+        (message(RESOLVED, OPEN, NODE_DOWN), "Needs you: node worker-2 in prod"),
+        (replace(message(NODE_DOWN), more=4), "Needs you: 5 problems"),
+        (message(replace(NODE_DOWN, kind="cluster", name="prod")), "Needs you: cluster prod"),
+        (replace(message(), events=(DEPLOYED,)), "Deployed: stack shop"),
+        (message(), "Test from skep"),
+    ],
+)
+def test_the_title_is_the_most_urgent_news(sent: Message, title: str) -> None:
+    assert title_of(sent) == title
+
+
+@pytest.mark.parametrize("count", [3, 4, 100])
+def test_a_long_message_fits_a_chat_and_counts_what_it_omits(count: int) -> None:
+    many = [replace(NODE_DOWN, name=f"worker-{n}", cause="down " * 30, error="e" * TEXT_MAX) for n in range(count)]
+    text = text_of(replace(message(*many), more=2))
+    (omitted,) = re.findall(r"And (\d+) more: skep status", text)
+    assert (text.count("node worker-") + int(omitted), len(text) < 1800) == (count + 2, True)
+
+
+def test_no_mention_markup_or_line_break_gets_through() -> None:
+    text = shown(message(HOSTILE))
+    assert not re.search(r"[@<>\[\]`*~|#\r\x1b\u202e\ud800]|&lt;|=\?|\b_|_\b", text)
+    assert [line.split(":")[0] for line in text.splitlines()[2:]] == ["Detail", "Affects", "Since", "To do", "Command"]
+
+
+@given(st.text(st.sampled_from(sorted(set(MARKUP)))))
+def test_inert_text_is_one_printable_line_without_active_characters(text: str) -> None:
+    assert inert(text).isprintable()
+    assert not re.search(r"[@<>\[\]`*~|]|&#?\w+;|=\?|__|\b_|_\b", inert(text))
+
+
+def test_names_and_commands_can_be_copied() -> None:
+    command = "skep workload logs shop_web.1 --tail=5 && echo 'a#b' example.org/app:3"
+    assert inert(command) == command
