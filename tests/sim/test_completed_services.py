@@ -6,8 +6,9 @@ import pytest
 
 from skep.cli.tables import DETAIL, STATE
 from tests.api.bodies import as_json
-from tests.sim.controller import workers, workload
+from tests.sim.controller import managers, workers, workload
 from tests.sim.stack_project import Project, simulated
+from tests.sim.test_restored_backups import Copy, backup, either_copy
 
 MIGRATE = {"image": "web:1", "command": ["exit 0"], "deploy": {"restart_policy": {"condition": "none"}}}
 
@@ -180,3 +181,38 @@ async def test_the_plan_says_that_a_new_constraint_may_run_a_one_shot_again(proj
     project.file["services"]["migrate"]["deploy"] = MIGRATE["deploy"] | placement
     notes = [one.note for one in (await project.send()).services if one.name == job.name]
     assert (await job.count(), notes) == (2, ["the job may run again"])
+
+
+@either_copy
+@pytest.mark.parametrize("resolve_image", ["always", "never"])
+def test_a_restore_does_not_rerun_a_one_shot_that_was_pruned_since(take: Copy, resolve_image: str) -> None:
+    async def body(project: Project) -> None:
+        project.file["services"]["migrate"] = MIGRATE | {"secrets": ["key"]}
+        await project.deploy(resolve_image=resolve_image)
+        await project.sim.clock.sleep(60)
+        older = await take(project.sim)
+        del project.file["services"]["migrate"]
+        await project.send(prune=True, resolve_image=resolve_image)
+        await project.settle()
+        assert project.swarm.services.find("shop_migrate") is None
+        project.sim.store = older
+        await project.restart()
+        await project.sim.clock.sleep(300)
+        assert project.swarm.services.find("shop_migrate") is None
+
+    simulated(body)()
+
+
+def test_a_one_shot_runs_again_on_a_swarm_that_was_formed_after_the_backup() -> None:
+    async def body(project: Project) -> None:
+        job = OneShot(project, in_stack=False)
+        await job.release()
+        older, everything = await backup(project.sim), (managers(), workers(1), workload("migrate"))
+        await project.sim.delete(*everything)
+        await project.sim.until(lambda views: not views, 300)
+        project.sim.store = older
+        await project.restart()
+        await project.sim.converged(600)
+        assert project.swarm.services.find("migrate") is not None
+
+    simulated(body)()

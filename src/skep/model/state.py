@@ -509,6 +509,7 @@ class Record:
     unresolved: the failed lookup of the newest generation's image, if any.
     failed: the most recent generations that skep has given up on at some time, oldest first.
     volume_originals: for each volume of a stack that keeps its old settings, its name and a keyed hash of those.
+    completed_on: the ID of the Swarm, formed by a group, for which the ledger's completion counts.
     """
 
     key: Key
@@ -539,6 +540,7 @@ class Record:
     failed: tuple[int, ...] = ()
     volume_originals: tuple[tuple[str, str], ...] = ()
     unresolved: Unresolved | None = None
+    completed_on: str = ""
 
 
 @dataclass(frozen=True, slots=True)

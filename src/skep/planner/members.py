@@ -429,7 +429,8 @@ def record_completions(desired: Desired, observed: Observed, ledger: Ledger) -> 
 
 def _record_service_completion(desired: Desired, observed: Observed, ledger: Ledger) -> Ledger:
     """A service completes as a whole. One that is no job is supervised again once it runs with the same spec."""
-    if not observed.complete or (observed.members and not desired.fingerprint):
+    is_unknown = not desired.fingerprint if observed.members else bool(desired.hold)
+    if is_unknown or not observed.complete:
         return ledger
     for member in (m for m in observed.members if is_current(desired, m) and not m.foreign):
         is_known = bool(ledger.completed) and ledger.completed_of == desired.fingerprint

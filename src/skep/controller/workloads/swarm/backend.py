@@ -22,6 +22,7 @@ from skep.controller.repository.revisions import (
 from skep.controller.volume_pins import Pins, VolumeUser
 from skep.controller.workloads.ownership import Owner, OwnerProbes
 from skep.controller.workloads.swarm import canary as service_canary
+from skep.controller.workloads.swarm import completions
 from skep.controller.workloads.swarm.actuator import (
     STOPPING_POLL_S,
     LastResults,
@@ -136,6 +137,8 @@ class ServiceBackend:
             raise BugError(f"{document.key} holds no workload")
         spec = pause_on_failure(spec) if is_automatic(document) else spec
         engine, hold, formed = await self._reach(cluster)
+        if engine is not None and not static and spec.restart.may_complete:
+            record = completions.on_swarm(record, (await self._clusters.state(cluster)).id)
         owner_probes = None if document.removed else self._owner_probes
         accepted_s = document.history[0].when_s if document.history else 0.0
         may_wait = not hold and 0 <= self._clock.wall_s() - accepted_s < NODES_WAIT_S

@@ -8,13 +8,20 @@ from dataclasses import replace
 
 from skep.model.engine import Service, Task
 from skep.model.service_update import last_tasks
-from skep.model.state import Health, Member, Observed
+from skep.model.state import Health, Member, Observed, Record
 from skep.planner.render.service_spec import LEFT_SO, spec_fields
 
 UNREPAIRED = "Unrepaired"
 
 _BESIDE_TASKS = ("Labels", "UpdateConfig", "RollbackConfig")
 """The fields whose repair runs nothing."""
+
+
+def on_swarm(record: Record, swarm_id: str) -> Record:
+    """A group that forms a new Swarm has lost what a service did on the old one, so the service runs again."""
+    if record.completed_on not in ("", swarm_id):
+        record = replace(record, ledger=replace(record.ledger, completed=(), completed_of=""))
+    return replace(record, completed_on=swarm_id)
 
 
 def removed(member: Member, count: int) -> Observed:
