@@ -80,7 +80,7 @@ class StackFront(FrontDouble):
         return (PlanView(str(key), "removed", stack=StackPlanView(services, notes=(STACK_REMOVED,))),)
 
     async def unmanaged(self) -> tuple[UnmanagedStackView, ...]:
-        return (UnmanagedStackView("blog\x1b", "eu", 2),)
+        return (UnmanagedStackView("blog\x1b", "eu", 2, "eu/blog\x1b", "skep stack deploy -c FILE 'blog\x1b' --adopt"),)
 
 
 @pytest.fixture
@@ -310,6 +310,12 @@ def test_render_prints_the_warnings_about_swarms(front: StackFront, capsys: pyte
     Path("stack.yml").write_text("services: {web: {image: web, privileged: true}}")
     render(("stack.yml",), "shop", (), (), False, "json")
     assert capsys.readouterr().err.count("ignored on a Swarm") == 1
+
+
+def test_the_status_ends_with_the_commands_that_adopt_unmanaged_stacks(shell: Shell) -> None:
+    header, row = shell.skep("status").out.splitlines()[-2:]
+    assert header.split() == ["STACK", "CLUSTER", "SERVICES", "COMMAND"]
+    assert (row.split()[:6], row.isprintable()) == (["blog", "eu", "2", "skep", "stack", "deploy"], True)
 
 
 def test_the_list_suggests_adopting_unmanaged_stacks(shell: Shell) -> None:

@@ -1,7 +1,11 @@
 """The overview of the real controller: problems, their forecasts, and their events."""
 
+import asyncio
+import json
 import re
+import shlex
 from collections.abc import Awaitable, Callable
+from itertools import groupby
 from typing import Any
 from unittest.mock import Mock, patch
 
@@ -17,11 +21,14 @@ from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.overview import Attention, Overview, OverviewChange
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.stack import NAMESPACE_LABEL
+from skep.model.views import ApplyOptions, Caller
 from skep.planner.explain.problems import Causes
+from skep.specs.parse import SourceFile
 from tests.cli.top.overviews import as_json
 from tests.fakes.engine import FakeEngine
 from tests.log_lines import capture_logs
+from tests.sim import stack_files
 from tests.sim.container_run import ContainerScenario, farm
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.controller_run import Scenario
@@ -256,6 +263,61 @@ def test_machines_outside_a_swarm_are_listed_until_deleted() -> None:
         assert (await until(sim)).nodes == ()
 
     simulated(body, "empty")
+
+
+@pytest.mark.parametrize("kind", ["formed", "engines"])
+def test_the_running_build_of_a_tag_is_shown_through_a_rollout(kind: str) -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        shown = []
+        for digit in "ab":
+            sim.world.registry["web:1"] = f"sha256:{digit * 64}"
+            file = SourceFile("app", json.dumps(workload("app", 3, "web:1")))
+            await core.commands.apply([file], Caller("ann"), ApplyOptions(resolve=True))
+            for _ in range(240):
+                await sim.clock.sleep(0.25)
+                app = next(one for one in (await core.status.overview()).services if one.id == "app")
+                shown.append((app.previous_build, app.build))
+        assert [builds for builds, _ in groupby(shown) if any(builds)] == [
+            ("", "a" * 12),
+            ("a" * 12, "b" * 12),
+            ("", "b" * 12),
+        ]
+        view = await core.status.view(Key(Kind.WORKLOAD, "app"))
+        assert {view.build, *(one.build for one in view.members)} == {"b" * 12}
+
+    simulated(body, kind)
+
+
+def test_unmanaged_stacks_are_listed_once_for_all_viewers_until_they_are_adopted(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    listings, services = [], FakeEngine.services
+
+    async def counted(engine: FakeEngine, filters: Any = None) -> object:
+        listings.extend([filters] if filters == {"label": [NAMESPACE_LABEL]} else [])
+        return await services(engine, filters)
+
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        [swarm], odd = sim.world.swarms(), "-x; echo 'a'"
+        api = stack_files.service("api")
+        await sim.world.engine(sim.world.group("managers")[0]).create_network(stack_files.shop().contents.networks[0])
+        swarm.services.create(api.body)
+        swarm.services.create({**api.body, "Name": "odd", "Labels": {NAMESPACE_LABEL: odd}})
+        await sim.clock.sleep(60)
+        assert not listings
+        overviews = [await core.status.overview() for _ in range(20)]
+        requests = await asyncio.gather(*(core.status.unmanaged() for _ in range(20)))
+        [(first, shop)] = {*requests, *(one.unmanaged for one in overviews)}
+        assert (len(listings), overviews[0].problems) == (1, ())
+        assert (shlex.split(first.command)[-2:], shop.command) == (
+            ["--", odd],
+            "skep stack deploy -c FILE shop --adopt",
+        )
+        await core.commands.apply(stack_files.request(stack_files.shop(api)), Caller("ann"), ApplyOptions(adopt=True))
+        assert (await core.status.overview()).unmanaged == (first,)
+
+    monkeypatch.setattr("tests.sim.faults._Engine.services", counted)
+    simulated(body)
 
 
 def test_polling_ends_with_the_last_watcher(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -80,9 +80,11 @@ async def test_running_services_need_adopt_and_do_not_restart(p: Project) -> Non
     p.db["deploy"] = {"mode": "global"}
     assert await refusal(p, adopt=True) == ["services.db: shop_db runs in another mode"]
     del p.db["deploy"]
-    assert await p.core.stacks.unmanaged() == (UnmanagedStackView("shop", "managers", 2),)
+    assert await p.core.status.unmanaged() == (
+        UnmanagedStackView("shop", "managers", 2, "managers/shop", "skep stack deploy -c FILE shop --adopt"),
+    )
     assert (await p.deploy(adopt=True)).totals == StackTotalsView(adopted=2)
-    assert await p.core.stacks.unmanaged() == ()
+    assert await p.core.status.unmanaged() == ()
 
 
 @simulated

@@ -93,7 +93,7 @@ def _routers(
     yield "/v1/workloads", exec_router(plane.exec)
     yield "/v1/stacks", deploy_router(commands, dry_runs, parser.turn)
     yield "/v1/stacks", services_router(plane.stacks, status, plane.logs)
-    yield "/v1/unmanaged-stacks", unmanaged_router(plane.stacks)
+    yield "/v1/unmanaged-stacks", unmanaged_router(status)
     yield "/v1/clusters", clusters_router(plane.clusters, status)
     yield "/v1/nodes", nodes_router(plane.nodes)
     yield "/v1/volumes", volumes_router(plane.volumes)

@@ -165,21 +165,25 @@ def services(found: Sequence[View]) -> Table:
             ",".join(
                 sorted({address.rpartition(":")[2] for address in one["endpoints"]}, key=lambda port: (len(port), port))
             ),
+            tables.builds(one),
             localised(one["detail"]),
         )
         for one in found
     )
-    return Table(("NAME", "IMAGE", "READY", "STATE", "PORTS", "DETAIL"), rows)
+    return Table(("NAME", "IMAGE", "READY", "STATE", "PORTS", "BUILD", "DETAIL"), rows)
 
 
 def replicas(found: Sequence[View], no_trunc: bool) -> Table:
-    """A line for each replica, as in `workload describe`, with its image."""
+    """A line for each replica, as in `workload describe`, with its image and build."""
     table = tables.replicas(
         {"kind": "workload", "conditions": (), "members": [{**one, "machine": ""} for one in found]}
     )
-    images = (one["image"] if no_trunc else _short_image(one["image"]) for one in found)
-    rows = tuple((*row[:2], image, *row[2:]) for row, image in zip(table.rows, images, strict=True))
-    return Table((*table.columns[:2], "IMAGE", *table.columns[2:]), rows)
+    added = [(one["image"] if no_trunc else _short_image(one["image"]), tables.builds(one)) for one in found]
+    columns, *rows = (
+        (*row[:2], image, *row[2:-2], build, *row[-2:])
+        for row, (image, build) in zip((table.columns, *table.rows), (("IMAGE", "BUILD"), *added), strict=True)
+    )
+    return Table(columns, tuple(rows))
 
 
 def _short_image(image: str) -> str:

@@ -144,10 +144,17 @@ def _replicas(stack: View) -> str:
     return f"{known(running, stack)}/{wanted}"
 
 
+def builds(view: View) -> str:
+    """The builds that a workload's replicas run. An older server reports none."""
+    previous = view.get("previousBuild")
+    return ", ".join(filter(None, (view.get("build"), previous and f"{previous} (old)")))
+
+
 NAME: Column = ("NAME", lambda view: view["name"])
 KIND: Column = ("KIND", lambda view: view["kind"])
 ROLE: Column = ("ROLE", lambda view: view["role"])
 IMAGE: Column = ("IMAGE", lambda view: view["image"])
+BUILD: Column = ("BUILD", builds)
 CLUSTER: Column = ("CLUSTER", lambda view: view["cluster"])
 READY: Column = ("READY", lambda view: f"{known(view['ready'], view)}/{view['desired']}")
 REPLICAS: Column = ("REPLICAS", _replicas)
@@ -158,8 +165,8 @@ DETAIL: Column = ("DETAIL", lambda view: _with_age(view, _detail(view)))
 
 STATUS = (NAME, KIND, CLUSTER, READY, STATE, DETAIL)
 GROUPS = (NAME, ROLE, CLUSTER, READY, OUTDATED, STATE, DETAIL)
-WORKLOADS = (NAME, IMAGE, CLUSTER, READY, OUTDATED, STATE, DETAIL)
-WIDE = (NAME, KIND, ROLE, IMAGE, CLUSTER, READY, OUTDATED, GENERATION, STATE, DETAIL)
+WORKLOADS = (NAME, IMAGE, CLUSTER, READY, OUTDATED, STATE, BUILD, DETAIL)
+WIDE = (NAME, KIND, ROLE, IMAGE, CLUSTER, READY, OUTDATED, GENERATION, STATE, BUILD, DETAIL)
 STACKS = (NAME, CLUSTER, ("SERVICES", READY[1]), REPLICAS, STATE, DETAIL)
 BY_KIND = {"group": GROUPS, "workload": WORKLOADS, "stack": STACKS}
 
@@ -342,6 +349,7 @@ def facts(view: View, advice: str) -> list[str]:
         ("Kind", view["kind"] + (f" ({view['role']})" if view["role"] else "")),
         ("Cluster", view["cluster"]),
         ("Image", view["image"]),
+        ("Build", builds(view)),
         ("Stack", view.get("stack", "")),
         ("Ready", f"{known(view['ready'], view)} of {view['desired']}{unit} ({view['outdated']} outdated)"),
         ("Generation", _generation(view)),

@@ -29,6 +29,11 @@ def is_id(image: str) -> bool:
     return bool(_ID.fullmatch(image))
 
 
+def build_of(image: str) -> str:
+    """The first 12 digits of a reference's digest or ID, as Docker shows them. Empty for a bare tag."""
+    return image.rpartition(":")[2][:12] if "@" in image or image.startswith("sha256:") or is_id(image) else ""
+
+
 def same_image(one: str, other: str) -> bool:
     """Whether two references differ at most in their spelling."""
     return one == other or normal(one) == normal(other)

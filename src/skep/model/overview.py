@@ -7,6 +7,8 @@ OpenAPI descriptions, so they use the JSON field names.
 from dataclasses import dataclass
 from enum import StrEnum
 
+from skep.model.views import UnmanagedStackView
+
 
 class Attention(StrEnum):
     """Who acts next on a problem, most urgent first."""
@@ -139,7 +141,7 @@ class ServiceSummary:
     """A workload. `id` is its name. `mode` is replicated, global or job.
 
     `previousImage` is set while replicas of an earlier release with another image are running.
-    `stack` names the stack that it belongs to, if any.
+    `stack` names the stack that it belongs to, if any. `build` and `previousBuild` are as in KeyView.
     """
 
     id: str
@@ -151,6 +153,8 @@ class ServiceSummary:
     generation: int
     previous_image: str = ""
     stack: str = ""
+    build: str = ""
+    previous_build: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +178,10 @@ class ReplicaSummary:
 
 @dataclass(frozen=True, slots=True)
 class Overview:
-    """The state of everything at the server's time `atSeconds`. A stream can resume from `version`."""
+    """The state of everything at the server's time `atSeconds`. A stream can resume from `version`.
+
+    `unmanaged` lists the stacks that run without skep.
+    """
 
     version: str
     at_s: float
@@ -184,6 +191,7 @@ class Overview:
     nodes: tuple[NodeSummary, ...] = ()
     services: tuple[ServiceSummary, ...] = ()
     replicas: tuple[ReplicaSummary, ...] = ()
+    unmanaged: tuple[UnmanagedStackView, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,6 +204,7 @@ class RemovedItems:
     nodes: tuple[str, ...] = ()
     services: tuple[str, ...] = ()
     replicas: tuple[str, ...] = ()
+    unmanaged: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

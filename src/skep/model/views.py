@@ -21,7 +21,7 @@ class MemberView:
 
     `node`, `nodeId`, `nodeAddress` and `availability` (active, paused, draining or drained) describe the Swarm node
     of a machine or replica. `machine` is the ID of the machine that a replica runs on, if a group manages it.
-    `image` is the image that a replica was created from.
+    `image` is the image that a replica was created from, and `build` the start of its digest or ID, if known.
 
     The members of a stack are its services. `id` is the full name, and `slot` the name in the stack file. `life` is
     waiting, deploying, ready, completed, degraded, failed, taken-over (by another tool), removing, orphaned (no longer
@@ -50,6 +50,7 @@ class MemberView:
     availability: str = ""
     machine: str = ""
     image: str = ""
+    build: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +65,8 @@ class KeyView:
     `completed` counts a job's successful containers. They count as ready even after they are removed.
     `observedAgeSeconds` is the age of the last observation; negative before the first one.
     `stack` names the stack that a workload belongs to, if any.
+    `build` is the start of the digest or ID of the `image` that runs. `previousBuild` is that of an earlier release
+    that still runs. Both are empty if no such replica runs, or if its build is unknown.
     """
 
     key: str
@@ -91,6 +94,8 @@ class KeyView:
     unproven_s: float = 0.0
     given_up: bool = False
     stack: str = ""
+    build: str = ""
+    previous_build: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -235,11 +240,16 @@ class StackPlanView:
 
 @dataclass(frozen=True, slots=True)
 class UnmanagedStackView:
-    """A stack that runs on a Swarm and that skep does not manage. `services` counts its services."""
+    """A stack that runs on a Swarm and that skep does not manage. `services` counts its services.
+
+    `command` adopts it, with the path of its stack file in place of FILE.
+    """
 
     name: str
     cluster: str
     services: int
+    id: str = ""
+    command: str = ""
 
 
 @dataclass(frozen=True, slots=True)

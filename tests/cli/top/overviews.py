@@ -18,6 +18,7 @@ from skep.model.overview import (
     ServiceSummary,
 )
 from skep.model.state import Event
+from skep.model.views import UnmanagedStackView
 
 NOW_S = 1_795_329_000.0
 GIB = 1 << 30
@@ -72,6 +73,12 @@ PROBLEMS = (
         since_s=NOW_S - 4440,
         command="skep activate wkr-3",
         nodes=("wkr-3",),
+    ),
+)
+UNMANAGED = (
+    UnmanagedStackView("blog", "prod", 1, "prod/blog", "skep stack deploy -c FILE blog --adopt"),
+    UnmanagedStackView(
+        "<b>old shop", "prod", 14, "prod/<b>old shop", "skep stack deploy -c FILE '<b>old shop' --adopt"
     ),
 )
 
@@ -142,7 +149,8 @@ def troubled(workers: int = 5, more_services: int = 0, replicas_each: int = 25) 
         "workers": {"ready": workers - 1},
         "wkr-3": {"availability": "drain", "cpus_reserved": 0, "memory_reserved": 0, "cpus_used": 0, "memory_used": 0},
         "wkr-5": {"state": NodeState.LOST, "cpus": 0, "memory": 0, "cpus_used": None, "memory_used": None},
-        "api": {"ready": 5},
+        "api": {"ready": 5, "build": "5d41402abc4b"},
+        "web": {"build": "7d793037a076", "previous_build": "b9719d911017"},
         "api.4": {"state": ReplicaState.STARTING},
         "files": {"ready": 1},
         "files.2": {"state": ReplicaState.WAITING, "node": "", "error": "no suitable node"},

@@ -14,7 +14,18 @@ from skep.cli.top.symbols import GLYPHS, glyphs
 from skep.cli.top.text import SELECTED, countdown, text_of, to_ascii
 from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, Overview, RemovedItems, ReplicaState
 from tests.cli.shell import check_golden
-from tests.cli.top.overviews import EMPTY, EVENTS, NOW_S, PROBLEMS, as_json, change, healthy, service, troubled
+from tests.cli.top.overviews import (
+    EMPTY,
+    EVENTS,
+    NOW_S,
+    PROBLEMS,
+    UNMANAGED,
+    as_json,
+    change,
+    healthy,
+    service,
+    troubled,
+)
 
 TWO_CLUSTERS = replace(
     healthy(workers=0),
@@ -27,6 +38,7 @@ WIDE_TEXT = replace(
     troubled(),
     problems=(replace(PROBLEMS[0], name="決済", cause="画像がありません" * 20, error="e\u0301\x1b[2J\x9b\n\u202e"),),
     nodes=tuple(replace(one, name=f"東{one.name}\x07") for one in troubled().nodes),
+    unmanaged=(*UNMANAGED, replace(UNMANAGED[0], id="x", name="決済\x1b[2J", command="'決済\x1b[2J'")),
 )
 
 
@@ -58,6 +70,7 @@ class User:
     [
         ("healthy", healthy(), (80, 24), ""),
         ("empty", EMPTY, (80, 10), ""),
+        ("unmanaged", replace(healthy(workers=0), services=(), replicas=(), unmanaged=UNMANAGED), (80, 20), ""),
         ("troubled", troubled(), (80, 24), ""),
         ("wide", troubled(), (200, 30), ""),
         ("tiny", troubled(), (36, 10), ""),
@@ -130,6 +143,14 @@ def test_every_service_and_node_can_be_selected(size: tuple[int, int]) -> None:
         user.press(key)
         seen.add(user.selection)
     assert {one.id for one in (*FLEET.services, *FLEET.nodes)} - seen == set()
+
+
+def test_unmanaged_stacks_can_be_reached_and_found_on_a_full_screen() -> None:
+    user = User(replace(FLEET, unmanaged=UNMANAGED))
+    user.press("s-tab", "j", "enter")
+    assert (user.selection, UNMANAGED[1].command in user.text) == ("blog", True)
+    user.press(*"/blog")
+    assert (UNMANAGED[0].command in user.text, "old shop" in user.text) == (True, False)
 
 
 def test_a_long_error_can_be_read_to_its_end() -> None:

@@ -14,6 +14,7 @@ from skep.controller.workloads.swarm.status import STOPPED
 from skep.controller.workloads.swarm.workload import Workload
 from skep.model.engine import Task
 from skep.model.spec import HealthCheck, Restart, WorkloadSpec
+from skep.model.state import Record
 from skep.model.views import MemberView
 from skep.planner.explain.forecast import NOT_REPLACED
 from skep.store.memory import MemoryStore
@@ -44,7 +45,7 @@ def rows(*tasks: Task, spec: WorkloadSpec = WEB, removed: bool = False) -> list[
         workload = Workload(spec, "lab", Owner("skep", "u1"), None, {}, adopt=False, gone=False, formed=True)
         actuator = ServiceActuator(workload, book, lab.clock, Random(1))
         actuator.tasks = tasks
-        view = await with_tasks(replace(WORKLOAD, removed=removed), actuator, Now(5.0, NOW_S))
+        view = await with_tasks(replace(WORKLOAD, removed=removed), actuator, Record(WEB.key), Now(5.0, NOW_S))
         found.extend(view.members)
 
     run(main)

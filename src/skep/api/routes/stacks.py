@@ -106,7 +106,8 @@ class StackPlanResult:
 @dataclass(frozen=True, slots=True)
 class StackServiceView:
     """A service of a stack. `name` is also the name of its workload, and `state` is its `life` as a member of the
-    stack. `image`, `endpoints` and `replicas` are empty until skep has deployed the service."""
+    stack. `image`, `endpoints` and `replicas` are empty until skep has deployed the service. `build` and
+    `previousBuild` are as in KeyView."""
 
     name: str
     state: str
@@ -116,6 +117,8 @@ class StackServiceView:
     image: str = ""
     endpoints: tuple[str, ...] = ()
     replicas: tuple[MemberView, ...] = ()
+    build: str = ""
+    previous_build: str = ""
 
 
 def deploy_router(commands: Commands, dry_runs: DryRuns, parses: asyncio.Semaphore) -> APIRouter:
@@ -150,14 +153,14 @@ def deploy_router(commands: Commands, dry_runs: DryRuns, parses: asyncio.Semapho
     return router
 
 
-def unmanaged_router(stacks: StackRequests) -> APIRouter:
+def unmanaged_router(status: Status) -> APIRouter:
     """GET /v1/unmanaged-stacks."""
     router = APIRouter(tags=["stacks"], responses=COMMON_ERRORS)
 
     @router.get("", response_model=answers(UnmanagedStackView), operation_id="list_unmanaged_stacks")
     async def unmanaged_stacks() -> tuple[UnmanagedStackView, ...]:
         """List the stacks that run on a Swarm and that skep does not manage. Unreachable Swarms are skipped."""
-        return await stacks.unmanaged()
+        return await status.unmanaged()
 
     return router
 
@@ -218,7 +221,9 @@ async def _service_view(status: Status, member: MemberView) -> StackServiceView:
         workload = await status.view(Key(Kind.WORKLOAD, member.id))
     except NotFoundError:
         return StackServiceView(*summary)
-    return StackServiceView(*summary, workload.image, workload.endpoints, workload.members)
+    return StackServiceView(
+        *summary, workload.image, workload.endpoints, workload.members, workload.build, workload.previous_build
+    )
 
 
 # --- Reading the files of a request

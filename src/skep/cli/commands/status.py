@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import skep
 from skep.cli import tables
 from skep.cli.client import Client
-from skep.cli.errors import NoAccess, NoServer
+from skep.cli.errors import Failure, NoAccess, NoServer, Refusal
 from skep.cli.output import Table, age, emit, plain, show, soon
 from skep.cli.tables import View
 
@@ -14,7 +14,8 @@ from skep.cli.tables import View
 def status(client: Client, form: str) -> None:
     """Show the status of all groups, stacks and workloads.
 
-    Problems follow the table, sorted by who acts next, each with its cause and its next step.
+    Problems follow the table, sorted by who acts next, each with its cause and its next step. Stacks that run
+    without skep come last, each with the command that adopts it.
 
     With -o wide, also lists all machines. To list the containers of a workload, use `skep workload describe`.
 
@@ -25,10 +26,21 @@ def status(client: Client, form: str) -> None:
       skep status -o json
     """
     found = client.get("/v1/status?fresh=true")
-    emit(found, form, lambda: _status_lines(found, wide=form == "wide"))
+    emit(found, form, lambda: _status_lines(found, _unmanaged(client), wide=form == "wide"))
 
 
-def _status_lines(found: View, wide: bool) -> list[str]:
+def _unmanaged(client: Client) -> list[str]:
+    try:
+        stacks = client.get("/v1/unmanaged-stacks")
+    except Failure as error:  # the status is worth printing without them
+        is_older_server = isinstance(error, Refusal) and error.status == 404
+        return [] if is_older_server else ["", f"Cannot list the stacks that run without skep: {plain(str(error))}"]
+    rows = tuple((one["name"], one["cluster"], str(one["services"]), one["command"]) for one in stacks)
+    lines = Table(("STACK", "CLUSTER", "SERVICES", "COMMAND"), rows).lines()
+    return ["", "Not managed by skep. To adopt a stack, run its command with its file:", *lines] if rows else []
+
+
+def _status_lines(found: View, unmanaged: list[str], wide: bool) -> list[str]:
     server = found["server"]
     views = tables.objects(found)
     engine = server["engine"] or "none on this host"
@@ -36,10 +48,10 @@ def _status_lines(found: View, wide: bool) -> list[str]:
     ready = {view["name"] for view in found["workloads"] if view["converged"]}
     problems = _problem_lines(found.get("problems", ()), ready, wide)  # an older server reports none
     if not views:
-        return [*head, "No groups or workloads yet. Create some with `skep apply -f FILE`.", *problems]
+        return [*head, "No groups or workloads yet. Create some with `skep apply -f FILE`.", *problems, *unmanaged]
     lines = [*head, *show(tables.keys(views, tables.WIDE if wide else tables.STATUS))]
     members = tables.members(found["groups"])
-    return [*lines, "", *show(members), *problems] if wide and members.rows else lines + problems
+    return [*lines, *(["", *show(members)] if wide and members.rows else []), *problems, *unmanaged]
 
 
 HEADINGS = {"needs-you": "Needs you", "under-way": "Under way", "on-purpose": "On purpose"}

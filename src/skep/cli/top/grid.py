@@ -73,7 +73,7 @@ class Matrix(Grid):
         longest = max(map(self._overview.name_widths.__getitem__, search.nodes), default=0)
         spare = width - self.label_width - 1 - count * (max(longest, FIGURES_WIDTH) + 2)
         if spare >= 12:
-            self._image_width = min(spare, 32, 3 + max((len(_image(one)) for one in self._services), default=0))
+            self._image_width = min(spare, 48, 3 + max((len(_image(one)) for one in self._services), default=0))
         self._column = min(max(COLUMN_MAX, longest), (width - self.label_width - 1) // count - 1)
         # In narrow columns, the group's name appears only in the line above.
         self._names = [
@@ -195,6 +195,9 @@ def _figures(resource: Resource, node: Item, width: int) -> Line:
 
 
 def _image(service: Item) -> str:
-    """The image without registry and digest. A rollout shows as `web:1 → 2`."""
+    """The image without its registry, and its build. A rollout shows as `web:1 → 2`, or `web:1 5d41402 → 7d79303`."""
     old, new = (service[field].partition("@")[0].rpartition("/")[2] for field in ("previousImage", "image"))
-    return f"{old} → {new.removeprefix(old.partition(':')[0] + ':')}" if old else new
+    builds = [service.get(field, "")[:7] for field in ("previousBuild", "build")]  # an older server reports none
+    if old:
+        return f"{old} → {new.removeprefix(old.partition(':')[0] + ':')} {builds[1]}".rstrip()
+    return f"{new} {' → '.join(filter(None, builds))}".rstrip()

@@ -9,7 +9,7 @@ from skep.cli.output import cells
 from skep.cli.top.grid import Fleet, Matrix, choose_grid
 from skep.cli.top.pane import Pane
 from skep.cli.top.state import HEALTHY, Item, Overview, Search, State, Subject, is_shown
-from skep.cli.top.summary import ProblemList, event_parts, totals, verdict
+from skep.cli.top.summary import ProblemList, event_parts, totals, unmanaged_lines, verdict
 from skep.cli.top.symbols import GLYPHS, HEADINGS, RESOURCES, SIGNS, glyph, ready_count
 from skep.cli.top.text import BOLD, GREY, SELECTED, Line, beside, elapsed, fit, flow, hang, wrap
 
@@ -83,7 +83,8 @@ class OverviewPage(Page):
 
     def __init__(self, complete: bool = False) -> None:
         self._problems, self._services, self._nodes = Pane("problem"), Pane("workload"), Pane("node")
-        super().__init__(self._problems, self._services, self._nodes)
+        self._unmanaged = Pane("text")
+        super().__init__(self._problems, self._services, self._nodes, self._unmanaged)
         self._complete = complete
         self._grid = choose_grid(Search(Overview(), ""), 0)
 
@@ -112,14 +113,23 @@ class OverviewPage(Page):
         heights = self._services.height(room), self._nodes.height(room)
         needed = sum(heights) if isinstance(self._grid, Matrix) else max(heights)
         lines += self._framed(self._problems, width, self._upper_height(room, needed + 1))
-        lines += self._grid_lines(width, height - len(lines))
-        if not (any(pane.rows for pane in self.panes) if self.query else state.overview.services):
+        room = height - len(lines)
+        shown = self._framed(self._unmanaged, width, self._unmanaged_height(room, needed + 1))
+        lines += self._grid_lines(width, room - len(shown)) + shown
+        if not (
+            any(pane.rows for pane in self.panes) if self.query else state.overview.services or self._unmanaged.rows
+        ):
             lines += self._nothing("Create groups and workloads with `skep apply -f FILE`.", width)
         if (room := height - len(lines) - 2) >= 2 and (events := _events(state, self.query)[:room]):
             title = f"Recent events that match '{self.query}'" if self.query else "Recent events"
             lines.append([(BOLD, title), (GREY, time.strftime("  times in %Z"))])
             lines += [label + message for label, message in (event_parts(one, state.now_s) for one in events)]
         return lines
+
+    def _unmanaged_height(self, height: int, grid_needs: int) -> int:
+        """The stacks get the lines that the grid leaves. With the focus, or without services, they get half or more."""
+        is_wanted = self.focus is self._unmanaged or not self._services.rows
+        return max(height - grid_needs, (height + 1) // 2 if is_wanted else 0)
 
     def _fill(self, state: State, width: int, height: int) -> None:
         grid = self._grid
@@ -134,6 +144,9 @@ class OverviewPage(Page):
             self._nodes.fill(grid.node_rows, partial(grid.draw_nodes, highlight=self._highlight(state.overview)))
         else:
             self._nodes.fill(grid.node_rows, partial(grid.draw_nodes, brief=height < 10))
+        words = self.query.casefold().split()
+        stacks = [one for one in state.overview.unmanaged.values() if all(w in one["id"].casefold() for w in words)]
+        self._unmanaged.fill([(one["id"],) for one in stacks], partial(unmanaged_lines, stacks, width=width))
         self._keep_focus()
         if self.focus is not self._problems:
             self._problems.rewind()  # the first problems are the most urgent

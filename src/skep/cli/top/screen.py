@@ -130,7 +130,7 @@ class Screen:
         """The selected subject and its name."""
         page, overview = self.page, self._state.overview
         kind, id = page.focus.kind, page.focus.selected
-        if not id or kind == "event":
+        if not id or kind in {"event", "text"}:
             return (page.subject, page.name) if isinstance(page, DetailPage) else None
         if kind == "problem":
             problem = overview.problems[id]

@@ -55,6 +55,7 @@ class Overview:
         self.nodes: Items = {}
         self.services: Items = {}
         self.replicas: Items = {}
+        self.unmanaged: Items = {}
         self.by_service: dict[str, Items] = {}
         self.by_node: dict[str, Items] = {}
         self.nodes_of: dict[str, frozenset[str]] = {}
@@ -69,6 +70,7 @@ class Overview:
 
     def updated(self, message: Item, checkpoint: Checkpoint = lambda item: item) -> Overview:
         """The version after a snapshot or a change. Each item passes `checkpoint`, where a thread can pause."""
+        message = {"unmanaged": [], **message}  # an older server lists none
         for name in (*_ORDERS, "replicas", "problems"):
             for item in message[name]:
                 sanitize(checkpoint(item))
@@ -162,6 +164,7 @@ _ORDERS: dict[str, Callable[[Item], Any]] = {
         natural(one["name"]),
     ),
     "services": lambda one: (one["cluster"], natural(one["id"])),
+    "unmanaged": lambda one: (one["cluster"], natural(one["name"])),
 }
 
 

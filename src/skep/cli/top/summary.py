@@ -46,8 +46,10 @@ def verdict(overview: Overview) -> str:
         text += f", {unknown} unknown" if unknown else ""
     elif unknown:
         text = f"The state of {unknown} of {len(services)} services is unknown"
+    elif services:
+        text = f"All {len(services)} services are at their count"
     else:
-        text = f"All {len(services)} services are at their count" if services else "No services yet"
+        text = "skep manages no services yet" if overview.unmanaged else "No services yet"
     if not short and not unknown and (urgent := urgent_count(overview)):
         return f"{text}, but {counted(urgent, 'problem')} {'needs' if urgent == 1 else 'need'} you"
     return text
@@ -157,6 +159,15 @@ class ProblemList:
             ("run: ", BOLD, problem["command"]),
         ]
         return [line for label, style, text in notes if text for line in wrap([(GREY, label), (style, text)], width)]
+
+
+def unmanaged_lines(stacks: Sequence[Item], row: int, selected: str, width: int) -> list[Line]:
+    """A stack that runs without skep, with the command that adopts it. The first one has the heading."""
+    stack = stacks[row]
+    heading = [] if row else wrap([(BOLD, "Not managed by skep"), (GREY, "  adopt a stack with its file")], width)
+    name = [(SELECTED if selected else "", stack["name"]), (GREY, f" {counted(stack['services'], 'service')}")]
+    label_width = min(width // 2, 14 + max(cells(one["name"]) for one in stacks))
+    return heading + hang([("", "  "), *fit(name, label_width)], [("", stack["command"])], width)
 
 
 def event_parts(event: Item, now_s: float, selected: bool = False) -> tuple[Line, Line]:

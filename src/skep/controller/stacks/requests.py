@@ -31,7 +31,6 @@ from skep.model.views import (
     PlanView,
     ServicePlanView,
     StackPlanView,
-    UnmanagedStackView,
 )
 from skep.planner.explain.messages import explain_field
 from skep.planner.render.stack_service import origin_of
@@ -75,10 +74,6 @@ class StackRequests:
     services: ServicePreview
     volumes: VolumeChecks
     redeploy_reasons: Callable[[StackSpec], Awaitable[Sequence[str]]]
-
-    async def unmanaged(self) -> tuple[UnmanagedStackView, ...]:
-        """The stacks on all reachable Swarms that skep does not manage."""
-        return await self.surveyor.unmanaged_stacks()
 
     async def deployed(self, stack: str, only: Sequence[str] = ()) -> list[str]:
         """The names of the stack's workloads, or of those among `only`. Raises NotFoundError without the stack."""

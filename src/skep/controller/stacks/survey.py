@@ -1,7 +1,5 @@
 """Reads everything that admission and the plan need to know about a stack and its cluster. Changes nothing."""
 
-import asyncio
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
@@ -15,21 +13,16 @@ from skep.controller.repository.stack_workloads import is_kept, workloads_of
 from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
 from skep.controller.workloads.backend import CONTAINERS
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container, Service
-from skep.model.errors import NotReadyError, RefusedError, SkepError, UnavailableError
+from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.state import Deploy, ServiceImage
-from skep.model.views import UnmanagedStackView
 from skep.planner.render.docker_limits import endpoint_refusal
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.planner.stacks.objects import Inventory, references
 from skep.ports import Engine, ObjectDriver
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
-from skep.system.logs import log
-
-LIST_S = 2.0
-"""Time allowed for a Swarm to list its stacks. An unreachable one must not hold up `skep stack ls`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,22 +175,3 @@ class Surveyor:
         spec = await self.objects.with_versions(survey.spec, history, survey.driver, inventory)
         workloads = await aside([spec], lambda: workloads_of(spec, survey.cluster.name))
         return replace(survey, spec=spec, workloads=workloads)
-
-    async def unmanaged_stacks(self) -> tuple[UnmanagedStackView, ...]:
-        """The stacks on all reachable Swarms that this skep does not manage."""
-        places = self.topology.places(await self.catalog.list())
-        managed = {(place.key.name, place.cluster) for place in places if place.key.kind is Kind.STACK}
-        listed = await asyncio.gather(*map(self._stacks_on, await self.clusters.names()))
-        return tuple(one for stacks in listed for one in stacks if (one.name, one.cluster) not in managed)
-
-    async def _stacks_on(self, cluster: str) -> list[UnmanagedStackView]:
-        try:
-            async with asyncio.timeout(LIST_S):
-                services = await (await self.clusters.manager(cluster)).services({"label": [NAMESPACE_LABEL]})
-        except NotReadyError:
-            return []  # it is no Swarm, or status reports it as unreachable
-        except (SkepError, TimeoutError) as error:
-            log.warning("could not list the unmanaged stacks", cluster=cluster, error=str(error) or "no response")
-            return []
-        counts = Counter(service.labels[NAMESPACE_LABEL] for service in services)
-        return [UnmanagedStackView(name, cluster, count) for name, count in sorted(counts.items())]

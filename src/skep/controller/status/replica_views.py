@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from skep.controller.loop.reconciler import LastReconcile
+from skep.controller.status.builds import container_build, task_build
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.containers.inventory import Found
 from skep.controller.workloads.swarm.actuator import ServiceActuator
@@ -16,7 +17,7 @@ from skep.model.errors import SkepError
 from skep.model.images import unaliased
 from skep.model.nodes import address_of, availability_of
 from skep.model.spec import Kind
-from skep.model.state import Entry, Failure, Health, Ledger, Life, Member, Role
+from skep.model.state import Entry, Failure, Health, Ledger, Life, Member, Record, Role
 from skep.model.views import KeyView, MemberView
 from skep.planner.explain.forecast import NOT_REPLACED, Forecast, MissingMember, Next
 from skep.planner.explain.messages import explain_entry
@@ -134,6 +135,7 @@ class _ContainerRows:
             restarts=ended.count if ended else 0,
             last_error=self._error(member, ended),
             image=found.container.image,
+            build=container_build(found.container),
         )
         return with_next(view, self.look.of(member), self.now)
 
@@ -223,10 +225,10 @@ _NEXT_WITHOUT_CHECK = _NEXT | {"starting": "counts as available when the Swarm r
 """For a spec without a health check. Its image may still have one."""
 
 
-async def with_tasks(view: KeyView, actuator: ServiceActuator, now: Now) -> KeyView:
+async def with_tasks(view: KeyView, actuator: ServiceActuator, record: Record, now: Now) -> KeyView:
     """Add a row for each live task, and for each replica whose last task has no successor."""
     nodes = await _nodes(actuator.workload)
-    shown = _TaskRows(view, actuator.workload, nodes, now).rows(tasks_by_replica(actuator.tasks))
+    shown = _TaskRows(view, actuator.workload, record, nodes, now).rows(tasks_by_replica(actuator.tasks))
     running = [t for t in actuator.tasks if t.runs]
     return replace(view, members=tuple(shown), endpoints=_endpoints(actuator.workload, running, nodes))
 
@@ -252,6 +254,7 @@ def tasks_by_replica(tasks: Sequence[Task]) -> Mapping[tuple[int, str], Sequence
 class _TaskRows:
     view: KeyView
     workload: Workload
+    record: Record
     nodes: Mapping[str, Node]
     now: Now
 
@@ -307,6 +310,7 @@ class _TaskRows:
             next_in_s=max(0.0, at_s - self.now.wall_s) if at_s else -1.0,
             next_at_s=at_s,
             image=unaliased(task.image),
+            build=task_build(task, self.record),
         )
 
     def _next(self, task: Task, ended: Sequence[Task]) -> tuple[str, float]:

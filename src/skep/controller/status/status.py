@@ -15,12 +15,13 @@ from skep.controller.status.history_views import history_view
 from skep.controller.status.overview.monitor import Monitor
 from skep.controller.status.overview.readers import Sources
 from skep.controller.status.overview.replicas import ObjectState
+from skep.controller.status.overview.unmanaged import UnmanagedStacks
 from skep.controller.status.views import ViewCache, after_losses, formed_view, static_view
 from skep.model.errors import NotReadyError
 from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import ClusterState, Event
-from skep.model.views import ClusterView, KeyView, Listed, RevisionView
+from skep.model.views import ClusterView, KeyView, Listed, RevisionView, UnmanagedStackView
 from skep.ports import Engines, Secrets, Store
 from skep.store.documents import SpecDocument
 
@@ -52,8 +53,16 @@ class Status:
         self._clusters, self._static, self._clock = sources.clusters, sources.static, sources.clock
         self._known_versions: set[tuple[str, int]] = set()
         self.cache = ViewCache(lambda document: kinds[document.key.kind].summary(document), wakeups.wake)
+        self._unmanaged = UnmanagedStacks(catalog, observations, sources.clusters, sources.clock)
         self.monitor = Monitor(
-            sources, self.cache.changes, event_log, store, self._object_state, observations, wakeups.wake
+            sources,
+            self.cache.changes,
+            event_log,
+            store,
+            self._object_state,
+            observations,
+            wakeups.wake,
+            self._unmanaged,
         )
         wakeups.listeners.append(self.monitor.cluster_changed)
 
@@ -157,6 +166,11 @@ class Status:
         """The current problems, most urgent first."""
         await self._catch_up()
         return await self.monitor.problems()
+
+    async def unmanaged(self) -> tuple[UnmanagedStackView, ...]:
+        """The stacks on all reachable Swarms that skep does not manage."""
+        await self._catch_up()
+        return await self._unmanaged.current()
 
     async def _object_state(self, key: Key) -> ObjectState | None:
         document = await self._catalog.get(key)

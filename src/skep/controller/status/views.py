@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.revisions import paused_by
+from skep.controller.status.builds import running_builds
 from skep.controller.status.replica_views import Now, outlook_of, with_containers, with_next, with_tasks
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.actuator import ServiceActuator
@@ -103,7 +104,9 @@ def _with_observation(view: KeyView, document: SpecDocument, record: Record, see
     )
     if document.key.kind is not Kind.WORKLOAD:
         return view
-    return _counting_containers(view, seen) if desired.numbered else _counting_tasks(view, seen)
+    view = _counting_containers(view, seen) if desired.numbered else _counting_tasks(view, seen)
+    build, previous_build = running_builds(view, seen, record)
+    return replace(view, build=build, previous_build=previous_build)
 
 
 def _counting_containers(view: KeyView, seen: LastReconcile) -> KeyView:
@@ -163,7 +166,7 @@ async def described(view: KeyView, seen: LastReconcile | None, record: Record, n
     if isinstance(seen.actuator, ContainerActuator):
         return with_containers(view, seen, seen.actuator, record.ledger, now)
     if isinstance(seen.actuator, ServiceActuator):
-        return await with_tasks(view, seen.actuator, now)
+        return await with_tasks(view, seen.actuator, record, now)
     return _with_machines(view, seen, record, now)
 
 

@@ -113,6 +113,8 @@ export interface DescriptionView {
   unprovenSeconds: number;
   givenUp: boolean;
   stack: string;
+  build: string;
+  previousBuild: string;
   volumes: Array<VolumeView>;
 }
 
@@ -238,6 +240,8 @@ export interface KeyView {
   unprovenSeconds: number;
   givenUp: boolean;
   stack: string;
+  build: string;
+  previousBuild: string;
 }
 
 export interface LeaderView {
@@ -286,6 +290,7 @@ export interface MemberView {
   availability: string;
   machine: string;
   image: string;
+  build: string;
 }
 
 export interface NodeChangeView {
@@ -357,6 +362,7 @@ export interface Overview {
   nodes: Array<NodeSummary>;
   services: Array<ServiceSummary>;
   replicas: Array<ReplicaSummary>;
+  unmanaged: Array<UnmanagedStackView>;
 }
 
 export interface PinBody {
@@ -506,6 +512,8 @@ export interface ServiceSummary {
   generation: number;
   previousImage: string;
   stack: string;
+  build: string;
+  previousBuild: string;
 }
 
 export interface Session {
@@ -588,6 +596,8 @@ export interface StackServiceView {
   image: string;
   endpoints: Array<string>;
   replicas: Array<MemberView>;
+  build: string;
+  previousBuild: string;
 }
 
 export interface StackTotalsView {
@@ -620,6 +630,8 @@ export interface UnmanagedStackView {
   name: string;
   cluster: string;
   services: number;
+  id: string;
+  command: string;
 }
 
 export interface VolumeBody {

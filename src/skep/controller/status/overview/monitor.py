@@ -18,12 +18,14 @@ from skep.controller.status.overview.objects import ObjectSummary, summarise, ta
 from skep.controller.status.overview.problem_events import ProblemEvents
 from skep.controller.status.overview.readers import ClusterReader, RunningTasks, Sources
 from skep.controller.status.overview.replicas import DOWN, ObjectState, replicas_of
+from skep.controller.status.overview.unmanaged import UnmanagedStacks
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import Changes
 from skep.model.errors import SkepError
 from skep.model.overview import Attention, ClusterSummary, NodeSummary, Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import Role
+from skep.model.views import UnmanagedStackView
 from skep.planner.explain.problems import (
     Causes,
     Incident,
@@ -71,6 +73,7 @@ class Monitor:
         state_of: Callable[[Key], Awaitable[ObjectState | None]],
         observations: Observations,
         wake: Callable[[Key], None],
+        unmanaged: UnmanagedStacks,
     ) -> None:
         self._sources, self._changes, self._event_log, self._clock = sources, changes, event_log, sources.clock
         self._store, self._state_of, self._observations, self._wake = store, state_of, observations, wake
@@ -89,6 +92,8 @@ class Monitor:
         self._node_problems: list[Incident] = []
         self._incidents: list[Incident] = []
         self._problems: dict[str, ProblemView] = {}
+        self._unmanaged = unmanaged
+        self._unmanaged_stacks: tuple[UnmanagedStackView, ...] = ()
         self._failing: set[Key | str] = set()
 
     # --- Requests
@@ -198,7 +203,9 @@ class Monitor:
             del self._readers[name]
         for name in names:
             if name not in tasks:
-                self._readers[name] = ClusterReader(name, self._sources, self._changes.schedule, self._wake_outdated)
+                self._readers[name] = ClusterReader(
+                    name, self._sources, self._unmanaged, self._changes.schedule, self._wake_outdated
+                )
                 tasks[name] = group.create_task(self._readers[name].run(), name=f"read {name}")
         self._apply_watch()
 
@@ -260,6 +267,10 @@ class Monitor:
                 await self._update_objects(Kind.WORKLOAD)
                 await self._update_objects(Kind.STACK)
                 await self._update_problems()
+            with self._isolated("unmanaged stacks"):
+                stacks = await self._unmanaged.known()
+                self._feed.stage("unmanaged", self._unmanaged_stacks, stacks)
+                self._unmanaged_stacks = stacks
             self._feed.publish()
 
     def _now(self) -> Now:

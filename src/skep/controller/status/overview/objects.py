@@ -100,6 +100,8 @@ def _service(state: ObjectState, spec: WorkloadSpec, replicas: Sequence[ReplicaS
         generation=view.generation,
         previous_image=previous if has_old else "",
         stack=view.stack,
+        build=view.build,
+        previous_build=view.previous_build,
     )
 
 

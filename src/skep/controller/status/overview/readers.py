@@ -11,6 +11,7 @@ from functools import partial
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import SILENT_MAX_PERCENT, StaticClusters
+from skep.controller.status.overview.unmanaged import UnmanagedStacks
 from skep.controller.workloads.backend import CONTAINERS
 from skep.controller.workloads.swarm.status import ENDED
 from skep.model.engine import LIVE, NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Container, Node
@@ -24,7 +25,7 @@ POLL_S = 1.0
 """Shortest pause between readings for watchers. A Swarm has no events for its tasks."""
 
 SLOW_POLL_S = 5.0
-"""Shortest pause between measurements of use, listings of plain Engines, and retries without watchers."""
+"""Shortest pause between measurements of use, listings of plain Engines or stacks, and retries without watchers."""
 
 REST_FACTOR = 4
 """A pause is at least this many times as long as the reading before it, so large clusters are read less often."""
@@ -66,11 +67,12 @@ class ClusterReader:
         self,
         name: str,
         sources: Sources,
+        unmanaged: UnmanagedStacks,
         changed: Callable[[], None],
         listed: Callable[[str, RunningTasks], Awaitable[None]],
     ) -> None:
         self.name, self._sources, self._changed, self._listed = name, sources, changed, listed
-        self._clock = sources.clock
+        self._clock, self._unmanaged = sources.clock, unmanaged
         self.kind = ClusterKind.UNKNOWN
         self.sight: ClusterSnapshot | None = None
         self.nodes: Sequence[Node] = ()
@@ -179,6 +181,7 @@ class ClusterReader:
     async def _read_reservations(self) -> None:
         if self.kind is ClusterKind.SWARM and self.nodes and not self.error:
             await self._read_tasks()
+            await self._unmanaged.refresh(self.name, SLOW_POLL_S)
         await asyncio.gather(*map(self._read_containers, self._engine_sources()))
 
     def _engine_sources(self) -> list[str]:

@@ -1,0 +1,100 @@
+"""Lists the stacks that run on a Swarm without skep. All requests and watchers share one listing of each Swarm."""
+
+import asyncio
+import math
+import shlex
+from collections import Counter, defaultdict
+from dataclasses import dataclass, field
+
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.loop.observations import Observations
+from skep.controller.repository.specs import SpecCatalog
+from skep.model.errors import NotReadyError, SkepError
+from skep.model.spec import Key, Kind
+from skep.model.stack import NAMESPACE_LABEL
+from skep.model.views import UnmanagedStackView
+from skep.ports import Clock
+from skep.system.logs import log
+
+LIST_S = 2.0
+"""Time allowed for a Swarm to list its stacks. An unreachable one must not hold up `skep status`."""
+
+FRESH_S = 1.0
+"""A request uses a listing of up to this age."""
+
+
+@dataclass(slots=True)
+class _Listing:
+    """`services` counts the services of each unmanaged stack. `at_s` is the monotonic time of the last attempt."""
+
+    services: dict[str, int] = field(default_factory=dict)
+    at_s: float = -math.inf
+    turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+
+class UnmanagedStacks:
+    """Calls a Swarm only in `refresh` and `current`. An unreachable Swarm has no stacks here."""
+
+    def __init__(
+        self, catalog: SpecCatalog, observations: Observations, clusters: ClusterRegistry, clock: Clock
+    ) -> None:
+        self._catalog, self._observations, self._clusters, self._clock = catalog, observations, clusters, clock
+        self._listings: defaultdict[str, _Listing] = defaultdict(_Listing)
+
+    async def current(self) -> tuple[UnmanagedStackView, ...]:
+        """The stacks on all Swarms that respond in time."""
+        await asyncio.gather(*map(self._refresh_in_time, await self._clusters.names()))
+        return await self.known()
+
+    async def known(self) -> tuple[UnmanagedStackView, ...]:
+        """The stacks of the last listings, without those that were adopted since."""
+        clusters = await self._clusters.names()
+        found = [(cluster, *one) for cluster in clusters for one in self._listings[cluster].services.items()]
+        return tuple(
+            [
+                UnmanagedStackView(name, cluster, count, f"{cluster}/{name}", adopt_command(name, cluster, clusters))
+                for cluster, name, count in found
+                if not await self._is_managed(name, cluster)
+            ]
+        )
+
+    async def refresh(self, cluster: str, age_max_s: float) -> None:
+        """List a cluster's stacks, unless that was tried within `age_max_s`."""
+        listing = self._listings[cluster]
+        async with listing.turn:
+            if self._clock.monotonic_s() - listing.at_s >= age_max_s:
+                try:
+                    listing.services = await self._list(cluster)
+                finally:
+                    listing.at_s = self._clock.monotonic_s()
+
+    async def _refresh_in_time(self, cluster: str) -> None:
+        try:
+            async with asyncio.timeout(LIST_S):
+                await self.refresh(cluster, FRESH_S)
+        except TimeoutError:
+            log.warning("could not list the unmanaged stacks", cluster=cluster, error="no response")
+            self._listings[cluster].services = {}
+
+    async def _list(self, cluster: str) -> dict[str, int]:
+        """Managed stacks are left out at once, or a deleted one would pass for unmanaged until the next listing."""
+        try:
+            services = await (await self._clusters.manager(cluster)).services({"label": [NAMESPACE_LABEL]})
+        except NotReadyError:
+            return {}  # it is no Swarm, or status reports it as unreachable
+        except SkepError as error:
+            log.warning("could not list the unmanaged stacks", cluster=cluster, error=str(error))
+            return {}
+        counts = Counter(service.labels[NAMESPACE_LABEL] for service in services)
+        return {name: count for name, count in sorted(counts.items()) if not await self._is_managed(name, cluster)}
+
+    async def _is_managed(self, name: str, cluster: str) -> bool:
+        key = Key(Kind.STACK, name)
+        return bool(await self._catalog.get(key)) and (await self._observations.record(key)).made_in in ("", cluster)
+
+
+def adopt_command(stack: str, cluster: str, clusters: tuple[str, ...]) -> str:
+    """The shell command that adopts a stack. Its name is a label, which can hold any text."""
+    options = ["--adopt", *(["--cluster", cluster] if len(clusters) > 1 else [])]
+    words = [*options, "--", stack] if stack.startswith("-") else [stack, *options]
+    return shlex.join(["skep", "stack", "deploy", "-c", "FILE", *words])
