@@ -62,9 +62,11 @@ def a_creation_falls_out_of_an_old_list_and_skep_is_killed(place: Place) -> None
         with phase("5.4: six on a classic Swarm manager, from apply to converged"):
             skep.apply(workload("old", "classic", 6))
         before = watch.running()
-        assert [len(watch.running(socket)) for socket in sockets] == [2, 2, 2]
+        assert len(before) == 6
         manager.overtaken = 1
-        docker(sockets[0], "kill", min(watch.running(sockets[0])))
+        # The manager's spread also counts the containers of the faults that are made beside this one.
+        fullest = max(sockets, key=lambda socket: len(watch.running(socket)))
+        docker(fullest, "kill", min(watch.running(fullest)))
         eventually(lambda: len(watch.ids), 7)
         skep.kill()
         docker(path, "create", "--name", "foreign", IMAGE)
