@@ -12,6 +12,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
 from skep.controller.loop.wakeups import Wakeups
+from skep.model.alerts import Receiver
 from skep.model.engine import StaticCluster
 from skep.model.errors import StaleTermError
 from skep.model.views import Caller, KeyView
@@ -23,6 +24,7 @@ from skep.ports import Engines, FlavorPlugin, InstancePlugin, MachineLogins
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore
 from tests.fakes.kernel import Faults
+from tests.fakes.senders import FakeSenders
 from tests.sim.faults import Gate, GatedClock, GatedEngines, GatedStore, gated_instances
 from tests.sim.loop import SimClock
 from tests.sim.world import World, keeps_quorum, one_init
@@ -88,6 +90,8 @@ class Simulation:
     logins: MachineLogins | None = None
     node_endpoints: dict[str, str] = field(default_factory=dict)
     shared_volumes: frozenset[str] = frozenset()
+    receivers: tuple[Receiver, ...] = ()
+    senders: FakeSenders = field(default_factory=FakeSenders)
 
     def begin(self, crash_at: int = 0) -> Life:
         """A new controller process; it takes over the term of any other one."""
@@ -117,12 +121,13 @@ class Simulation:
             static=static,
             clusters=clusters,
             wakeups=wakeups,
+            senders=self.senders,
             node_endpoints=self.node_endpoints,
             shared_volumes=self.shared_volumes,
             logins=self.logins,
             mark_of_login=self._mark_of_login,
         )
-        return ControlPlane(ports, Options(overview=self.overview))
+        return ControlPlane(ports, Options(overview=self.overview, receivers=self.receivers))
 
     async def _mark_of_login(self, image: str) -> str:
         return "".join(swarm.services.host_login for swarm in self.world.swarms())

@@ -16,6 +16,7 @@ from skep.controller.control_plane import ControlPlane, Dependencies, Options
 from skep.controller.leadership.election import Election
 from skep.controller.leadership.term import Term, TermStore
 from skep.controller.loop.wakeups import Wakeups
+from skep.model.alerts import Receiver
 from skep.model.engine import StaticCluster
 from skep.model.errors import ConflictError, StaleTermError, UnavailableError
 from skep.model.leadership import Candidate, Host
@@ -28,6 +29,7 @@ from skep.store.memory import Mirror
 from skep.store.replicated import Changes, Head, ReplicatedStore
 from tests.fakes.engine import FakeEngine
 from tests.fakes.instances import SimInstances
+from tests.fakes.senders import FakeSenders
 from tests.fakes.store_driver import FakeReplicas, FakeStoreDriver, Position
 from tests.sim.container_hosts import AloneEngine
 from tests.sim.controller import PlainSecrets
@@ -209,9 +211,11 @@ class Server:
             static=static,
             clusters=clusters,
             wakeups=wakeups,
+            senders=replace(fleet.senders, fence=lambda: fleet.fence(term)),
             fence=lambda: fleet.fence(term),
         )
-        return ControlPlane(world, Options(overview=fleet.overview, host=Host(f"id-{self.name}", self.name)))
+        host = Host(f"id-{self.name}", self.name)
+        return ControlPlane(world, Options(overview=fleet.overview, receivers=fleet.receivers, host=host))
 
 
 @dataclass
@@ -226,6 +230,8 @@ class Fleet:
     lease_s: float = 10.0
     static: tuple[StaticCluster, ...] = ()
     overview: bool = False
+    receivers: tuple[Receiver, ...] = ()
+    senders: FakeSenders = field(default_factory=FakeSenders)
     more_plugins: dict[str, dict[str, InstancePlugin]] = field(default_factory=dict)
     on_step: Callable[[Server, str], None] = lambda server, step: None
     replicas: FakeReplicas = field(default_factory=FakeReplicas)

@@ -20,6 +20,9 @@ from skep.controller.admission.preview import EffectPredictor, Preview
 from skep.controller.admission.swarm_safety import SafetyCheck
 from skep.controller.admission.validation import ClusterKinds, Validator
 from skep.controller.admission.volume_checks import VolumeChecks
+from skep.controller.alerts.alerts import Alerts
+from skep.controller.alerts.courier import CourierParts
+from skep.controller.alerts.results import Results
 from skep.controller.clusters.event_watch import EventWatch
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
@@ -74,6 +77,7 @@ from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.group_readiness import GroupReadiness
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
 from skep.controller.workloads.swarm.stack_services import ClientLogins, RecentImages, StackServices
+from skep.model.alerts import Message, Receiver, ReceiverAnswer
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.images import ImageName
 from skep.model.leadership import Host
@@ -83,7 +87,7 @@ from skep.model.views import (
     Info,
 )
 from skep.planner.draft import BURST_MAX
-from skep.ports import Clock, Engines, Fence, InstancePlugin, MachineLogins, Plugins, Secrets, Store, no_fence
+from skep.ports import Clock, Engines, Fence, InstancePlugin, MachineLogins, Plugins, Secrets, Senders, Store, no_fence
 from skep.store.documents import SpecDocument, spec_of
 
 
@@ -96,7 +100,7 @@ class Options:
     classic_age_s: maximum age of a classic Swarm manager's cache.
     own_machine: logical ID of the machine that skep runs on.
     host: this server, if it shares its store with others.
-    overview: keep the overview up to date, and record its problems as events.
+    overview: keep the overview up to date, and record its problems as events. Alerts need it.
     """
 
     controller: str = "skep"
@@ -111,6 +115,7 @@ class Options:
     own_machine: str = ""
     host: Host | None = None
     overview: bool = True
+    receivers: tuple[Receiver, ...] = ()
     limits: Limits = field(default_factory=Limits)
 
 
@@ -130,6 +135,16 @@ class Server:
     name: str = ""
     store: str = ""
     build_image: Callable[[ImageName], Awaitable[str]] = _no_engine
+
+
+class _NoSenders:
+    """For a control plane without receivers."""
+
+    async def send(self, receiver: Receiver, message: Message) -> ReceiverAnswer:
+        return await self.ping(receiver)
+
+    async def ping(self, receiver: Receiver) -> ReceiverAnswer:
+        return ReceiverAnswer(False, "this program sends no alerts")
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +177,7 @@ class Dependencies:
     logins: MachineLogins | None = None
     shared_volumes: frozenset[str] = frozenset()
     server: Server = field(default_factory=Server)
+    senders: Senders = field(default_factory=_NoSenders)
 
 
 class LeaderTask(Protocol):
@@ -179,11 +195,13 @@ class ControlPlane:
         self._build_state(world, options)
         self._build_operations(world, options)
         self._build_commands(world)
+        self.alerts = self._alerts(world, options)
         self._leader_tasks: dict[str, LeaderTask] = {
             **({"late calls": self._late_calls} if options.host else {}),
             **({"overview": self.status.monitor} if options.overview else {}),
             "hosts": self._hosts,
             "drains": self._drain_queue,
+            **({"alerts": self.alerts} if options.overview else {}),
         }
         """They start in this order, on which the seeds of the simulation depend."""
 
@@ -267,6 +285,11 @@ class ControlPlane:
             event_log,
             world.wakeups,
         )
+
+    def _alerts(self, world: Dependencies, options: Options) -> Alerts:
+        results, monitor, events = Results(self.catalog, self.observations), self.status.monitor, self.event_log
+        parts = CourierParts(world.store, world.clock, world.senders, monitor, events, results, options.controller)
+        return Alerts(options.receivers, parts)
 
     def _checks(self, world: Dependencies) -> Checks:
         catalog, topology, elsewhere = self.catalog, self._topology, self._homes.elsewhere
@@ -410,6 +433,7 @@ class ControlPlane:
         self._hosts.parts.roster.term = self.pins.term = term
         await self._homes.begin()
         await self.event_log.load()
+        self.alerts.begin()
         self.exec.end_interrupted()
         records = RecordRepository(self._world.store, self._world.clock, term, self.status.cache.changed)
         documents = await self.catalog.take_over()

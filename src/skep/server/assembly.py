@@ -23,6 +23,7 @@ from skep.model.images import ImageName
 from skep.model.leadership import Host
 from skep.model.state import Limits
 from skep.model.views import Info
+from skep.notify.senders import UrlSenders
 from skep.plugins import builtin
 from skep.plugins.docker.instances import DockerInstances
 from skep.plugins.flavors.combo import ComboFlavor
@@ -148,6 +149,7 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
         static=static,
         clusters=clusters,
         wakeups=wakeups,
+        senders=UrlSenders(clock, access.fence),
         mark_of_login=Logins(docker_folder(os.environ, home_or_root()), clock).mark,
         node_endpoints=_node_endpoints(settings),
         shared_volumes=frozenset(settings.shared_volumes),
@@ -199,5 +201,6 @@ def _options(settings: Settings, host: Host | None) -> Options:
         events_kept=settings.events_kept,
         call_limit=settings.call_limit,
         host=host,
+        receivers=settings.notify,
         limits=replace(Limits(), parallel=settings.parallel),
     )

@@ -38,6 +38,7 @@ from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.hosts import HostRecord
 from skep.model.leadership import Home, Host
 from skep.model.stack import NAMESPACE_LABEL
+from skep.notify import apprise_process
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.plugins.file import FileInstances
 from skep.ports import Engine, Engines, Store, no_fence
@@ -71,6 +72,7 @@ def serve(settings: Settings, reword: Callable[[Line], Line] = dict, state_dir_w
     `reword` rewrites log lines. `state_dir_with` names the flag or variable for the state directory in errors.
     """
     configure(settings.log_level, settings.log_format, reword)
+    apprise_process.check(settings.notify, str(settings.config))
     keep_pauses_short()
     _raise_open_files_limit()
     while asyncio.run(_serve(settings, state_dir_with)):

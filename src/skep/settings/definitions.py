@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from skep.model.alerts import Receiver
 from skep.model.engine import StaticCluster, TlsFiles
 from skep.settings.store import StoreLocation
 
@@ -375,6 +376,7 @@ class Settings:
     log_format: str
     history: int
     events_kept: int
+    notify: tuple[Receiver, ...] = ()
 
     def tls(self) -> Mapping[str, TlsFiles]:
         """The TLS files by endpoint."""
@@ -397,7 +399,7 @@ Put the settings of `skep serve` into `skep.toml` in the state directory (STATE)
 An empty variable counts as unset. The server does not start if any setting is unknown or invalid.
 
 `state_dir` and `config` cannot be set in the file. Relative paths of TLS files and of the store start at the file's
-directory.
+directory. The tables `[notify.NAME]` define receivers of [alerts](alerts.md), and exist only in the file.
 
 ## Clusters of engines
 

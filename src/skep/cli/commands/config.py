@@ -14,6 +14,7 @@ from skep.cli.settings_flags import Flag, check_store, given, settings_of
 from skep.cli.spec_files import post_files, read_specs
 from skep.cli.stack_files import StackFlags
 from skep.model.user_text import decode
+from skep.notify import apprise_process
 from skep.settings import SETTINGS, Settings
 from skep.specs.parse import SourceFile, parse
 
@@ -36,6 +37,7 @@ def check(names: tuple[str, ...], stack: str | None, form: str, **flags: Flag) -
     settings = _collect_errors(lambda: settings_of(flags), faults)
     if settings:
         _collect_errors(lambda: check_store(settings), faults)
+        _collect_errors(lambda: apprise_process.check(settings.notify, str(settings.config)), faults)
     keys, asked = _checked_specs(names, stack, str(settings.socket) if settings else socket_path(None, None), faults)
     if faults:
         raise Failure("\n".join(([f"{len(faults)} errors:"] if len(faults) > 1 else []) + faults))
@@ -96,7 +98,7 @@ def _origins(settings: Settings, flags: Mapping[str, Flag]) -> list[tuple[str, s
         found = [place for is_given, place in places if is_given] or [DEFAULT]
         # Repeatable settings merge all sources. For other settings, the first source wins.
         rows.append((row.name, _shown(value), ", ".join(found) if row.repeated else found[0]))
-    return rows
+    return rows + [(f"notify.{one.name}", str(one), str(settings.config)) for one in settings.notify]
 
 
 def _in_file(config: str) -> frozenset[str]:

@@ -21,7 +21,15 @@ BATCH = 100
 
 TROUBLE = frozenset(
     {"Failed", "Ended", "Unavailable", "NeedsYou", "UnderWay", "ProgressDeadlineExceeded", "RevisionFailed"}
-    | {"RollRefused", "RolledBack", "DeployFailed", "DeployedElsewhere", "RemovedElsewhere", "Orphaned"}
+    | {
+        "RollRefused",
+        "RolledBack",
+        "DeployFailed",
+        "DeployedElsewhere",
+        "RemovedElsewhere",
+        "Orphaned",
+        "AlertsDropped",
+    }
 )
 """The reasons of events that are logged as warnings."""
 

@@ -37,6 +37,7 @@ _PATIENCE_S = {reason: rule.patience_s for reason, rule in RULES.items()} | {
     "MachineUnhealthy": WAITING_S,
     "NodeRecovering": WAITING_S,
     "NodeDraining": WAITING_S,
+    "ReceiverFailed": RETRYING_S,
 }
 
 _OUTAGE_SYMPTOMS = frozenset(

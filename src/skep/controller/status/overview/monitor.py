@@ -6,7 +6,7 @@ clusters, so it never waits for an engine.
 
 import asyncio
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import TypeVar
 
@@ -95,6 +95,9 @@ class Monitor:
         self._unmanaged = unmanaged
         self._unmanaged_stacks: tuple[UnmanagedStackView, ...] = ()
         self._failing: set[Key | str] = set()
+        self._unseen: set[Key] = set()
+        self._has_looked = False
+        self._other_problems: dict[str, Sequence[ProblemView]] = {}
 
     # --- Requests
 
@@ -138,11 +141,39 @@ class Monitor:
         for reader in self._readers.values():
             reader.set_watched(self._is_watched())
 
+    # --- Other parts of the controller
+
+    def set_problems(self, source: str, problems: Sequence[ProblemView]) -> None:
+        """Replace the problems of a source that is no object, node or cluster."""
+        if self._other_problems.get(source, []) != problems:
+            self._other_problems[source] = problems
+            self._changes.schedule()
+
+    @property
+    def known_problems(self) -> Mapping[str, ProblemView]:
+        """The problems of the last update, by ID. At the start of a term, some are missing."""
+        return self._problems
+
+    def rules_out(self, id: str, kind: str, name: str, cluster: str) -> bool:
+        """Whether a problem is known to be over: it is absent, although its subject and its cluster can be seen."""
+        if not self._has_looked or id in self._problems:
+            return False
+        if any(problem.id == id for _, problem in self._events.reported().problems):
+            return False  # a wider problem covers it, or it may be found again
+        if any(one.id == cluster and (one.stale or not one.observed_at_s) for one in self._clusters):
+            return False
+        if kind in ("node", "cluster"):
+            groups = (one for one in self._groups.values() if one.view.cluster == cluster)
+            return all(one.seen for one in groups) and all(key.kind is not Kind.GROUP for key in self._unseen)
+        main = self._problems.get(f"{kind}/{name}")
+        is_unseen = kind in tuple(Kind) and Key(Kind(kind), name) in self._unseen
+        return not is_unseen and not (main and main.reason in ("Pending", "LookFailed"))
+
     # --- Background work
 
-    def begin(self, keys: Iterable[Key]) -> None:
+    def begin(self, keys: Sequence[Key]) -> None:
         """Note the objects that exist at the start of the term."""
-        self._initial = keys
+        self._initial, self._unseen = keys, set(keys)
 
     async def run(self) -> None:
         """Update after each change. A failure must not stop the controller."""
@@ -159,6 +190,7 @@ class Monitor:
                     await self._follow_clusters(group, tasks)
                     await self._check_unchanged()
                     await self._update()
+                    self._has_looked = True
                     await self._record_events()
                 await self._rest(self._clock.monotonic_s() - began_s)
 
@@ -295,6 +327,7 @@ class Monitor:
         old, new = self._objects.get(key) or ObjectSummary(), ObjectSummary()
         if state is not None:
             new = summarise(state, old, replicas, state.view.cluster in clusters, self._now())
+        self._unseen.discard(key)
         _put(self._objects, key, new if state else None)
         _put(self._troubled, key, new if new.symptom or new.side_problems else None)
         if key.kind is Kind.GROUP:
@@ -345,7 +378,7 @@ class Monitor:
         earlier = [one for one in self._incidents if one.node.cluster in ("", *self._readers)]
         other_swarms = {name: reader.other_swarm() for name, reader in self._readers.items()}
         causes = Causes(outages, self._node_problems, earlier, wall_s, other_swarms)
-        found: list[ProblemView] = []
+        found = [problem for problems in self._other_problems.values() for problem in problems]
         async for summary in self._paced(sorted(self._troubled.values(), key=lambda summary: not summary.groups)):
             found += summary.side_problems
             if summary.symptom:

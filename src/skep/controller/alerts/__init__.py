@@ -1,0 +1,1 @@
+"""Tells the receivers in the settings about problems, deploys and runs. Start with `alerts.py`."""

@@ -1,0 +1,171 @@
+"""Serves one receiver: keeps its outbox, and sends each message until it is accepted.
+
+A message is stored before its first attempt and deleted after its acceptance, so a crash can only repeat it.
+"""
+
+import asyncio
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import count
+
+from skep.controller.alerts.results import Results
+from skep.controller.repository.events import EventLog
+from skep.controller.status.overview.monitor import Monitor
+from skep.model.alerts import Message, Outbox, Receiver, ReceiverAnswer, ReceiverKind, Topic
+from skep.model.errors import SkepError, StaleTermError, UnavailableError
+from skep.planner.alerts.outbox import (
+    RECEIVER,
+    Findings,
+    blank_message,
+    collect,
+    compose,
+    receiver_problem,
+    retry_after_s,
+    watch,
+)
+from skep.ports import Clock, Senders, Store
+from skep.store.documents import OUTBOXES_PATH, encode
+from skep.system.logs import log
+
+TICK_S = 1.0
+"""Interval of decisions. They read only memory."""
+
+HEARTBEAT_S = 60.0
+
+
+@dataclass(frozen=True, slots=True)
+class CourierParts:
+    """The dependencies of all couriers. `controller` signs their messages."""
+
+    store: Store
+    clock: Clock
+    senders: Senders
+    monitor: Monitor
+    event_log: EventLog
+    results: Results
+    controller: str
+
+
+class Courier:
+    """Call `run` for a receiver of messages, and `beat` for a heartbeat."""
+
+    def __init__(self, receiver: Receiver, parts: CourierParts) -> None:
+        self.receiver, self._parts, self._clock = receiver, parts, parts.clock
+        self._outbox = Outbox()
+        self._stored: Outbox | None = None
+        self._saving, self._has_message, self._retry = asyncio.Lock(), asyncio.Event(), asyncio.Event()
+        self._is_failing = self._is_store_failing = False
+
+    async def run(self, outbox: Outbox, newest_event: int) -> None:
+        """Continue a stored outbox. A crash frees the numbers of unstored events, and new topics have no past."""
+        cursor = min(outbox.cursor, newest_event) if outbox.on == self.receiver.on else newest_event
+        self._outbox = replace(outbox, on=self.receiver.on, cursor=cursor)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._deliver_all())
+            while True:
+                with suppress(UnavailableError):  # the cursor has not moved, so the next tick repeats it
+                    await self._collect_results()
+                self._decide()
+                await self._save()
+                if self._outbox.message:
+                    self._has_message.set()
+                await self._clock.sleep(TICK_S)
+
+    # --- The outbox
+
+    async def _collect_results(self) -> None:
+        if not {Topic.DEPLOYS, Topic.JOBS}.intersection(self.receiver.on):
+            return
+        before, events = self._outbox, self._parts.event_log.since(self._outbox.cursor)
+        found, deploying = await self._parts.results.find(before.on, events, before.deploying, self._clock.wall_s())
+        if events and self._stored and (unread := events[0].seq - before.cursor - 1):
+            log.warning("events expired before alerts read them: raise events_kept", events=unread)
+        self._outbox = replace(
+            collect(self._outbox, found, deploying), cursor=events[-1].seq if events else before.cursor
+        )
+
+    def _decide(self) -> None:
+        monitor, alerts = self._parts.monitor, [one.alert for one in self._outbox.watched]
+        ruled_out = {one.id for one in alerts if monitor.rules_out(one.id, one.kind, one.name, one.cluster)}
+        findings = Findings(monitor.known_problems, ruled_out, self._clock.wall_s())
+        outbox = watch(self._outbox, self.receiver, findings)
+        self._outbox = compose(outbox, self.receiver, findings, self._parts.controller)
+
+    async def _save(self) -> None:
+        """A moved cursor alone is not worth a write. If the store fails, alerts are needed most, so they go on."""
+        async with self._saving:
+            outbox = self._outbox
+            if self._stored and replace(self._stored, cursor=outbox.cursor) == outbox:
+                return
+            try:
+                await self._parts.store.put(OUTBOXES_PATH + self.receiver.name, encode(outbox))
+            except StaleTermError:
+                raise
+            except SkepError as error:
+                if not self._is_store_failing:
+                    log.warning("cannot store an outbox", receiver=self.receiver.name, error=str(error))
+                self._is_store_failing = True
+            else:
+                self._stored, self._is_store_failing = outbox, False
+
+    # --- Sending
+
+    async def _deliver_all(self) -> None:
+        while await self._has_message.wait():
+            assert self._outbox.message is not None
+            await self._deliver(self._outbox.message)
+            self._outbox = replace(self._outbox, message=None)
+            self._has_message.clear()
+            await self._save()
+
+    async def _deliver(self, message: Message) -> None:
+        for attempts in count(1):
+            answer = await self._attempt(message)
+            self._report(answer, retry_after_s(attempts))
+            if answer.accepted:
+                break
+            await self._pause(retry_after_s(attempts))
+        log.info("sent an alert", receiver=self.receiver.name, id=message.id, attempts=attempts)
+        if message.dropped:
+            text = f"its outbox was full; dropped problems and results: {message.dropped}"
+            await self._parts.event_log.announce(f"{RECEIVER}/{self.receiver.name}", "AlertsDropped", text)
+
+    async def beat(self) -> None:
+        """Send a heartbeat every minute. A failed one is retried earlier, so that it raises no false alarm."""
+        failures = 0
+        while True:
+            began_s = self._clock.monotonic_s()
+            answer = await self._attempt(None)
+            failures = 0 if answer.accepted else failures + 1
+            pause_s = retry_after_s(failures) if failures else began_s + HEARTBEAT_S - self._clock.monotonic_s()
+            self._report(answer, pause_s)
+            await self._pause(pause_s)
+
+    async def test(self) -> ReceiverAnswer:
+        """Send a test message or a heartbeat now, past the outbox. If it arrives, a back-off ends at once."""
+        message = blank_message(self._parts.controller, self.receiver, self._clock.wall_s())
+        answer = await self._attempt(None if self.receiver.kind is ReceiverKind.HEARTBEAT else message)
+        if answer.accepted and self._is_failing:
+            self._retry.set()
+        return answer
+
+    async def _attempt(self, message: Message | None) -> ReceiverAnswer:
+        """An unexpected error ends no term, and only its type is shown: its text may hold the URL."""
+        senders = self._parts.senders
+        try:
+            return await (senders.send(self.receiver, message) if message else senders.ping(self.receiver))
+        except StaleTermError:
+            raise
+        except Exception as error:
+            return ReceiverAnswer(False, f"cannot send: {type(error).__name__}")
+
+    async def _pause(self, seconds: float) -> None:
+        self._retry.clear()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._retry.wait()
+
+    def _report(self, answer: ReceiverAnswer, pause_s: float) -> None:
+        self._is_failing = not answer.accepted
+        failing = [] if answer.accepted else [receiver_problem(self.receiver, answer, self._clock.wall_s() + pause_s)]
+        self._parts.monitor.set_problems(f"{RECEIVER}/{self.receiver.name}", failing)
