@@ -9,8 +9,10 @@ from unittest.mock import patch
 import pytest
 
 from skep.controller.repository.stack_workloads import workloads_of
+from skep.controller.stacks.service_changes import ServiceChange
 from skep.controller.stacks.survey import Surveyor
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RefusedError
+from skep.model.images import with_tag
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.views import ApplyOptions, Caller, FieldView, StackTotalsView, UnmanagedStackView
 from skep.specs.parse import SourceFile
@@ -313,3 +315,18 @@ async def test_a_plan_shows_a_new_dependency(p: Project) -> None:
     p.web["depends_on"] = ["db"]
     [plan] = await p.core.dry_runs.plan(request(p.spec()))
     assert [one.field for one in plan.fields] == ["web.DependsOn.db.Condition", "web.DependsOn.db.Required"]
+
+
+# --- Changes without the files
+
+
+@simulated
+async def test_a_change_of_services_reports_all_faults_and_keeps_a_registry_port(p: Project) -> None:
+    p.db |= {"deploy": {"mode": "global"}}
+    await p.deploy()
+    wrong = [ServiceChange("wbe", "2"), ServiceChange("web", "a b"), ServiceChange("db", count=2)]
+    with pytest.raises(InvalidError) as refused:
+        await p.core.stacks.changed_file("shop", wrong)
+    assert [fault.path for fault in refused.value.faults] == ["services.wbe", "services.web.tag", "services.db.count"]
+    assert with_tag(f"host:5000/team/web:1@sha256:{'a' * 64}", "2") == "host:5000/team/web:2"
+    assert with_tag("host:5000/web", "2") == "host:5000/web:2"

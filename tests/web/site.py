@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
+from hashlib import sha256
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -92,7 +93,7 @@ class Site:
     def __init__(self, state_dir: Path) -> None:
         clock, random = SimClock(time.time() - time.monotonic()), Random(1)
         self.world = World(clock, random, timings=TIMINGS)
-        self.world.host_images.update({"web:1": "sha256:1", "web:2": "sha256:2"})
+        self.world.host_images.update({tag: f"sha256:{sha256(tag.encode()).hexdigest()}" for tag in ("web:1", "web:2")})
         self.engines = ConsoleEngines(self.world)
         self.sim = Simulation(self.world, random, clock, overview=True, make_engines=lambda *_: self.engines)
         self._state_dir, self._loop = state_dir, FastForwardLoop()

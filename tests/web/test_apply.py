@@ -59,7 +59,7 @@ def test_a_change_starts_from_the_spec_and_notices_another_change(
 ) -> None:
     console_errors.allow("status of 409")
     site.open(page)
-    for key in ("stack/shop", "group/workers", "workload/web"):
+    for key in ("group/workers", "workload/web"):
         page.evaluate("(key) => { location.hash = `#/apply/${key}` }", key)
         expect(plan(page)).to_contain_text(f"No changes{key}")
 

@@ -34,13 +34,15 @@ def test_a_service_shows_its_failed_release_and_keeps_the_focus(page: Page, site
     site.fail_release()
     expect(region(page, "Status")).to_contain_text("The release of generation 3 failed Needs you")
     expect(page.locator(".cause-error")).to_contain_text("non-zero exit")
-    expect(page.get_by_role("table", name="Conditions")).to_contain_text("ProgressingFalseRevisionFailed")
+    expect(page.locator(".conditions")).to_be_hidden()
     expect(region(page, "Releases").get_by_role("listitem")).to_contain_text(
         ["3failedImage web:2 → web:1", "2succeededRoll back to 2…", "1succeededCreated with web:1"]
     )
     expect(region(page, "Events")).to_contain_text("generation 3 by sim")
     expect(row(page, "web.2")).to_contain_text("earlier release")
     expect(logs).to_be_focused()
+    page.get_by_text("Conditions", exact=True).click()
+    expect(page.get_by_role("table", name="Conditions")).to_contain_text("ProgressingFalseRevisionFailed")
     assert_usable_in_all_looks(page)
 
     site.apply(UNPLACEABLE)

@@ -11,7 +11,7 @@ from playwright.sync_api import Browser, Locator, Page, expect
 from skep.model.overview import Attention, NodeState, Overview, ReplicaState
 from skep.model.spec import Key, Kind
 from skep.model.views import Caller
-from tests.cli.top.overviews import EMPTY, EVENTS, PROBLEMS, healthy, node, troubled
+from tests.cli.top.overviews import EMPTY, EVENTS, PROBLEMS, UNMANAGED, healthy, node, troubled
 from tests.web.browser import PHONE, ConsoleErrors, assert_accessible, checked_page, visit
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.scripted import ScriptedSite, in_stacks, scripted_site
@@ -223,7 +223,10 @@ def test_an_empty_server_offers_the_first_step(open_overview: Open) -> None:
     expect(page.locator("h1")).to_have_text("No services yet")
     expect(page.get_by_role("link", name="Paste a stack file")).to_have_attribute("href", "#/apply")
     assert_accessible(page)
-    site.update(groups=healthy().groups)
+    site.update(groups=healthy().groups, unmanaged=UNMANAGED)
+    expect(page.locator("h1")).to_have_text("skep manages no services yet")
+    expect(page.locator(".unmanaged code")).to_have_text([one.command for one in reversed(UNMANAGED)])
+    assert_usable_in_all_looks(page)
     expect(page.locator(".empty-groups a")).to_have_text(["managers", "workers"])
 
 

@@ -28,6 +28,7 @@ from skep.api.routes.metrics import metrics_router
 from skep.api.routes.objects import changing_router, reading_router
 from skep.api.routes.overview import overview_router
 from skep.api.routes.revocations import revocations_router
+from skep.api.routes.service_changes import service_changes_router
 from skep.api.routes.session import session_router
 from skep.api.routes.stacks import deploy_router, services_router, unmanaged_router
 from skep.api.routes.state_manager import reference_status_router, submit_router
@@ -93,6 +94,7 @@ def _routers(
     yield "/v1/workloads", exec_router(plane.exec)
     yield "/v1/stacks", deploy_router(commands, dry_runs, parser.turn)
     yield "/v1/stacks", services_router(plane.stacks, status, plane.logs)
+    yield "/v1/stacks", service_changes_router(plane.stacks, commands, dry_runs)
     yield "/v1/unmanaged-stacks", unmanaged_router(status)
     yield "/v1/clusters", clusters_router(plane.clusters, status)
     yield "/v1/nodes", nodes_router(plane.nodes)

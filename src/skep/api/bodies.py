@@ -42,6 +42,7 @@ def _whole(given: object) -> object:
     return int(given) if isinstance(given, float) and given.is_integer() else given
 
 
+Count = Annotated[int, Field(ge=0, le=COUNT_MAX), BeforeValidator(_whole)]
 IfGeneration = Annotated[int, Field(ge=0), BeforeValidator(_whole)] | None
 """The required generation, or 0 if the object must not exist. A mismatch returns 409 and changes nothing."""
 IfGenerationQuery = Annotated[int | None, Query(ge=0)]
@@ -113,7 +114,7 @@ class LinkBody(Body):
 class ScaleBody(Body):
     """count: the desired number of members. why and ifGeneration work as in apply."""
 
-    count: Annotated[int, Field(ge=0, le=COUNT_MAX), BeforeValidator(_whole)]
+    count: Count
     why: Why = ""
     if_generation: IfGeneration = None
 

@@ -50,6 +50,12 @@ def repository(image: str) -> str:
     return head + slash + last.partition(":")[0]
 
 
+def with_tag(image: str, tag: str) -> str:
+    """The name as it is written, with another tag and without a digest."""
+    head, slash, last = image.partition("@")[0].rpartition("/")
+    return f"{head}{slash}{last.partition(':')[0]}:{tag}"
+
+
 def registry_host(image: str) -> str:
     """The host of an image's registry, with its port."""
     first, slash, _ = normal(image).partition("/")

@@ -452,7 +452,7 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/images/{which}",
         *(f"/v1/{kind}{rest}" for kind in ("groups", "workloads") for rest in KEY_PATHS),
         *(f"/v1/stacks{rest}" for rest in KEY_PATHS if not rest.startswith("/{name}/scale")),
-        *(f"/v1/stacks/{{name}}/{rest}" for rest in ("deploy", "plan", "services", "logs")),
+        *(f"/v1/stacks/{{name}}/{rest}" for rest in ("deploy", "plan", "services", "logs", "change", "change/plan")),
         "/submit",
         "/status",
         "/healthz",

@@ -15,7 +15,7 @@ from skep.cli.errors import Failure
 from skep.cli.event_stream import EventStream
 from skep.cli.output import plain
 from skep.cli.tables import engines
-from skep.cli.top.state import Item, Overview, State, Subject, sanitize
+from skep.cli.top.state import DESCRIBED, Item, Overview, State, Subject, sanitize
 
 SILENCE_S = 12.0
 """The overview's stream has a heartbeat every 5 s."""
@@ -144,7 +144,7 @@ class Feed:
         self._page_changed.wait(DESCRIBE_S)
         self._page_changed.clear()
         subject, width = self._described
-        if subject is None or subject[0] == "node":
+        if subject is None or subject[0] not in DESCRIBED:
             self._descriptions = {}
             return
         try:

@@ -8,7 +8,7 @@ from functools import lru_cache, partial
 from skep.cli.output import cells
 from skep.cli.top.grid import Fleet, Matrix, choose_grid
 from skep.cli.top.pane import Pane
-from skep.cli.top.state import HEALTHY, Item, Overview, Search, State, Subject, is_shown
+from skep.cli.top.state import DESCRIBED, HEALTHY, Item, Overview, Search, State, Subject, is_shown
 from skep.cli.top.summary import ProblemList, event_parts, totals, unmanaged_lines, verdict
 from skep.cli.top.symbols import GLYPHS, HEADINGS, RESOURCES, SIGNS, glyph, ready_count
 from skep.cli.top.text import BOLD, GREY, SELECTED, Line, beside, elapsed, fit, flow, hang, wrap
@@ -208,7 +208,8 @@ class DetailPage(Page):
         kind, id = self.subject
         if kind == "node":
             return lines + _node_facts(state.overview.nodes.get(id), width)
-        return lines + _styled_description(state.descriptions.get(self.subject, ("Loading…",)), width)
+        loading = ("Loading…",) if kind in DESCRIBED else ()
+        return lines + _styled_description(state.descriptions.get(self.subject, loading), width)
 
 
 @lru_cache(maxsize=1)

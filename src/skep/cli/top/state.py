@@ -22,6 +22,9 @@ Checkpoint = Callable[[Item], Item]
 Subject = tuple[str, str]
 """The kind and ID of an item, such as ("workload", "web")."""
 
+DESCRIBED = frozenset({"workload", "stack", "group", "cluster"})
+"""The kinds of subjects that the server can describe."""
+
 ATTENTIONS = ("needs-you", "under-way", "on-purpose")
 SECTIONS = (*ATTENTIONS, "resolved")
 HEALTHY = frozenset({"old", "running", "completed"})

@@ -2,6 +2,8 @@
 
 import { ApiError, get } from "../core/api.js";
 import { h, keep, patch } from "../core/dom.js";
+import { nameInStack } from "../core/parts.js";
+import { href } from "../core/router.js";
 import { isRoutine, store } from "../core/store.js";
 import { latestOnly } from "./latest-only.js";
 import { mayChange, pathOf, targetOf } from "./target.js";
@@ -40,13 +42,19 @@ export function actionButton(action, subject, options = {}) {
   const target = targetOf(subject);
   const label = options.label ?? LABELS[action];
   if (action === "change") {
-    const href = `#/apply/${target.kind}/${encodeURIComponent(target.name)}`;
-    return h("a", { key: action, class: `button ${options.class ?? ""}`, href }, label);
+    return h("a", { key: action, class: `button ${options.class ?? ""}`, href: changeAddress(target) }, label);
   }
   const onclick = async () =>
     (await import("./dialog.js")).openDialog(action, target, titleOf(action, target), options.to);
   const props = { key: OPPOSITES[action] ?? action, type: "button", class: options.class, "aria-haspopup": "dialog" };
   return h("button", { ...props, onclick, onkeydown: ignoreHeldEnter }, label);
+}
+
+/** A service of a stack is changed through its stack. @param {Target} target */
+function changeAddress({ kind, name }) {
+  const service = kind === "workload" ? store.services.get(name) : undefined;
+  if (service?.stack) return href("change", service.stack, { service: nameInStack(service) });
+  return kind === "stack" ? href("change", name) : href("apply", `${kind}/${name}`);
 }
 
 /** The Enter that has confirmed a plan must not open the next one. @param {KeyboardEvent} event */
@@ -151,6 +159,7 @@ function nodeCommands(id) {
 function buttons(target, commands) {
   const problems = store.problemsOf(target.kind, target.name);
   const available = new Set(commands.map((command) => ACTION_OF_COMMAND[command] ?? command));
+  if (available.has("retry") && target.kind === "workload") available.add("change"); // Also for a stack's service.
   if (problems.every(({ attention, reason }) => attention === "on-purpose" || isRoutine(reason)))
     available.delete("retry");
   const problem = mainProblem(target);

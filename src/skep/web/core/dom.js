@@ -19,6 +19,9 @@ const ICONS = {
 };
 /** @typedef {keyof typeof ICONS} IconName */
 
+/** The attributes of a field for names and code, which the browser must not correct. */
+export const VERBATIM = { spellcheck: "false", autocapitalize: "off", autocomplete: "off" };
+
 const ANNOUNCEMENT_MS = 10_000;
 
 /** @type {WeakMap<EventTarget, Record<string, Function>>} */

@@ -17,6 +17,13 @@ export function bytes(size) {
   return `${amount(size / 1024 ** power)} ${units[power]}`;
 }
 
+/** `registry:5000/web` and `1`. The tag is empty if only a digest names the build. @param {string} image */
+export function imageParts(image) {
+  const [name = "", digest] = image.split("@");
+  const [, repository = name, tag = digest ? "" : "latest"] = /^(.*):([^:/]+)$/.exec(name) ?? [];
+  return { repository, tag };
+}
+
 /** The tag of an image reference, or the start of its digest if it has no tag. @param {string} image */
 export function imageTag(image) {
   const [name = "", digest = ""] = image.split(/(?:^|@)sha256:/);

@@ -74,9 +74,20 @@ export function readyCount(kind, id) {
   return h("span", { class: `count ${store.attentionOf(kind, id)}` }, `${ready}/${sum(items, (each) => each.desired)}`);
 }
 
+/** `5d41402abc4b`, or `5d41402abc4b → 7d793037a076` in a rollout. @param {ServiceSummary} service */
+export function builds({ build, previousBuild }, digits = 12) {
+  const [before, after] = [previousBuild, build].map((one) => one.slice(0, digits));
+  return before && after ? `${before} → ${after}` : after || (before && `${before} (old)`);
+}
+
 /** The name of a service without the prefix of its stack. @param {ServiceSummary} service */
 export function nameInStack({ id, stack }) {
   return stack && id.startsWith(`${stack}_`) ? id.slice(stack.length + 1) : id;
+}
+
+/** Whether the page has a screen for a problem's subject. @param {string} kind @param {string} id */
+export function hasScreen(kind, id) {
+  return kind === "node" ? store.nodes.has(id) : ["workload", "stack", "group"].includes(kind);
 }
 
 /** A link to an item's screen, with its name as the text. @param {string} kind @param {string} id @param {Props} [props] */

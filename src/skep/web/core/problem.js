@@ -2,7 +2,7 @@
 
 import { h, icon } from "./dom.js";
 import { capitalized, counted } from "./format.js";
-import { ATTENTION_LABELS, link, readyCount } from "./parts.js";
+import { ATTENTION_LABELS, hasScreen, link, readyCount } from "./parts.js";
 import { href } from "./router.js";
 import { store } from "./store.js";
 import { countdown, localTimes, since } from "./time.js";
@@ -54,12 +54,11 @@ function resolvedRow(problem, resolvedSeconds) {
 
 /** @param {ProblemView} problem */
 function subject({ kind, subject: id, name }) {
-  const hasScreen = kind === "node" ? store.nodes.has(id) : kind !== "cluster";
   const type = (kind === "node" && store.nodes.get(id)?.role) || kind;
   return h(
     "div",
     { class: "problem-subject" },
-    hasScreen ? h("a", { class: "row", href: href(kind, id) }, name) : h("span", null, name),
+    hasScreen(kind, id) ? h("a", { class: "row", href: href(kind, id) }, name) : h("span", null, name),
     kind !== "workload" && h("span", { class: "dim" }, type),
     readyCount(kind, id),
   );

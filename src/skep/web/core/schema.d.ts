@@ -493,6 +493,18 @@ export interface ScaleBody {
   ifGeneration?: number | null;
 }
 
+export interface ServiceChangeBody {
+  name: string;
+  tag?: string | null;
+  count?: number | null;
+}
+
+export interface ServiceFieldsView {
+  name: string;
+  image: string;
+  count: number | null;
+}
+
 export interface ServicePlanView {
   name: string;
   change: string;
@@ -524,6 +536,13 @@ export interface Session {
   version: string;
   shared: boolean;
   servers: Array<string>;
+}
+
+export interface StackChangeBody {
+  services: Array<ServiceChangeBody>;
+  why?: string;
+  ifGeneration?: number | null;
+  cachedImages?: boolean;
 }
 
 export interface StackDeployBody {

@@ -5,8 +5,8 @@ import { sortedBy } from "./format.js";
 
 /** @import { Child } from './dom.js' */
 /** @import { Attention, ClusterSummary, Event, GroupSummary, NodeSummary, Overview } from './schema.js' */
-/** @import { ProblemView, ReplicaSummary, ServiceSummary, Session } from './schema.js' */
-/** @typedef {'problems' | 'clusters' | 'groups' | 'nodes' | 'services' | 'replicas'} ListName */
+/** @import { ProblemView, ReplicaSummary, ServiceSummary, Session, UnmanagedStackView } from './schema.js' */
+/** @typedef {'problems' | 'clusters' | 'groups' | 'nodes' | 'services' | 'replicas' | 'unmanaged'} ListName */
 /** @typedef {Overview & {removed?: Record<ListName, string[]>}} Update A snapshot, or a change if it has `removed`. */
 /** @typedef {ProblemView & {resolvedSeconds?: number}} ListedProblem */
 /**
@@ -73,6 +73,8 @@ class Store {
   services = new Map();
   /** @type {Map<string, ReplicaSummary>} */
   replicas = new Map();
+  /** @type {Map<string, UnmanagedStackView>} */
+  unmanaged = new Map();
   /** @type {Index<ReplicaSummary>} */
   replicasByService = new Index();
   /** @type {Index<ReplicaSummary>} Replicas without a node have the empty key. */
@@ -201,6 +203,7 @@ class Store {
     merge(this.groups, update.groups, removed?.groups, change.groups);
     merge(this.nodes, update.nodes, removed?.nodes, change.nodes);
     merge(this.services, update.services, removed?.services, change.services);
+    merge(this.unmanaged, update.unmanaged, removed?.unmanaged, change.unmanaged);
     this.#applyReplicas(update);
     if (isRegrouped || update.problems.length || removed?.problems.length) this.#applyProblems(update, newIds);
     this.version = update.version;
@@ -378,6 +381,7 @@ function emptyChange() {
     nodes: new Set(),
     services: new Set(),
     replicas: new Set(),
+    unmanaged: new Set(),
     events: [],
     all: false,
   };

@@ -7,7 +7,7 @@ import { ApiError } from "../core/api.js";
 import { h, loadStyles } from "../core/dom.js";
 import { counted } from "../core/format.js";
 import { emptyState } from "../core/parts.js";
-import { go, href, setBreadcrumbs } from "../core/router.js";
+import { go, href, query, setBreadcrumbs } from "../core/router.js";
 import { store } from "../core/store.js";
 import { draftFor, EDITOR_FILE } from "./apply/draft.js";
 import { Editor } from "./apply/editor.js";
@@ -19,16 +19,17 @@ import { optionFields } from "./apply/options.js";
 
 await loadStyles("apply");
 
-const STORED_STACK = "skep stores a stack's spec, not its files. Edit the spec, or replace it with the stack file.";
-
 /**
- * @param {string} key The object to change, such as `workload/web`. Empty for a new file.
+ * @param {string} key The object to change, such as `workload/web`. Empty for a new file. A stack starts
+ * without text, because skep does not store its files.
  * @param {AbortSignal} signal
  */
 export function render(key, signal) {
-  const [kind, name] = key.split("/");
-  const title = name ? `Change ${name}` : "Apply a file";
-  setBreadcrumbs([...(name ? [{ label: name, href: href(kind, name) }] : []), { label: title }]);
+  const [, kind = "", name = ""] = /^(\w+)\/(.+)/s.exec(key) ?? [];
+  const adoptFrom = query().get("adopt");
+  const verb = kind !== "stack" ? "Change" : adoptFrom ? "Adopt" : "Deploy";
+  const title = name ? `${verb} ${name}` : "Apply a file";
+  setBreadcrumbs([...(name && !adoptFrom ? [{ label: name, href: href(kind, name) }] : []), { label: title }]);
   if (store.session?.role !== "admin") return emptyState(title, h("p", null, "Viewers cannot make changes."));
   const screen = h("div", null);
 
@@ -42,7 +43,8 @@ export function render(key, signal) {
     };
     const discard = h("button", { type: "button", class: "quiet", onclick }, "Discard draft");
     try {
-      if (draft.key && !draft.isEdited) await draft.load(signal);
+      if (adoptFrom) Object.assign(draft, { adopt: true, cluster: adoptFrom });
+      if (name && kind !== "stack" && !draft.isEdited) await draft.load(signal);
       screen.replaceChildren(workspace(title, draft, discard, AbortSignal.any([signal, discarded.signal])));
       screen.querySelector("textarea")?.focus();
     } catch (error) {
@@ -88,8 +90,7 @@ function workspace(title, draft, discard, signal) {
     },
     signal,
   );
-  const hint = draft.key.startsWith("stack/") && h("p", { class: "dim" }, STORED_STACK);
-  const source = h("div", { class: "apply-source" }, hint, fileError, editor.element, options.element);
+  const source = h("div", { class: "apply-source" }, fileError, editor.element, options.element);
   source.addEventListener("input", () => {
     draft.text = editor.input.value;
     discard.hidden = !draft.isEdited;

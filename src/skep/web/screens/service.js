@@ -2,7 +2,7 @@
 
 import { h } from "../core/dom.js";
 import { counted } from "../core/format.js";
-import { describeReplicas, readyCount } from "../core/parts.js";
+import { builds, describeReplicas, readyCount } from "../core/parts.js";
 import { href } from "../core/router.js";
 import { store } from "../core/store.js";
 import { Description } from "./details/description.js";
@@ -36,13 +36,19 @@ export function render(name, signal) {
       const service = store.services.get(name);
       if (!service) return description.mayAppear ? "loading" : null;
       const { stack, cluster, mode } = service;
+      const build = builds(service);
       const replicas = store.replicasOf(name);
       const ports = [...new Set(description.status.value?.endpoints)].map((address) => ({ address }));
       const summary = readiness(service, "replica", mode === "job" ? "complete" : "ready");
       return {
         breadcrumbs: [...(stack ? [{ label: stack, href: href("stack", stack) }] : []), { label: name }],
         badge: readyCount("workload", name),
-        facts: [h("code", null, service.image), mode, cluster && `cluster ${cluster}`],
+        facts: [
+          h("code", null, service.image),
+          build && ["build ", h("code", null, build)],
+          mode,
+          cluster && `cluster ${cluster}`,
+        ],
         status: objectPanel(description, { ...summary, cluster, events }),
         main: table.draw(replicas, replicas.length > 0 && !store.isStale(service) && describeReplicas(replicas)),
         side: [

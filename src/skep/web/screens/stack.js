@@ -3,7 +3,7 @@
 import { h } from "../core/dom.js";
 import { byName, counted } from "../core/format.js";
 import { message } from "../core/messages.js";
-import { readyCount } from "../core/parts.js";
+import { builds, readyCount } from "../core/parts.js";
 import { href } from "../core/router.js";
 import { store } from "../core/store.js";
 import { Description, Resource } from "./details/description.js";
@@ -29,6 +29,7 @@ const SERVICES = {
     { title: "Ready", class: "num", cell: (row) => row.service && readyCount("workload", row.id) },
     { title: "State", class: "state", cell: (row) => row.member?.life },
     { title: "Image", class: "name dim", cell: (row) => row.service && h("code", null, row.service.image) },
+    { title: "Build", class: "dim labelled", optional: true, cell: ({ service }) => service && buildCell(service) },
     { title: "Problem and next step", class: "notes", cell: notes },
   ],
   key: (row) => row.id,
@@ -107,6 +108,11 @@ function ports(services) {
 /** @param {Row} row */
 function nameLink({ id, name, service }) {
   return service ? h("a", { class: "row", href: href("service", id) }, name) : name;
+}
+
+/** @param {ServiceSummary} service */
+function buildCell(service) {
+  return builds(service) && h("code", null, builds(service));
 }
 
 /** @param {Row} row */

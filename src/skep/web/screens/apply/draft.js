@@ -70,8 +70,7 @@ export class Draft {
   async load(signal) {
     const [kind, name] = this.key.split("/");
     const [current] = /** @type {RevisionView[]} */ (await get(`${pathOf({ kind, name })}/history`, signal));
-    this.text = toYaml(current.spec).replace(/^Prune: true\n/m, ""); // Pruning applies to one deploy only.
-    this.cluster = /^Cluster: "?([\w.-]+)/m.exec(this.text)?.[1] ?? "";
+    this.text = toYaml(current.spec);
     this.#opened = { text: this.text, generation: current.generation };
   }
 
@@ -86,7 +85,8 @@ export class Draft {
     const { views } = request;
     const plan = objectPlan(views);
     const changed = views.filter((view) => view.change !== "unchanged");
-    if (changed.some((view) => view.key === this.key && view.generation !== this.#opened.generation)) {
+    const { generation } = this.#opened;
+    if (generation && changed.some((view) => view.key === this.key && view.generation !== generation)) {
       plan.cautions.push(`${this.key} has changed since you opened it. Applying this text may undo that change`);
     }
     const destructive = changed.find((view) => replacesMachines(view) || view.stack?.totals.removed);

@@ -1,12 +1,10 @@
 // The fields below the editor, which match the flags of `skep stack deploy`.
 
-import { h } from "../../core/dom.js";
+import { h, VERBATIM } from "../../core/dom.js";
 import { store } from "../../core/store.js";
 import { isStackFile, stackNameIn } from "./spec-text.js";
 
 /** @import { Attachment, Draft } from "./draft.js" */
-
-const VERBATIM = { spellcheck: "false", autocapitalize: "off", autocomplete: "off" };
 
 /**
  * The fields write to the draft, and their `input` events bubble. Call `refresh` after the draft has changed.

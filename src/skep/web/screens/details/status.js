@@ -5,7 +5,7 @@ import { mayChange } from "../../actions/target.js";
 import { h, icon } from "../../core/dom.js";
 import { capitalized, counted } from "../../core/format.js";
 import { message } from "../../core/messages.js";
-import { ATTENTION_LABELS, link } from "../../core/parts.js";
+import { ATTENTION_LABELS, hasScreen, link } from "../../core/parts.js";
 import { store } from "../../core/store.js";
 import { countdown, since } from "../../core/time.js";
 import { timeline } from "./events.js";
@@ -60,7 +60,7 @@ function isHandled({ attention, advice, error }) {
 export function objectPanel({ kind, name, status: { value: view, error } }, status) {
   const problems = store.problemsOf(kind, name);
   const details = [
-    view && [conditions(view.conditions), pendingWork(view, problems)],
+    view && [remarks(view.conditions, problems), pendingWork(view, problems), conditions(view.conditions)],
     error && store.online && note("error", `Cannot load the current conditions: ${error}`),
   ];
   const deletion = view?.removed ? { summary: "Being deleted", isReady: false } : {};
@@ -157,8 +157,8 @@ function isOwn(problem, { kind, id }) {
  */
 function causeText(problem, subject) {
   if (isOwn(problem, subject)) return message(capitalized(problem.cause));
-  const hasScreen = problem.kind === "node" ? store.nodes.has(problem.subject) : problem.kind !== "cluster";
-  return [hasScreen ? link(problem.kind, problem.subject) : problem.name, ": ", message(problem.cause)];
+  const name = hasScreen(problem.kind, problem.subject) ? link(problem.kind, problem.subject) : problem.name;
+  return [name, ": ", message(problem.cause)];
 }
 
 /**
@@ -255,8 +255,19 @@ function conditions(list) {
       h("td", { class: "dim num" }, condition.sinceSeconds > 0 && since(condition.sinceSeconds)),
     ),
   );
-  const props = { key: "conditions", class: "conditions", "aria-label": "Conditions" };
-  return rows.length > 0 && h("table", props, h("tbody", null, rows));
+  const table = h("table", { class: "conditions", "aria-label": "Conditions" }, h("tbody", null, rows));
+  const summary = h("summary", null, "Conditions");
+  return rows.length > 0 && h("details", { key: "conditions", class: "status-note" }, summary, table);
+}
+
+/**
+ * The messages of conditions that report something unusual, unless a problem explains the state.
+ * @param {readonly Condition[]} list
+ * @param {readonly ProblemView[]} problems
+ */
+function remarks(list, problems) {
+  const unusual = list.filter((one) => one.status && one.message && !["Available", "Progressing"].includes(one.type));
+  return !problems.length && unusual.map((one) => note(one.type, message(capitalized(one.message))));
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { h, keep, patch } from "../../core/dom.js";
 import { imageTag } from "../../core/format.js";
-import { link, nameInStack, readyCount } from "../../core/parts.js";
+import { builds, link, nameInStack, readyCount } from "../../core/parts.js";
 import { href } from "../../core/router.js";
 import { store } from "../../core/store.js";
 import { Excerpt } from "./list-controls.js";
@@ -15,8 +15,9 @@ import { Search } from "./search.js";
 
 const ROWS_AT_ONCE = 150;
 const SQUARES_IN_CELL = 24;
+const SHORT_BUILD = 7;
 /** The widths in pixels of the columns that are not nodes, and of a node's column with long texts. */
-const FIXED_WIDTH = 430;
+const FIXED_WIDTH = 480;
 const LONG_COLUMN_WIDTH = 84;
 
 export class Matrix {
@@ -126,11 +127,17 @@ export class Matrix {
     const [before, after] = [previousImage, image].map(imageTag);
     const tags = before && before !== after ? `${before} → ${after}` : after;
     const name = image && `${/([^/:@]*)[^/]*$/.exec(image)?.[1]}:`;
+    const build = builds(service, SHORT_BUILD);
+    const title = [image, builds(service)].filter(Boolean).join(", build ");
     row.className = isNotable(service) ? "notable" : "";
     patch(
       row,
       h("th", { scope: "row" }, h("a", { class: "row", href: href("service", id), title: id }, nameInStack(service))),
-      h("td", { class: "image dim cut-at-start", title: image }, h("span", null, name, tags)),
+      h(
+        "td",
+        { class: "image dim cut-at-start", title },
+        h("span", null, name, tags, build && [" ", h("code", null, build)]),
+      ),
       h("td", { class: "num" }, readyCount("workload", id)),
       this.#nodes.map((node) => h("td", { class: columnClass(node) }, this.#cell(byNode.get(node.id)))),
       h("td", null, this.#cell(byNode.get(""))),

@@ -11,6 +11,7 @@ import { ProblemList } from "./problem-list.js";
 import { recentEvents } from "./recent-events.js";
 import { Search } from "./search.js";
 import { summary } from "./summary.js";
+import { unmanagedStacks } from "./unmanaged.js";
 
 /** @import { Change } from '../../core/store.js' */
 
@@ -40,7 +41,10 @@ class OverviewScreen {
   #placement = h("section", { class: "placement", "aria-label": "Services and nodes" });
   #events = h("section", { class: "recent-events" });
   #columns = h("div", { class: "overview-columns" }, this.#placement, this.#events);
-  element = h("div", null, this.#summary, this.#problems.element, this.#notice, this.#columns);
+  /** Unmanaged stacks come first if there is no service to show, and otherwise last. */
+  #first = h("div", null);
+  #last = keep(h("div", null));
+  element = h("div", null, this.#summary, this.#problems.element, this.#first, this.#notice, this.#columns);
   /** @type {Matrix | Fleet | undefined} */
   #view;
 
@@ -58,7 +62,11 @@ class OverviewScreen {
     const changedParts = search.isActive ? undefined : change;
     patch(this.#summary, summary());
     this.#problems.draw(search, changedParts);
-    patch(this.#notice, notice(search));
+    const unmanaged = unmanagedStacks(search.text);
+    const isFirst = !store.services.size || search.hasNoResults;
+    patch(this.#first, isFirst && unmanaged);
+    patch(this.#last, !isFirst && unmanaged);
+    patch(this.#notice, !unmanaged && notice(search));
     this.#placement.hidden = store.nodes.size + store.services.size + store.groups.size === 0 || search.hasNoResults;
     this.#placement.style.setProperty("--nodes", String(store.nodes.size));
     const View = store.nodes.size > MATRIX_NODES_MAX ? Fleet : Matrix;
@@ -66,13 +74,13 @@ class OverviewScreen {
     this.#view?.close();
     this.#view = new View();
     this.#view.draw(search);
-    patch(this.#placement, keep(this.#view.element), legend());
+    patch(this.#placement, keep(this.#view.element), legend(), this.#last);
   }
 }
 
 /** @param {Change} change */
-function hasItems({ problems, clusters, groups, nodes, services }) {
-  return [problems, clusters, groups, nodes, services].some((ids) => ids.size > 0);
+function hasItems({ problems, clusters, groups, nodes, services, unmanaged }) {
+  return [problems, clusters, groups, nodes, services, unmanaged].some((ids) => ids.size > 0);
 }
 
 /** @param {Search} search */

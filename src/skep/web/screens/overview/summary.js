@@ -30,7 +30,8 @@ function verdict(services) {
     return `${short} of ${services.length} services ${predicate}${unknown ? `, ${unknown} unknown` : ""}`;
   }
   if (unknown) return `The state of ${unknown} of ${services.length} services is unknown`;
-  return (services.length ? `All ${services.length} services are at their count` : "No services yet") + but;
+  if (services.length) return `All ${services.length} services are at their count${but}`;
+  return (store.unmanaged.size ? "skep manages no services yet" : "No services yet") + but;
 }
 
 /** @param {string} label @param {number} ready @param {number} desired @param {Child} remark */

@@ -1,0 +1,67 @@
+"""The routes that change the image tags and counts of a stack's services, without its files."""
+
+from dataclasses import replace
+from typing import Annotated
+
+from fastapi import APIRouter, Request
+from pydantic import Field
+
+from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, Count, IfGeneration, StrictRoute, Why
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.requests import who
+from skep.api.schemas import Body, answer, answers
+from skep.controller.commands.commands import Commands
+from skep.controller.commands.dry_runs import DryRuns
+from skep.controller.stacks.requests import StackRequests
+from skep.controller.stacks.service_changes import ServiceChange, ServiceFieldsView
+from skep.model.spec import Kind
+from skep.model.views import ApplyOptions, Caller, ChangeView, PlanView
+
+
+class ServiceChangeBody(Body):
+    """name: as in the stack file. tag: replaces the tag and digest of its image. count: its replicas."""
+
+    name: Annotated[str, Field(max_length=FILE_NAME_MAX)]
+    tag: Annotated[str, Field(max_length=FILE_NAME_MAX)] | None = None
+    count: Count | None = None
+
+
+class StackChangeBody(Body):
+    """The services to change. why and ifGeneration work as in apply. cachedImages works as in /v1/plan."""
+
+    services: Annotated[list[ServiceChangeBody], Field(min_length=1, max_length=FILES_MAX, fail_fast=True)]
+    why: Why = ""
+    if_generation: IfGeneration = None
+    cached_images: bool = False
+
+    def changes(self) -> list[ServiceChange]:
+        return [ServiceChange(one.name, one.tag, one.count) for one in self.services]
+
+
+def service_changes_router(stacks: StackRequests, commands: Commands, dry_runs: DryRuns) -> APIRouter:
+    """GET and POST /v1/stacks/{name}/change, and POST /v1/stacks/{name}/change/plan."""
+    router = APIRouter(tags=["stacks"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
+    with_body = problems(415, 502)
+
+    @router.get("/{name}/change", response_model=answers(ServiceFieldsView), operation_id="list_stack_fields")
+    async def fields(name: str) -> list[ServiceFieldsView]:
+        """List the images and counts that a change starts from."""
+        return await stacks.service_fields(name)
+
+    @router.post("/{name}/change", response_model=answer(ChangeView), operation_id="change_stack", responses=with_body)
+    async def change(name: str, body: StackChangeBody, request: Request) -> ChangeView:
+        """Deploy the stack with other tags or counts. The next deploy of its files restores their values."""
+        file, generation = await stacks.changed_file(name, body.changes())
+        by = Caller(who(request), body.why, generation if body.if_generation is None else body.if_generation)
+        return (await commands.apply([file], by, ApplyOptions(Kind.STACK)))[0]
+
+    @router.post(
+        "/{name}/change/plan", response_model=answer(PlanView), operation_id="plan_stack_change", responses=with_body
+    )
+    async def plan(name: str, body: StackChangeBody) -> PlanView:
+        """Preview the change without storing anything."""
+        file, generation = await stacks.changed_file(name, body.changes())
+        (planned,) = await dry_runs.plan([file], ApplyOptions(Kind.STACK, cached_images=body.cached_images))
+        return replace(planned, generation=generation, changed=(), fields=(), positions=())
+
+    return router

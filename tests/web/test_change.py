@@ -1,0 +1,59 @@
+"""The change screen of a stack, and the adoption of a stack that runs without skep, in a real browser."""
+
+import re
+
+from playwright.sync_api import Page, expect
+
+from skep.model.spec import Key, Kind
+from skep.model.stack import NAMESPACE_LABEL
+from skep.model.views import Caller
+from tests.sim import stack_files
+from tests.web.browser import ConsoleErrors
+from tests.web.looks import assert_usable_in_all_looks
+from tests.web.site import SHOP, Site
+
+
+def test_a_tag_and_a_count_change_until_the_next_deploy(page: Page, site: Site, console_errors: ConsoleErrors) -> None:
+    console_errors.allow("status of 422")
+    site.call(site.core.commands.scale, Key(Kind.WORKLOAD, "shop_db"), 2, Caller("ann"))
+    site.call(site.world.registry.update, {"web:1": f"sha256:{'a' * 64}", "web:2": f"sha256:{'b' * 64}"})
+    site.open(page, "#/service/shop_api")
+    page.get_by_role("link", name="Change…").click()
+    tag, plan = page.get_by_label("Image tag of api"), page.get_by_role("group", name="Plan")
+    expect(tag).to_be_focused()
+    expect(page.get_by_label("Replicas of db")).to_have_value("2")
+    expect(page.get_by_text("restores the file's values")).to_be_visible()
+    tag.fill("web:2")
+    expect(plan).to_contain_text("services.api.tag: must be a tag")
+    tag.fill("2")
+    page.get_by_label("Replicas of api").fill("3")
+    expect(plan).to_contain_text("2 → 3")
+    expect(plan).to_contain_text("web:1 → web:2")
+    expect(plan).to_contain_text("1 service left unchanged")  # although its tag has moved, and it was scaled
+    assert_usable_in_all_looks(page)
+    page.get_by_label("Reason").fill("hotfix")
+    page.get_by_role("button", name="Change shop").click()
+    expect(page).to_have_url(re.compile("#/stack/shop$"))
+    site.settle()
+    expect(page.locator("h1")).to_have_text("shop 5/5")
+    expect(page.get_by_role("region", name="Services")).to_contain_text(f"web:2{'b' * 12}")
+    assert site.history("stack/shop")[0].why == "hotfix"
+
+    site.deploy(SHOP)
+    site.settle()
+    expect(page.locator("h1")).to_have_text("shop 3/3")
+    expect(page.get_by_role("region", name="Services")).not_to_contain_text("web:2")
+
+
+def test_an_unmanaged_stack_is_listed_with_its_command(page: Page, site: Site) -> None:
+    body = stack_files.service("api").body | {"Name": "old", "Labels": {NAMESPACE_LABEL: "<b>old; shop"}}
+    site.call(site.world.swarms()[0].services.create, body)
+    site.open(page)
+    stacks = page.get_by_role("region", name="Not managed by skep")
+    expect(stacks.get_by_role("listitem")).to_have_text(
+        ["<b>old; shop 1 serviceskep stack deploy -c FILE '<b>old; shop' --adoptAdopt…"]
+    )
+    assert_usable_in_all_looks(page)
+    stacks.get_by_role("link").click()
+    expect(page.get_by_label("Stack", exact=True)).to_have_value("<b>old; shop")
+    expect(page.get_by_label("Adopt what already runs")).to_be_checked()
