@@ -12,6 +12,7 @@ from skep.model.views import KeyView
 
 
 def container_build(container: Container) -> str:
+    """The digest that the container was created from, or else the ID of its image."""
     return build_of(container.image) or build_of(container.image_id)
 
 
