@@ -40,13 +40,13 @@ def test_a_resolution_names_the_problems_that_are_left() -> None:
         "Was: node is down, and no group replaces it",
         "Lasted: 1h5m, until 15 Jan 11:59 UTC",
         "",
-        "Still open: node worker-3 in prod: node is down, and no group replaces it",
+        "Still open: node worker-3 in prod",
     ]
 
 
 def test_failed_results_come_first() -> None:
     assert shown(replace(message(), events=(DEPLOYED, FAILED), dropped=7)).split("\n\n") == [
-        "2 results of deploys and runs, 1 failed\nRun failed: workload shop_report\nExit code 3\nAt: 15 Jan 11:59 UTC",
+        "Run failed: workload shop_report\nRun failed: workload shop_report\nExit code 3\nAt: 15 Jan 11:59 UTC",
         "Deployed: stack shop\nGeneration 4 by ann: new prices\nAt: 15 Jan 12:00 UTC",
         "Older results dropped from a full outbox: 7. See skep events",
     ]
@@ -57,7 +57,9 @@ def test_failed_results_come_first() -> None:
     [
         (message(OPEN), "Still needs you: node worker-3 in prod"),
         (message(RESOLVED, OPEN, NODE_DOWN), "Needs you: node worker-2 in prod"),
-        (replace(message(NODE_DOWN), more=4), "Needs you: 5 problems"),
+        (replace(message(NODE_DOWN), more=4), "Needs you: 5 problems (worker-2)"),
+        (message(RESOLVED, replace(RESOLVED, name="db")), "Resolved: 2 problems (worker-2, db)"),
+        (replace(message(), events=(DEPLOYED, replace(DEPLOYED, key="workload/web"))), "Deployed: shop, web"),
         (message(replace(NODE_DOWN, kind="cluster", name="prod")), "Needs you: cluster prod"),
         (replace(message(), events=(DEPLOYED,)), "Deployed: stack shop"),
         (message(), "Test from skep"),
@@ -72,7 +74,7 @@ def test_a_long_message_fits_a_chat_and_counts_what_it_omits(count: int) -> None
     many = [replace(NODE_DOWN, name=f"worker-{n}", cause="down " * 30, error="e" * TEXT_MAX) for n in range(count)]
     text = text_of(replace(message(*many), more=2))
     (omitted,) = re.findall(r"And (\d+) more: skep status", text)
-    assert (text.count("node worker-") + int(omitted), len(text) < 1800) == (count + 2, True)
+    assert (text.count("Node worker-") + int(omitted), len(text) < 1800) == (count + 2, True)
 
 
 def test_no_mention_markup_or_line_break_gets_through() -> None:

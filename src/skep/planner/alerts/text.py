@@ -6,24 +6,25 @@ from datetime import UTC, datetime
 
 from skep.model.alerts import Alert, AlertState, Message, Notice
 from skep.model.durations import duration_text
+from skep.planner.explain.object_problems import listing
 
 BODY_BYTES_MAX = 1500
 """With the title and the last lines, this fits Discord's 2,000 characters, the lowest limit of the common chats."""
 
 IN_FULL_MAX = 3
-"""More problems than these get one line each."""
+"""More problems than these are shown with their cause alone."""
 
 EVENT_WORDS = {
-    "Deployed": "deployed",
-    "DeployFailed": "deploy failed",
-    "RevisionFailed": "release failed",
-    "ProgressDeadlineExceeded": "rollout stalled",
-    "RolledBack": "rolled back",
-    "RunSucceeded": "run succeeded",
-    "RunFailed": "run failed",
-    "RunCancelled": "run cancelled",
-    "RunMissed": "run missed",
-    "RunSkipped": "run skipped",
+    "Deployed": "Deployed",
+    "DeployFailed": "Deploy failed",
+    "RevisionFailed": "Release failed",
+    "ProgressDeadlineExceeded": "Rollout stalled",
+    "RolledBack": "Rolled back",
+    "RunSucceeded": "Run succeeded",
+    "RunFailed": "Run failed",
+    "RunCancelled": "Run cancelled",
+    "RunMissed": "Run missed",
+    "RunSkipped": "Run skipped",
 }
 
 _LOOKALIKES = str.maketrans("@<>[]`*~|", "＠‹›()'∗∼¦")
@@ -61,16 +62,15 @@ def title_of(message: Message) -> str:
     """The most urgent news, such as `Needs you: node worker-2 in prod`."""
     new, still, resolved = (in_state(message, state) for state in AlertState)
     if new:
-        title = f"Needs you: {_subjects(new, message.more)}"
-    elif resolved:
-        title = f"Resolved: {_subjects(resolved)}"
-    elif still:
-        title = f"Still needs you: {_subjects(still, message.more)}"
-    elif len(message.events) == 1:
-        title = _headline(message.events[0])
-    else:
-        title = _tally(message.events) or "Test from skep"
-    return inert(title)
+        return inert(f"Needs you: {_subjects(new, message.more)}")
+    if resolved:
+        return inert(f"Resolved: {_subjects(resolved)}")
+    if still:
+        return inert(f"Still needs you: {_subjects(still, message.more)}")
+    if not message.events:
+        return "Test from skep"
+    events = _worst_first(message.events)
+    return inert(_headline([event for event in events if event.reason == events[0].reason]))
 
 
 def text_of(message: Message) -> str:
@@ -96,19 +96,24 @@ def _paragraphs(message: Message) -> Iterator[Sequence[str]]:
     leading = _leading(message)
     is_named = len(leading) == 1 and (leading == resolved or not message.more)
     for alert in (*new, *resolved, *still):
+        head = [] if is_named else [_sentence(_subject(alert))]
         if alert not in leading:
-            yield [f"{'Resolved' if alert in resolved else 'Still open'}: {_subject(alert)}: {alert.cause}"]
+            yield [f"{'Resolved' if alert in resolved else 'Still open'}: {_subject(alert)}"]
         elif leading == resolved:
-            yield list(_resolution(alert, "Was" if is_named else _subject(alert)))
+            yield [*head, *_resolution(alert)]
         elif len(leading) > IN_FULL_MAX:
-            yield [f"{_subject(alert)}: {alert.cause}"]
+            yield [*head, _sentence(alert.cause)]
         else:
-            yield list(_details(alert, "" if is_named else _subject(alert), message.at_s))
-    for event in sorted(message.events, key=lambda event: (not has_failed(event), -event.at_s)):
-        head = [_headline(event)] if len(message.events) > 1 else []
+            yield [*head, _sentence(alert.cause), *_details(alert, message.at_s)]
+    for event in _worst_first(message.events):
+        head = [_headline([event])] if len(message.events) > 1 else []
         yield [*head, _sentence(event.message), f"At: {_time(event.at_s)}"]
     if not message.problems and not message.events:
-        yield ["Alerts will arrive here. Nothing is wrong."]
+        yield ["Alerts will arrive here."]
+
+
+def _worst_first(events: Sequence[Notice]) -> list[Notice]:
+    return sorted(events, key=lambda event: (not has_failed(event), -event.at_s))
 
 
 def has_failed(event: Notice) -> bool:
@@ -116,8 +121,7 @@ def has_failed(event: Notice) -> bool:
     return event.reason not in ("Deployed", "RunSucceeded", "RunCancelled", "RunSkipped")
 
 
-def _details(alert: Alert, subject: str, now_s: float) -> Iterator[str]:
-    yield f"{subject}: {alert.cause}" if subject else _sentence(alert.cause)
+def _details(alert: Alert, now_s: float) -> Iterator[str]:
     pairs = (
         ("Detail", alert.error),
         ("Affects", alert.affects),
@@ -128,8 +132,8 @@ def _details(alert: Alert, subject: str, now_s: float) -> Iterator[str]:
     yield from (f"{label}: {value}" for label, value in pairs if value)
 
 
-def _resolution(alert: Alert, label: str) -> Iterator[str]:
-    yield f"{label}: {alert.cause}"
+def _resolution(alert: Alert) -> Iterator[str]:
+    yield f"Was: {alert.cause}"
     if alert.outcome:
         yield f"Now: {alert.outcome}"
     yield f"Lasted: {_span(alert.ended_s - alert.since_s)}, until {_time(alert.ended_s)}"
@@ -140,17 +144,16 @@ def _subject(alert: Alert) -> str:
 
 
 def _subjects(alerts: Sequence[Alert], more: int = 0) -> str:
-    return _subject(alerts[0]) if len(alerts) + more == 1 else f"{len(alerts) + more} problems"
+    if len(alerts) + more == 1:
+        return _subject(alerts[0])
+    return f"{len(alerts) + more} problems ({listing(list(dict.fromkeys(alert.name for alert in alerts)))})"
 
 
-def _headline(event: Notice) -> str:
-    return f"{_sentence(EVENT_WORDS[event.reason])}: {event.key.replace('/', ' ')}"
-
-
-def _tally(events: Sequence[Notice]) -> str:
-    failed = sum(map(has_failed, events))
-    sorts = " and ".join(sorted({"runs" if event.reason.startswith("Run") else "deploys" for event in events}))
-    return f"{len(events)} results of {sorts}" + (f", {failed} failed" if failed else "") if events else ""
+def _headline(events: Sequence[Notice]) -> str:
+    """Of events with one reason."""
+    keys = list(dict.fromkeys(event.key for event in events))
+    names = keys[0].replace("/", " ") if len(keys) == 1 else listing([key.partition("/")[2] for key in keys])
+    return f"{EVENT_WORDS[events[0].reason]}: {names}"
 
 
 def _sentence(text: str) -> str:
