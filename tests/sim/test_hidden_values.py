@@ -1,4 +1,4 @@
-"""Markers in every hidden field reach no viewer, plan, event or log, although every error repeats its request."""
+"""Markers in all hidden fields reach no viewer, plan, event, alert or log, though every error repeats its request."""
 
 import asyncio
 import base64
@@ -17,6 +17,7 @@ from skep.api.access import VIEWER_ROUTES
 from skep.api.app import create_api
 from skep.controller.control_plane import ControlPlane
 from skep.docker.decode import TaskAnswer, read_task
+from skep.model.alerts import Receiver, ReceiverKind, Topic
 from skep.model.engine import Task
 from skep.model.errors import NotReadyError, RejectedError, SkepError, SpecRefusedError, UnavailableError
 from skep.model.logs import LogLine
@@ -229,8 +230,9 @@ class Witness:
                 assert status != 500, (path, text)
                 self.texts.append((path, text))
                 self.answered |= {route} if status == 200 else set()
-        for prefix in ("record/", "event/", "overview/"):
+        for prefix in ("record/", "event/", "overview/", "outbox/"):
             self.texts += [(one.key, one.value.decode()) for one in await self._sim.store.list(prefix)]
+        self.texts += [("alert", repr(message)) for message in self._sim.senders.accepted("ops")]
 
 
 SERVICE, CONTAINER = ("create_service", "update_service"), ("create_container",)
@@ -272,6 +274,7 @@ def test_markers_appear_nowhere(
     async def main() -> Witness:
         sim = simulation(1) if cluster == "swarm" else farm(1, 1)
         sim.overview, sim.make_engines = True, echo.engines
+        sim.receivers = (Receiver("ops", ReceiverKind.WEBHOOK, "", on=tuple(Topic), wait_s=1, update_s=1),)
         async with sim.running() as core:
             if cluster == "swarm":
                 await sim.apply(managers())
@@ -299,5 +302,6 @@ def test_markers_appear_nowhere(
     leaks = {source: text[max(0, at - 90) : at + 30] for source, text, at in found if at >= 0}
     assert leaks == {}
     assert echo.count
+    assert "alert" in dict(texts) or (files, cluster) == (stack, "engine")  # its deploys neither end nor need a user
     assert any("invalid request" in text and "[hidden]" in text for _, text in texts)
     assert {route for route in ROUTES if f"/{key.kind}s" in route or "{" not in route} <= witness.answered
