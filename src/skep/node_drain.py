@@ -58,7 +58,12 @@ class Slot:
 
 def moving(tasks: Sequence[Task], *, again: bool) -> frozenset[Slot]:
     """Return the replicas among a node's `tasks` that must move. A repeated drain (`again`) adds stopped ones."""
-    return frozenset(_slot(t) for t in tasks if t.slot and (t.runs or (again and _was_stopped(t))))
+    return frozenset(_slot(t) for t in tasks if t.slot and not t.run and (t.runs or (again and _was_stopped(t))))
+
+
+def active_runs(tasks: Sequence[Task]) -> list[str]:
+    """Name the runs that have a container among a node's `tasks`, or are about to."""
+    return sorted({t.run for t in tasks if t.run and t.state in _LIVE and t.desired_state in LIVE})
 
 
 def _was_stopped(task: Task) -> bool:
@@ -250,6 +255,9 @@ MANAGERS = {"role": ("manager",)}
 MOVES_SHARE = 0.5
 """Share of the drain timeout for moving services before the drain."""
 
+RUNS_SHARE = 0.25
+"""Share of the drain timeout for which a machine that is being removed waits for its runs."""
+
 # States of a task in which it has, or may still get, a process on its node.
 _LIVE = _STARTING | {"running"}
 
@@ -335,8 +343,11 @@ class NodeDrain:
         """Drain the node. If its tasks do not stop in time, make it active again (semantics.md N12, N13)."""
         await advance(Phase.DRAIN)
         deadline_s = self._clock.monotonic_s() + wait_s
-        slots = await self.moving(node)
+        tasks = await self.tasks_on(node)
+        slots = moving(tasks, again=node.availability == "drain")
         if node.availability != "drain":
+            if active_runs(tasks):
+                await self._await_runs(node, wait_s * RUNS_SHARE)
             await self._move_first(node, wait_s * MOVES_SHARE)
         await self.update(node, lambda now: now.availability == "drain", availability="drain")
         await advance(Phase.WAIT)
@@ -364,9 +375,18 @@ class NodeDrain:
         if not await self.wait_until(lambda: self.moves.is_over(node), end_s - self._clock.monotonic_s()):
             log.warning("some replicas did not move in time; draining the node anyway", node=node.hostname)
 
-    async def moving(self, node: Node) -> frozenset[Slot]:
-        tasks = await (await self.manager()).tasks({"node": [node.id]})
-        return moving(tasks, again=node.availability == "drain")
+    async def _await_runs(self, node: Node, wait_s: float) -> None:
+        """Let the node's runs end, and keep new ones away."""
+
+        async def have_ended() -> bool:
+            return not active_runs(await self.tasks_on(node))
+
+        await self.update(node, lambda now: now.availability != "active", availability="pause")
+        if not await self.wait_until(have_ended, wait_s):
+            log.warning("some runs did not end in time; draining the node anyway", node=node.hostname)
+
+    async def tasks_on(self, node: Node) -> Sequence[Task]:
+        return await (await self.manager()).tasks({"node": [node.id]})
 
     async def _await_moves(self, node: Node, slots: frozenset[Slot], deadline_s: float) -> None:
         """Wait until the node's replicas run elsewhere, so that the next drain is safe (semantics.md N15).

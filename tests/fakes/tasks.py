@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from skep.model.engine import Compute, Service, Task
 from skep.model.json import JsonObject
+from skep.model.runs import RUN_LABEL
 from skep.model.volumes import PIN_LABEL
 
 if TYPE_CHECKING:
@@ -171,7 +172,13 @@ def shown_task(service: SimService, task: SimTask) -> Task:
         template=task.made_of,
         reserved=_reserved(task.made_of),
         image=task.image,
+        run=_run(task.made_of),
     )
+
+
+@cache
+def _run(template: str) -> str:
+    return str((json.loads(template)["ContainerSpec"].get("Labels") or {}).get(RUN_LABEL, ""))
 
 
 @cache

@@ -4,9 +4,10 @@ import asyncio
 import contextlib
 import hashlib
 import json
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from dataclasses import dataclass, field
 from random import Random
+from typing import Any, TypeVar
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
@@ -28,6 +29,8 @@ from tests.fakes.senders import FakeSenders
 from tests.sim.faults import Gate, GatedClock, GatedEngines, GatedStore, gated_instances
 from tests.sim.loop import SimClock
 from tests.sim.world import World, keeps_quorum, one_init
+
+T = TypeVar("T")
 
 
 class PlainSecrets:
@@ -52,6 +55,12 @@ class Life:
         waiting.cancel()
         dying.cancel()
         return self.core.ready.is_set() and not self.gate.dead.is_set()
+
+    async def unless_dead(self, request: Coroutine[Any, Any, T]) -> T | None:
+        """The response to a request, or None if this life dies first."""
+        asked = asyncio.create_task(request)
+        await asyncio.wait([asked])
+        return None if asked.cancelled() else asked.result()
 
     async def kill(self) -> None:
         """Nothing is said or finished. What had ended it before is raised, unless its term was over."""

@@ -66,7 +66,9 @@ class Database(Project):
         return {one.reason: one for one in await self.core.status.problems()}
 
 
-def with_database(test: Callable[[Database], Awaitable[None]], seed: int = 1) -> Callable[[], None]:
+def with_database(
+    test: Callable[[Database], Awaitable[None]], seed: int = 1, limit_s: float = 3600
+) -> Callable[[], None]:
     """Run a test in virtual time. The Swarm is formed, and the stack is not deployed yet."""
 
     async def main() -> None:
@@ -78,4 +80,4 @@ def with_database(test: Callable[[Database], Awaitable[None]], seed: int = 1) ->
         finally:
             await project.life.kill()
 
-    return lambda: run(main)
+    return lambda: run(main, limit_s)

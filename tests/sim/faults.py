@@ -43,9 +43,9 @@ class Gate:
         self.dead.set()
         self._open.set()
 
-    def crash_in(self, acts: int) -> None:
-        """Die just before this many more acts are reached."""
-        self._crash_at = self.acts + acts
+    def crash_in(self, acts: int, *, after: bool = False) -> None:
+        """Die just before this many more acts are reached, or just after."""
+        self._crash_at = -(self.acts + acts) if after else self.acts + acts
 
     def disarm(self) -> None:
         self._crash_at = 0

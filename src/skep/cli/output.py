@@ -28,6 +28,7 @@ COLOURS = {
     "complete": 32,
     "completed": 32,
     "pinned": 32,
+    "succeeded": 32,
     "Refused": 31,
     "Failed": 31,
     "Failing": 31,

@@ -39,6 +39,7 @@ from skep.model.errors import (
 )
 from skep.model.json import JsonObject
 from skep.model.phrases import failed_on
+from skep.model.runs import RUN_LABEL
 from skep.model.swarm_errors import MANAGER_FAULTS
 from skep.model.text_cache import recent
 from skep.specs.hidden_values import HiddenValues, values_of_service
@@ -803,7 +804,7 @@ def read_task(answer: TaskAnswer) -> Task:
     ports = (status.port_status.ports if status.port_status else None) or []
     # Engine 26 lists each port twice, for IPv4 and for IPv6.
     on_host = dict.fromkeys((port.published_port, port.target_port) for port in ports if port.publish_mode == "host")
-    image, reserved = _image_and_reservations(bytes(answer.spec))
+    image, reserved, run = _facts_of_template(bytes(answer.spec))
     return Task(
         id=answer.id,
         service_id=answer.service_id,
@@ -822,6 +823,7 @@ def read_task(answer: TaskAnswer) -> Task:
         placement=_hash_of_text(bytes(answer.spec), _PLACED),
         reserved=reserved,
         image=image,
+        run=run,
         job_iteration=answer.job_iteration.index if answer.job_iteration else None,
     )
 
@@ -837,8 +839,13 @@ class _TaskResources(Struct, rename="pascal"):
     reservations: _Compute | None = None
 
 
+class _TaskLabels(Struct):
+    run: str = field(name=RUN_LABEL, default="")
+
+
 class _TaskContainer(Struct, rename="pascal"):
     image: str = ""
+    labels: _TaskLabels | None = None
 
 
 class _TaskSpec(Struct, rename="pascal"):
@@ -847,13 +854,16 @@ class _TaskSpec(Struct, rename="pascal"):
 
 
 @recent
-def _image_and_reservations(text: bytes) -> tuple[str, Compute]:
+def _facts_of_template(text: bytes) -> tuple[str, Compute, str]:
+    """A task's image, its reservations, and the name of its run."""
     try:
         spec = json.decode(text, type=_TaskSpec)
     except msgspec.DecodeError:
-        return "", Compute()
+        return "", Compute(), ""
     reservations = spec.resources.reservations if spec.resources else None
-    return spec.container_spec.image if spec.container_spec else "", reservations.read() if reservations else Compute()
+    container = spec.container_spec or _TaskContainer()
+    run = container.labels.run if container.labels else ""
+    return container.image, reservations.read() if reservations else Compute(), run
 
 
 _HASHED = ("ContainerSpec", "Resources", "Networks", "RestartPolicy", "LogDriver", "ForceUpdate")

@@ -142,7 +142,7 @@ LIVE = frozenset({"running", "ready"})
 class Task:
     """A task of a service, in its current state since `since_s`. `ports` are host-mode (published, target) pairs.
     `template` and `placement` are the service's hashes from when the task was created. `oom_killed` is not in a
-    manager's listing: the controller asks the task's node."""
+    manager's listing: the controller asks the task's node. `run` names the run that it belongs to, if any."""
 
     id: str
     service_id: str
@@ -163,6 +163,7 @@ class Task:
     job_iteration: int | None = None
     image: str = ""
     oom_killed: bool = False
+    run: str = ""
 
     @property
     def runs(self) -> bool:

@@ -6,8 +6,14 @@ The docstrings of `Run` and `RunPlanView` become OpenAPI descriptions, so they u
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from skep.model.engine import Container, Node, Task
+from skep.model.json import JsonObject
+
 TIMEOUT_S = 6 * 3600.0
-"""The deadline of a run, unless its schedule or its request sets one."""
+"""The default deadline of a run. A user's command has it also if the workload has another."""
+
+RUN_LABEL = "skep.run"
+"""On a run's service and containers: its name. They have no label of a workload or a stack."""
 
 
 class RunState(StrEnum):
@@ -45,8 +51,8 @@ class RunRequest:
 
     due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
     command: replaces the workload's command, as in `docker run IMAGE COMMAND`. It may hold secrets.
-    timeout_s: 0 selects the timeout of the workload's schedule, or else TIMEOUT_S.
-    replicas: containers that run at once, and must all succeed. A global workload gets one on each node.
+    timeout_s: 0 selects the workload's timeout, or TIMEOUT_S for a command.
+    replicas: containers that run at once, and must all succeed. 0 selects the workload's number.
     share_volumes: run even if a running service writes one of its pinned volumes.
     """
 
@@ -56,7 +62,7 @@ class RunRequest:
     due_s: float = 0.0
     command: tuple[str, ...] = field(default=(), repr=False)
     timeout_s: float = 0.0
-    replicas: int = 1
+    replicas: int = 0
     share_volumes: bool = False
 
 
@@ -137,3 +143,101 @@ class RunPlanView:
     notes: tuple[str, ...] = ()
     refusal: str = ""
     needs_sharing: bool = False
+
+
+# --- Jobs
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """The outcome of a job, or of one of its containers."""
+
+    state: RunState
+    failure: RunFailure | None = None
+    message: str = ""
+    exit_code: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """A request that is ready to be sent: a Swarm service, or the body of one container on each of `engines`.
+
+    `login` is a value of X-Registry-Auth, or None for this host's login.
+    """
+
+    cluster: str
+    body: JsonObject = field(repr=False)
+    engines: tuple[str, ...] = ()
+    login: str | None = field(default=None, repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class JobPart:
+    """One container of a job, as last observed: a Swarm's `task` on its `node`, or a `container` on the `engine`.
+
+    may_run: its process is alive, or was when its node last reported.
+    is_placed: it has a node. Otherwise `detail` says why not.
+    """
+
+    node_name: str = ""
+    image: str = ""
+    is_placed: bool = True
+    has_started: bool = False
+    may_run: bool = False
+    end: Verdict | None = None
+    detail: str = ""
+    task: Task | None = None
+    node: Node | None = None
+    container: Container | None = None
+    engine: str = ""
+
+
+# --- The store
+
+
+class Stage(StrEnum):
+    """How far skep has come with a run's job."""
+
+    NEW = "new"
+    """The job may not exist yet."""
+    CREATED = "created"
+    CLOSED = "closed"
+    """No container of it runs, and none can start."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoredRun:
+    """A run with its job's state. The `verdict` is stored before the job is stopped.
+
+    command: kept only until the job exists.
+    replicas: 0 for one container on each node.
+    volumes: those that it must not write together with a service or another run.
+    on_swarm, engines: the place of its job. It is stored before the job is created.
+    """
+
+    run: Run
+    stage: Stage = Stage.NEW
+    verdict: Verdict | None = None
+    command: tuple[str, ...] = field(default=(), repr=False)
+    timeout_s: float = 0.0
+    replicas: int = 1
+    volumes: tuple[str, ...] = ()
+    on_swarm: bool = False
+    engines: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class StoredRuns:
+    """The document of one workload's runs, newest first. `stack` names the workload's stack, if any."""
+
+    workload: str
+    stack: str = ""
+    runs: tuple[StoredRun, ...] = ()
+    last_due_s: float = 0.0
+
+    @property
+    def history(self) -> RunHistory:
+        return RunHistory(tuple(one.run for one in self.runs), self.last_due_s)
+
+    def named(self, name: str) -> StoredRun | None:
+        return next((one for one in self.runs if one.run.name == name), None)

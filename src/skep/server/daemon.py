@@ -37,8 +37,10 @@ from skep.model.engine import ClusterKind, StaticCluster
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.hosts import HostRecord
 from skep.model.leadership import Home, Host
+from skep.model.runs import RUN_LABEL
 from skep.model.stack import NAMESPACE_LABEL
 from skep.notify import apprise_process
+from skep.planner.render.container_spec import is_task
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.plugins.file import FileInstances
 from skep.ports import Engine, Engines, Store, no_fence
@@ -341,8 +343,9 @@ async def _kind(engine: Engine) -> ClusterKind:
 
 
 async def _remove_containers(engine: Engine, controller: str) -> list[str]:
-    """Removes workload containers only, not machines."""
-    ours = await engine.containers({CONTROLLER_LABEL: controller, WORKLOAD_LABEL: ""})
+    """Removes the containers of workloads and runs, not machines."""
+    listed = await engine.containers({CONTROLLER_LABEL: controller})
+    ours = [one for one in listed if {WORKLOAD_LABEL, RUN_LABEL} & one.labels.keys() and not is_task(one)]
     await asyncio.gather(*(engine.remove_container(one.id, keep_volumes=NAMESPACE_LABEL in one.labels) for one in ours))
     return [f"container {container.name} on {engine.endpoint}" for container in ours]
 
@@ -350,7 +353,7 @@ async def _remove_containers(engine: Engine, controller: str) -> list[str]:
 async def _remove_services(engine: Engine, controller: str) -> list[str]:
     """Called for each manager in turn. Later managers of the same Swarm find nothing left."""
     listed = await engine.services({"label": [f"{CONTROLLER_LABEL}={controller}"]})
-    ours = [service for service in listed if WORKLOAD_LABEL in service.labels]
+    ours = [service for service in listed if {WORKLOAD_LABEL, RUN_LABEL} & service.labels.keys()]
     await asyncio.gather(*(engine.remove_service(service.id) for service in ours))
     return [f"service {service.name} through {engine.endpoint}" for service in ours]
 

@@ -23,7 +23,7 @@ from skep.model.errors import RefusedError, SkepError, StaleTermError
 from skep.model.nodes import DRAIN_LABEL, Availability, Drain, availability_of, drain_of, has_stale_label, labels_with
 from skep.model.service_drain import nodes_left
 from skep.model.views import DrainEffectView
-from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, pending_replicas
+from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, active_runs, moving, pending_replicas
 from skep.planner.explain.drain_effects import drain_effects, harm
 from skep.ports import Clock, Store
 from skep.system.logs import log
@@ -113,7 +113,8 @@ class DrainQueue:
         def is_shared(volume: str) -> bool:
             return cluster in self._pins.shared or volume in remote
 
-        return drain_effects(node, await manager.nodes(), await manager.services(), tasks, is_shared)
+        scheduled = {spec.name for spec in await self._pins.declared(cluster) if spec.schedule}
+        return drain_effects(node, await manager.nodes(), await manager.services(), tasks, is_shared, scheduled)
 
     async def add(self, cluster: str, node: Node, drain: Drain) -> tuple[DrainEffectView, ...]:
         """Pause the node and queue its drain. Raises RefusedError for a harmful drain, unless it is forced."""
@@ -311,11 +312,24 @@ class _Attempt:
         """The names of the services that a forced drain is expected to stop, by ID."""
 
     async def move(self, held: Callable[[], Awaitable[str]], predict: Predict, timeout_s: float) -> str:
-        """Move skep's own services off the node. Return why the drain must be cancelled, or ""."""
-        node, moves, force = self.node, self._steps.moves, self.drain.force
-        self._slots = await self._steps.moving(node)
+        """Wait for the node's runs, and move skep's services off it. Return why to cancel the drain, or ""."""
+        node = self.node
+        tasks = await self._steps.tasks_on(node)
+        self._slots, runs = moving(tasks, again=node.availability == "drain"), active_runs(tasks)
         if node.availability == "drain" or node.state == "down":
             return ""
+
+        async def have_runs_ended() -> bool:
+            runs[:] = active_runs(await self._steps.tasks_on(node))
+            self.progress = f"waiting for run {', '.join(runs)} to end" if runs else ""
+            return not runs
+
+        if runs and not self.drain.force and not await self._wait(have_runs_ended, timeout_s):
+            return f"run {', '.join(runs)} had not ended after {timeout_s:.0f} s"
+        return await self._move_services(held, predict, timeout_s)
+
+    async def _move_services(self, held: Callable[[], Awaitable[str]], predict: Predict, timeout_s: float) -> str:
+        node, moves, force = self.node, self._steps.moves, self.drain.force
 
         async def has_turn() -> bool:
             reason = await held()

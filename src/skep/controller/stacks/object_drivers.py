@@ -13,6 +13,7 @@ from skep.controller.stacks.engine_objects import EngineObjects
 from skep.model.engine import ClusterKind, Container, Node, Volume
 from skep.model.errors import NotReadyError, SkepError
 from skep.model.json import JsonObject
+from skep.model.runs import RUN_LABEL
 from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
 from skep.planner.render.container_spec import stack_refusal
 from skep.planner.stacks.objects import references
@@ -69,7 +70,8 @@ class SwarmObjects:
         networks = {one.id: one.name for one in await self._manager.cluster_objects("network")}
         users: defaultdict[ObjectRef, set[str]] = defaultdict(set)
         for service in await self._manager.services():
-            previous = [ref for ref in references(service.previous_spec or {}) if ref[0] != "network"]
+            earlier = {} if RUN_LABEL in service.labels else service.previous_spec or {}  # no run is rolled back
+            previous = [ref for ref in references(earlier) if ref[0] != "network"]
             for kind, name in (*references(service.spec), *previous):
                 users[kind, networks.get(name, name)].add(service.name)
         return dict(users)

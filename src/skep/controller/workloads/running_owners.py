@@ -7,6 +7,7 @@ from skep.controller.clusters.static import kind_of
 from skep.controller.workloads.ownership import OwnerProbe, OwnerProbes, keeper_of
 from skep.model.engine import ClusterKind
 from skep.model.errors import RefusedError
+from skep.model.runs import RUN_LABEL
 from skep.planner.render.service_spec import CONTROLLER_LABEL, UID_LABEL, WORKLOAD_LABEL
 from skep.ports import Clock, Engine
 
@@ -44,6 +45,7 @@ async def _workloads(engine: Engine, kind: ClusterKind, controller: str) -> dict
     containers = await engine.containers({CONTROLLER_LABEL: controller, WORKLOAD_LABEL: ""})
     found = {keeper_of(one.name) or one.labels.get(UID_LABEL, ""): one.labels[WORKLOAD_LABEL] for one in containers}
     if kind is ClusterKind.SWARM:
-        services = await engine.services({"label": [f"{CONTROLLER_LABEL}={controller}"]})
+        listed = await engine.services({"label": [f"{CONTROLLER_LABEL}={controller}"]})
+        services = (one for one in listed if RUN_LABEL not in one.labels)
         found |= {one.labels.get(UID_LABEL, ""): one.labels.get(WORKLOAD_LABEL, one.name) for one in services}
     return found

@@ -1,11 +1,12 @@
 """Predicts the effect of draining a node on each service that runs there."""
 
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 
-from skep.model.engine import LIVE, Node, Service, Task
+from skep.model.engine import LIVE, Node, Service, Task, is_global
 from skep.model.json import number_at, object_at, value_at
+from skep.model.runs import RUN_LABEL
 from skep.model.service_drain import (
     is_moved,
     is_settled,
@@ -16,7 +17,7 @@ from skep.model.service_drain import (
 )
 from skep.model.service_update import disturbs_others
 from skep.model.views import DrainEffectView
-from skep.model.volumes import is_on_disk, mount_of, pins_of, volumes_on
+from skep.model.volumes import is_on_disk, local_volumes, mount_of, pins_of, volumes_on
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.render.constraints import is_open
 
@@ -27,10 +28,12 @@ def drain_effects(
     services: Sequence[Service],
     tasks: Sequence[Task],
     is_shared: Callable[[str], bool] = lambda volume: False,
+    scheduled: Collection[str] = (),
 ) -> tuple[DrainEffectView, ...]:
     """Return the effects, those on data first, and otherwise by service. Nothing runs on a node that is down.
 
-    `is_shared` says whether other nodes have the data of a named volume too.
+    `is_shared` says whether other nodes have the data of a named volume too. `scheduled` names the services that
+    have a schedule.
     """
     up = {n.id for n in nodes if n.state != "down"}
     running: defaultdict[str, list[Task]] = defaultdict(list)
@@ -44,7 +47,8 @@ def drain_effects(
     effects = (_effect(node, s, running[s.id], scheduler, disturbs_others(s, own[s.id], node.id)) for s in ordered)
     starting = {task.service_id for task in tasks if task.desired_state in LIVE and node.id in up and is_open(node)}
     told = (
-        _with_data(effect, node, s, is_shared, s.id in starting) for effect, s in zip(effects, ordered, strict=True)
+        _of_runs(effect, node, s, s.name in scheduled) or _with_data(effect, node, s, is_shared, s.id in starting)
+        for effect, s in zip(effects, ordered, strict=True)
     )
     return tuple(sorted((effect for effect in told if effect.replicas or effect.needs_force), key=_worst_first))
 
@@ -52,6 +56,18 @@ def drain_effects(
 def _worst_first(effect: DrainEffectView) -> tuple[bool, bool]:
     """A start without the data is worse than a wait for it."""
     return not (effect.volumes and effect.effect != "stop"), not (effect.volumes and effect.needs_force)
+
+
+def _of_runs(effect: DrainEffectView, node: Node, service: Service, is_scheduled: bool) -> DrainEffectView | None:
+    """The effect on a run, or on the future runs of a service whose data is on the node. None for other services."""
+    if RUN_LABEL in service.labels:
+        detail = "the drain waits for this run to end; --force interrupts it"
+        return replace(effect, effect="stop", detail=detail, needs_force=False)
+    pinned = tuple(volume for volume in local_volumes(service.spec) if volume in volumes_on(node))
+    if is_scheduled and pinned and is_open(node) and not (effect.replicas or is_global(service.spec)):
+        detail = f"its scheduled runs would fail without volume {', '.join(pinned)} until the node is active again"
+        return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned)
+    return None
 
 
 def _with_data(

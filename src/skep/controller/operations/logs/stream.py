@@ -210,9 +210,9 @@ class MergedLog:
                 position.unlisted = True
         self._update(replicas, in_backlog=True)
 
-    def watch(self, listing: ListReplicas) -> None:
+    def watch(self, listing: ListReplicas, interval_s: float = LIST_INTERVAL_S) -> None:
         """Also read the containers that the listing shows later."""
-        self._watcher = asyncio.create_task(self._watch(listing), name="list replicas for logs")
+        self._watcher = asyncio.create_task(self._watch(listing, interval_s), name="list replicas for logs")
         self._watcher.add_done_callback(lambda _: self._changed.set())
 
     @property
@@ -243,13 +243,13 @@ class MergedLog:
             names.append(replica)
         self._changed.set()
 
-    async def _watch(self, listing: ListReplicas) -> None:
+    async def _watch(self, listing: ListReplicas, interval_s: float) -> None:
         """Track the replicas until the workload is deleted and all logs have ended."""
         is_failing = False
         while True:
-            await self._clock.sleep(LIST_INTERVAL_S)
+            await self._clock.sleep(interval_s)
             try:
-                self._update(await listing(LIST_INTERVAL_S / 2))
+                self._update(await listing(interval_s / 2))
                 is_failing = False
             except NotFoundError:
                 self._update(())

@@ -1,0 +1,271 @@
+"""The commands that start runs and look at them: `run`, `job run`, `job cancel`, `job history` and `job logs`."""
+
+import sys
+import time
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from skep.cli.api_requests import path_of, quoted
+from skep.cli.client import Client, is_outage
+from skep.cli.commands.workload_logs import print_logs
+from skep.cli.errors import Failure
+from skep.cli.output import Table, emit, flush, moment, plain, show_whole
+from skep.cli.tables import View
+from skep.model.durations import duration_text
+
+ACTIVE = ("starting", "running")
+
+POLL_MIN_S, POLL_MAX_S = 0.05, 1.0
+"""Pauses between requests while a run starts."""
+
+LONG_POLL_S = 20
+
+OUTAGE_S = 120.0
+"""How long a command waits for a server to return. The run goes on without one."""
+
+
+def run(client: Client, name: str, command: Sequence[str], detach: bool, wait: bool, form: str, **options: Any) -> int:
+    """Run a command once, with a service's image, variables, secrets and networks.
+
+    NAME is a workload, or a stack's service such as shop_web. The command gets a container of its own, without ports
+    and without input. skep prints its output, and Ctrl-C stops it. For a shell in a running replica, use `skep exec`.
+
+    The exit code is the command's own, and 125 if it did not start or did not end by itself.
+
+    \b
+    Examples:
+      skep run shop_web -- app migrate
+      skep run --dry-run shop_db -- pg_resetwal /var/lib/postgresql/data
+      skep run --detach --why "new index" shop_web -- app reindex
+    """
+    if not command:
+        raise Failure(f"name a command, as in `skep run {name} -- app migrate`. For its own, use `skep job run {name}`")
+    if detach and wait:
+        raise Failure("--detach and --wait cannot be combined")
+    started = _start(client, name, command, form, waits=not detach, **options)
+    if started is None:
+        return 0
+    try:
+        ended = _follow(client, started, form)
+    except KeyboardInterrupt:
+        _notify(f"stopping run {started['name']}")
+        _until(client, client.post(f"{_path(started)}/cancel", {"why": "interrupted"}), _has_ended)
+        raise
+    if ended["exitCode"] is None:
+        raise Failure(_outcome(ended))
+    return int(ended["exitCode"])
+
+
+def job_run(client: Client, name: str, wait: bool, form: str, **options: Any) -> None:
+    """Run a workload's own command once, now.
+
+    With --wait, prints the output and exits 1 unless the run succeeds. After Ctrl-C, the run continues. A success ends
+    the problem of a failed scheduled run.
+
+    \b
+    Examples:
+      skep job run shop_report --wait
+      skep job run shop_report --why "the database was down last night"
+    """
+    if (started := _start(client, name, (), form, waits=wait, **options)) is None:
+        return
+    try:
+        ended = _follow(client, started, form)
+    except KeyboardInterrupt:
+        _notify(f"run {started['name']} continues. To stop it, run `skep job cancel {started['workload']}`")
+        raise
+    if ended["state"] != "succeeded":
+        raise Failure(_outcome(ended))
+    _notify(_outcome(ended))
+
+
+def _start(
+    client: Client,
+    name: str,
+    command: Sequence[str],
+    form: str,
+    *,
+    waits: bool,
+    why: str,
+    dry_run: bool,
+    share_volumes: bool,
+    timeout_s: float,
+) -> View | None:
+    """Return the new run if the caller has to follow it. Otherwise the command is complete."""
+    body = {"command": command, "why": why, "shareVolumes": share_volumes, "timeoutSeconds": timeout_s}
+    if dry_run:
+        plan = client.post(f"{_runs_path(name)}/plan", body)
+        emit(plan, form, lambda: _plan_lines(plan))
+        flush()
+        if plan["refusal"]:
+            raise Failure(plan["refusal"])
+        return None
+    started: View = client.post(_runs_path(name), body)
+    if not waits:
+        hint = f"Follow it with `skep job logs {started['workload']} {started['name']} --follow`."
+        emit(started, form, lambda: [f"Started run {started['name']}. {hint}"])
+    return started if waits else None
+
+
+def _plan_lines(plan: View) -> list[str]:
+    count = plan["containers"]
+    containers = f"{count} containers" if count > 1 else "one container" if count else "one container on each node"
+    fields = {
+        "Image": plan["image"],
+        "Node": plan["node"],
+        **{name.capitalize(): ", ".join(plan[name]) for name in ("variables", "secrets", "configs", "networks")},
+        "Volumes": ", ".join(plan["volumes"]),
+        "Timeout": duration_text(plan["timeoutSeconds"]),
+    }
+    return [
+        f"A run of {plan['workload']} gets {containers} in cluster {plan['cluster']}:",
+        *(f"  {f'{name}:':<11}{plain(value)}" for name, value in fields.items() if value),
+        *(f"Note: {plain(note)}" for note in plan["notes"]),
+        "Nothing was changed.",
+    ]
+
+
+# --- Waiting
+
+
+def _follow(client: Client, run: View, form: str) -> View:
+    """Print the run's output, or with -o only its result. Missing output does not hide the result."""
+    run = _until(client, run, lambda one: one["state"] != "starting")
+    if form == "table" and run["startedSeconds"]:
+        try:
+            print_logs(client, f"{_path(run)}/logs", run["name"], True, (0, None), None, False, True, "text")
+        except Failure as error:
+            _notify(f"output may be missing: {error}")
+    run = _until(client, run, _has_ended)
+    emit(run, form, list)
+    flush()
+    return run
+
+
+def _has_ended(run: View) -> bool:
+    return run["state"] not in ACTIVE
+
+
+def _until(client: Client, run: View, is_reached: Callable[[View], bool]) -> View:
+    """Say why the run waits, if that lasts."""
+    began_s = answered_s = time.monotonic()
+    told = ""
+    while not is_reached(run):
+        try:
+            query = f"?wait_s={LONG_POLL_S}" if is_reached is _has_ended else ""
+            run, answered_s = client.get(_path(run) + query, 3 * LONG_POLL_S), time.monotonic()
+        except Failure as error:
+            if not is_outage(error) or time.monotonic() - answered_s > OUTAGE_S:
+                where = f"`skep job history {run['workload']}`"
+                raise Failure(f"{error}\nThe outcome of run {run['name']} is unknown. See {where}") from error
+        if not is_reached(run):
+            waited_s = time.monotonic() - began_s
+            if run["message"] not in ("", told) and waited_s > POLL_MAX_S:
+                _notify(f"run {run['name']} waits: {(told := run['message'])}")
+            time.sleep(min(POLL_MAX_S, max(POLL_MIN_S, waited_s / 10)))
+    return run
+
+
+def _outcome(run: View) -> str:
+    verb = run["state"] if run["state"] in ("succeeded", "failed") else f"was {run['state']}"
+    return f"run {run['name']} {verb}" + (f": {run['message']}" if run["message"] else "")
+
+
+def _notify(message: str) -> None:
+    sys.stderr.write(f"skep: {plain(message)}\n")
+
+
+# --- Kept runs
+
+
+def cancel(client: Client, name: str, run_name: str, why: str, form: str) -> None:
+    """Stop a run, and wait until its containers have stopped.
+
+    RUN is needed only if several runs are active. The output is kept, and the run does not count as failed.
+
+    \b
+    Examples:
+      skep job cancel shop_report --why "wrong month"
+    """
+    active = [] if run_name else [one["name"] for one in client.get(_runs_path(name)) if one["state"] in ACTIVE]
+    if not run_name and len(active) != 1:
+        raise Failure(f"name one of the active runs: {', '.join(active)}" if active else f"{name} has no active run")
+    path = f"{_runs_path(name)}/{quoted(run_name or active[0])}/cancel"
+    ended = _until(client, client.post(path, {"why": why}), _has_ended)
+    emit(ended, form, lambda: [plain(_outcome(ended))])
+
+
+def history(client: Client, name: str, form: str) -> None:
+    """List the runs of a workload, newest first.
+
+    skep keeps the last 3 successful runs and the last failed one, and as many of `skep run`. It also lists the last
+    due times that were missed or skipped.
+
+    \b
+    Examples:
+      skep job history shop_report
+      skep job history shop_web -o json
+    """
+    runs = client.get(_runs_path(name))
+    table = Table(("RUN", "STATE", "STARTED", "TOOK", "NODE", "BY", "DETAIL"), tuple(map(_row, runs)))
+    emit(runs, form, lambda: show_whole(table) if runs else [f"{name} has no runs."])
+
+
+def _row(run: View) -> tuple[str, ...]:
+    started_s, ended_s = run["startedSeconds"], run["endedSeconds"]
+    details = (
+        run["program"] and f"command {run['program']}",
+        f"{run['count']} due times" if run["count"] > 1 else "",
+        run["message"],
+        run["why"] and f"why: {run['why']}",
+    )
+    return (
+        run["name"],
+        run["state"],
+        moment(started_s) if started_s else "",
+        duration_text(round(ended_s - started_s, 1)) if started_s and ended_s else "",
+        run["node"],
+        "schedule" if run["dueSeconds"] else run["who"],
+        "; ".join(filter(None, details)),
+    )
+
+
+def logs(client: Client, name: str, run_name: str, failed: bool, **options: Any) -> int:
+    """Show the output of a run.
+
+    Without RUN, shows the newest run that has a container. With --follow, it ends when the run does.
+
+    \b
+    Examples:
+      skep job logs shop_report
+      skep job logs shop_report --failed
+      skep job logs shop_report shop_report-20260102-023000
+    """
+    if failed and run_name:
+        raise Failure("--failed and a RUN cannot be combined")
+    if run_name:
+        found = client.get(f"{_runs_path(name)}/{quoted(run_name)}")
+    else:
+        found = _newest(client.get(_runs_path(name)), name, failed=failed, follow=options["follow"])
+    if _has_ended(found) and not found["startedSeconds"]:
+        raise Failure(f"there is no output, because {_outcome(found)}")
+    return print_logs(client, f"{_path(found)}/logs", found["name"], **options)
+
+
+def _newest(runs: Sequence[View], name: str, *, failed: bool, follow: bool) -> View:
+    """For --failed, the workload's own command comes first, because its failure is the one that is a problem."""
+    if failed:
+        found = sorted((one for one in runs if one["state"] == "failed"), key=lambda one: bool(one["program"]))
+    else:
+        found = [one for one in runs if one["startedSeconds"] or (follow and not _has_ended(one))] or list(runs)
+    if not found:
+        raise Failure(f"{name} has no {'failed run' if failed else 'runs'}")
+    return found[0]
+
+
+def _runs_path(name: str) -> str:
+    return f"{path_of('workload', name)}/runs"
+
+
+def _path(run: View) -> str:
+    return f"{_runs_path(run['workload'])}/{quoted(run['name'])}"

@@ -1,0 +1,51 @@
+"""Opens the output of a run."""
+
+from collections.abc import Sequence
+
+from skep.controller.operations.logs.connections import LogConnections
+from skep.controller.operations.logs.cursor import decode_cursor
+from skep.controller.operations.logs.stream import MergedLog
+from skep.controller.operations.node_engines import Replica, task_replica
+from skep.controller.runs.runs import Runs
+from skep.model.errors import NotFoundError, RefusedError
+from skep.model.logs import LogOptions
+from skep.model.runs import JobPart, Run
+from skep.ports import Clock
+
+LIST_INTERVAL_S = 0.1
+"""The containers of an active run are listed from memory."""
+
+
+class RunLogs:
+    """A stream that follows a run waits for its containers, and ends with it."""
+
+    def __init__(self, runs: Runs, connections: LogConnections, clock: Clock) -> None:
+        self._runs, self._connections, self._clock = runs, connections, clock
+
+    async def open(self, workload: str, name: str, options: LogOptions, cursor: str = "") -> MergedLog:
+        positions = decode_cursor(cursor) if cursor else None
+        run, parts = await self._runs.containers(workload, name)
+        replicas = _replicas(run, parts)
+        if run.started_s and not run.state.is_active and not any(one.container for one in replicas):
+            raise RefusedError(f"the output of run {name} is gone, because Docker no longer has its container")
+        log = MergedLog(self._connections, self._clock, options, replicas, positions)
+
+        async def listing(age_s: float) -> Sequence[Replica]:
+            nonlocal run
+            if not run.state.is_active:
+                raise NotFoundError(f"run {name} has ended")
+            run, parts = await self._runs.containers(workload, name)
+            return _replicas(run, parts)
+
+        if options.follow:
+            log.watch(listing, LIST_INTERVAL_S)
+        return log
+
+
+def _replicas(run: Run, parts: Sequence[JobPart]) -> list[Replica]:
+    tasks = [task_replica(run.name, run.cluster, part.task, part.node) for part in parts if part.task]
+    return tasks + [
+        Replica(one.name, run.cluster, one.id, one.state, part.node_name, one.created_s, source=part.engine)
+        for part in parts
+        if (one := part.container)
+    ]

@@ -1,0 +1,204 @@
+"""Creates, observes, stops and removes jobs on Swarms and plain Engines. Every step can be repeated."""
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from typing import Protocol
+
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.workloads.containers.launch import connect_networks, with_data_files
+from skep.model import placeholders
+from skep.model.engine import Container, Service
+from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
+from skep.model.runs import RUN_LABEL, Job, JobPart, StoredRun
+from skep.planner.render import container_spec
+from skep.planner.render.service_spec import CONTROLLER_LABEL
+from skep.planner.runs.copies import is_sealed, sealed
+from skep.planner.runs.progress import container_part, task_parts
+from skep.ports import Engine
+from skep.service_updates import send_update
+
+
+class JobDriver(Protocol):
+    """The job of one run. RejectedError means that it cannot start."""
+
+    async def prepare(self, job: Job) -> None:
+        """Do the slow work that may be interrupted at any time."""
+
+    async def create(self, job: Job) -> None:
+        """Create and start what is missing. No container starts twice."""
+
+    async def observe(self) -> Sequence[JobPart] | None:
+        """None if the job does not exist, or is incomplete."""
+
+    async def stop(self) -> Sequence[JobPart]:
+        """Make sure that its containers stop and never start again. Their output stays. Returns what is left."""
+
+    async def remove(self) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Jobs:
+    """Provides the driver for a run."""
+
+    clusters: ClusterRegistry
+    static: StaticClusters
+    controller: str
+
+    async def of(self, stored: StoredRun) -> JobDriver:
+        """A run without a place, or whose cluster no longer exists, has no job."""
+        run, static = stored.run, self.static
+        owner = {RUN_LABEL: run.name, CONTROLLER_LABEL: self.controller}
+        if stored.on_swarm and run.cluster in await self.clusters.names():
+            return _SwarmJob(self.clusters, run.cluster, run.name, owner)
+        known = {engine.source for engine in static.known(run.cluster).engines} if static.has(run.cluster) else set()
+        names = [run.name] if len(stored.engines) == 1 else [f"{run.name}.{n + 1}" for n in range(len(stored.engines))]
+        places = {name: source for name, source in zip(names, stored.engines, strict=True) if source in known}
+        return _EngineJob(static, run.cluster, run.workload, places, owner)
+
+
+@dataclass(frozen=True, slots=True)
+class _SwarmJob:
+    clusters: ClusterRegistry
+    cluster: str
+    name: str
+    owner: Mapping[str, str]
+
+    @asynccontextmanager
+    async def _manager(self) -> AsyncIterator[Engine]:
+        try:
+            yield await self.clusters.manager(self.cluster)
+        except UnavailableError:
+            self.clusters.doubt(self.cluster)
+            raise
+
+    async def _find(self, manager: Engine) -> Service | None:
+        listed = await manager.services({"name": [self.name]})
+        return next((one for one in listed if self.owner.items() <= one.labels.items()), None)
+
+    async def _parts(self, manager: Engine, service: Service) -> Sequence[JobPart]:
+        tasks = await manager.tasks({"service": [service.id]})
+        nodes = sorted({task.node_id for task in tasks if task.node_id})
+        return task_parts(tasks, await manager.nodes({"id": nodes}) if nodes else ())
+
+    async def prepare(self, job: Job) -> None:
+        """The nodes pull the image."""
+
+    async def create(self, job: Job) -> None:
+        async with self._manager() as manager:
+            try:
+                await manager.create_service(job.body, job.login)
+            except ConflictError:
+                if await self._find(manager) is None:
+                    raise RejectedError(f"cluster {self.cluster} has another service {self.name}") from None
+
+    async def observe(self) -> Sequence[JobPart] | None:
+        async with self._manager() as manager:
+            service = await self._find(manager)
+            return await self._parts(manager, service) if service else None
+
+    async def stop(self) -> Sequence[JobPart]:
+        async with self._manager() as manager:
+            if (service := await self._find(manager)) is None:
+                return ()
+            if not is_sealed(service.spec):
+                await send_update(manager, service, sealed(service.spec), may_rerun=True, tasks=())
+            return await self._parts(manager, service)
+
+    async def remove(self) -> None:
+        async with self._manager() as manager:
+            if service := await self._find(manager):
+                await manager.remove_service(service.id)
+
+
+@dataclass(frozen=True, slots=True)
+class _EngineJob:
+    """`places` has the engine of each container, by name."""
+
+    static: StaticClusters
+    cluster: str
+    workload: str
+    places: Mapping[str, str]
+    owner: Mapping[str, str]
+
+    def _engine(self, name: str) -> Engine:
+        return self.static.engine(self.cluster, self.places[name])
+
+    async def _find(self, name: str) -> Container | None:
+        found = await self._engine(name).container(name)
+        return found if found and self.owner.items() <= found.labels.items() else None
+
+    async def _part(self, name: str, container: Container) -> JobPart:
+        source, has_succeeded = self.places[name], container.state == "exited" and not container.exit_code
+        hostname = next((one.hostname for one in self.static.known(self.cluster).engines if one.source == source), "")
+        started_s = await self._engine(name).started_s() if has_succeeded else 0.0
+        return container_part(container, source, hostname or source, started_s)
+
+    async def prepare(self, job: Job) -> None:
+        for engine in map(self._engine, self.places):
+            if await _held_image(engine, str(job.body["Image"])) is None:
+                await engine.fetch_image(str(job.body["Image"]))
+
+    async def create(self, job: Job) -> None:
+        for number, name in enumerate(self.places, 1):
+            try:
+                if container := await self._unstarted(name, number, job):
+                    await self._start(name, container, job)
+            except NotFoundError as error:
+                raise RejectedError(str(error)) from error
+
+    async def _unstarted(self, name: str, number: int, job: Job) -> str:
+        """Create the container. Returns its ID, or "" if an earlier attempt has started it."""
+        engine, values = self._engine(name), {placeholders.WORKLOAD: self.workload, placeholders.NUMBER: str(number)}
+        if container_spec.asks_for_node(job.body):
+            info = await engine.info()
+            values |= {placeholders.NODE_NAME: info.name, placeholders.NODE_ID: info.id}
+        body, _ = container_spec.split_networks(await with_data_files(engine, container_spec.placed(job.body, values)))
+        image = await _held_image(engine, str(body["Image"])) if "@" in str(body["Image"]) else None
+        try:
+            return await engine.create_container(name, {**body, "Image": image or body["Image"]})
+        except ConflictError:
+            if (found := await self._find(name)) is None:
+                raise RejectedError(f"engine {self.places[name]} has another container {name}") from None
+            return found.id if found.state == "created" else ""
+
+    async def _start(self, name: str, container: str, job: Job) -> None:
+        """Engines report many rejections as 500, so inspect the container after that error (W26)."""
+        engine = self._engine(name)
+        await connect_networks(engine, container, job.body)
+        try:
+            await engine.start_container(container)
+        except UnavailableError as error:
+            found = await engine.container(container)
+            if found is None or found.state == "created":
+                raise RejectedError(str(error)) from error
+
+    async def observe(self) -> Sequence[JobPart] | None:
+        found = {name: await self._find(name) for name in self.places}
+        parts = [await self._part(name, one) for name, one in found.items() if one and one.state != "created"]
+        return parts if parts and len(parts) == len(found) else None
+
+    async def stop(self) -> Sequence[JobPart]:
+        """A container that never started has no output, and a late request could still start it."""
+        for name in self.places:
+            found = await self._find(name)
+            if found and found.state == "created":
+                await self._engine(name).remove_container(found.id)
+            elif found and found.state not in ("exited", "dead"):
+                await self._engine(name).stop_container(found.id, None)
+        return ()
+
+    async def remove(self) -> None:
+        for name in self.places:
+            if found := await self._find(name):
+                await self._engine(name).remove_container(found.id)
+
+
+async def _held_image(engine: Engine, image: str) -> str | None:
+    """The reference under which the engine has the image. After a rebuild, containerd knows only its digest."""
+    for reference in filter(None, (image, image.partition("@")[2])):
+        with suppress(NotFoundError):
+            if await engine.image(reference) is not None:
+                return reference
+    return None

@@ -1,0 +1,325 @@
+"""Takes each stored run to its end: creates its job, watches it, stops it, and removes it when it is no longer kept.
+
+A run has a task only while there is work to do. Every step starts from the store, so a new leader just continues.
+"""
+
+import asyncio
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.runs.jobs import Jobs
+from skep.controller.runs.records import RunRecords
+from skep.model.errors import (
+    NotFoundError,
+    NotReadyError,
+    RefusedError,
+    RejectedError,
+    SkepError,
+    StaleTermError,
+    shortened,
+)
+from skep.model.runs import Job, JobPart, Run, RunFailure, RunState, Stage, StoredRun, StoredRuns, Verdict
+from skep.model.spec import Key, Kind
+from skep.model.volumes import volumes_on
+from skep.planner.runs import progress
+from skep.planner.runs.history import earlier_writers, surplus
+from skep.planner.runs.reports import end_event
+from skep.ports import Clock
+from skep.system.logs import log
+
+POLL_MIN_S, POLL_MAX_S = 0.05, 2.0
+"""A run is observed after a tenth of its age, within these limits. No event reports the end of a Swarm's task."""
+
+CLEANUP_MAX_S = 30.0
+"""The longest pause between attempts to stop or remove the job of a run that has ended."""
+
+STOP_S = 120.0
+"""A run that is being stopped ends after this time, even if its container has not."""
+
+RESYNC_S = 300.0
+"""Interval of a look at the store for runs whose workload was freed."""
+
+MESSAGE_MAX = 1000
+
+
+class _Fate(Enum):
+    """What has become of a run's workload."""
+
+    EXISTS = auto()
+    LEFT = auto()
+    """It was freed, or a deploy has pruned it. Its active runs go on."""
+    DELETED = auto()
+
+
+@dataclass(slots=True)
+class _Work:
+    """This server's work on one run. Times are monotonic.
+
+    is_fresh: its job certainly does not exist yet.
+    waiting: the wait that ends early when the run is changed from outside.
+    """
+
+    is_fresh: bool
+    since_s: float
+    stopping_s: float = math.inf
+    failing_s: float = math.inf
+    parts: Sequence[JobPart] | None = None
+    waiting: asyncio.Timeout | None = None
+    is_woken: bool = False
+
+
+class Runner:
+    """`make_job` builds the job of a run, with the errors of `copies.Copies`."""
+
+    def __init__(
+        self,
+        records: RunRecords,
+        jobs: Jobs,
+        make_job: Callable[[StoredRun], Awaitable[Job]],
+        catalog: SpecCatalog,
+        event_log: EventLog,
+        clock: Clock,
+    ) -> None:
+        self._records, self._jobs, self._make_job = records, jobs, make_job
+        self._catalog, self._event_log, self._clock = catalog, event_log, clock
+        self._work: dict[tuple[str, str], _Work] = {}
+        self._tasks: asyncio.TaskGroup | None = None
+
+    async def run(self) -> None:
+        try:
+            async with asyncio.TaskGroup() as self._tasks:
+                while True:
+                    for workload in self._records.workloads():
+                        with suppress(SkepError):
+                            await self.review(workload)
+                    await self._clock.sleep(RESYNC_S)
+        finally:
+            self._tasks = None
+
+    async def review(self, workload: str) -> None:
+        """Start the work that the workload's runs need."""
+        runs = await self._records.get(workload)
+        fate, extra = await self._fate(runs), surplus(runs)
+        for one in runs.runs:
+            if fate is not _Fate.EXISTS or one.stage is not Stage.CLOSED or one.run.name in extra:
+                self.attend(one.run)
+        if fate is not _Fate.EXISTS and not runs.runs:
+            await self._records.erase_if_empty(workload)
+
+    def attend(self, run: Run, *, is_fresh: bool = False) -> None:
+        """Give the run a task, unless it has one. During a shutdown, it is left to the next leader."""
+        if (run.workload, run.name) in self._work or self._tasks is None:
+            return
+        work = _Work(is_fresh, self._clock.monotonic_s())
+        following = self._follow(run.workload, run.name, work)
+        try:
+            self._tasks.create_task(following, name=f"run {run.name}")
+        except RuntimeError:
+            following.close()
+            return
+        self._work[run.workload, run.name] = work
+
+    def wake(self, run: Run) -> None:
+        """Take the run's next step at once."""
+        self.attend(run)
+        if work := self._work.get((run.workload, run.name)):
+            work.is_woken = True
+            if work.waiting and not work.waiting.expired():
+                work.waiting.reschedule(0)
+
+    async def clean_up(self, workload: str) -> str:
+        """Remove the runs of a workload that is being deleted. Returns why its deletion must wait, or "".
+
+        It waits neither for a run that a deploy leaves running, nor for a cluster that stays unreachable.
+        """
+        await self.review(workload)
+        runs, now_s = await self._records.get(workload), self._clock.monotonic_s()
+        is_deleted = await self._fate(runs) is _Fate.DELETED
+        awaited = []
+        for run in (one.run for one in runs.runs if is_deleted or not one.run.state.is_active):
+            work = self._work.get((workload, run.name))
+            if work is None or now_s - work.failing_s < STOP_S:
+                self.wake(run)
+                awaited.append(run.name)
+        return f"its run {awaited[0]} is being removed" if awaited else ""
+
+    async def parts(self, stored: StoredRun) -> Sequence[JobPart]:
+        """The containers of a run. Those of an active run are as last observed."""
+        work = self._work.get((stored.run.workload, stored.run.name))
+        if work and work.parts is not None and stored.run.state.is_active:
+            return work.parts
+        return await (await self._jobs.of(stored)).observe() or ()
+
+    async def _fate(self, runs: StoredRuns) -> _Fate:
+        document = await self._catalog.get(Key(Kind.WORKLOAD, runs.workload))
+        if document and not document.removed:
+            return _Fate.EXISTS
+        if not runs.stack:
+            return _Fate.DELETED if document else _Fate.LEFT
+        stack = await self._catalog.get(Key(Kind.STACK, runs.stack))
+        return _Fate.DELETED if stack and stack.removed else _Fate.LEFT
+
+    # --- The task of a run
+
+    async def _follow(self, workload: str, name: str, work: _Work) -> None:
+        try:
+            while (rest_s := await self._try_step(workload, name, work)) is not None:
+                if rest_s and not work.is_woken:
+                    async with self._interruptible(work, None):
+                        await self._clock.sleep(rest_s)
+        finally:
+            del self._work[workload, name]
+
+    @asynccontextmanager
+    async def _interruptible(self, work: _Work, limit_s: float | None) -> AsyncIterator[None]:
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(limit_s) as work.waiting:
+                    yield
+        finally:
+            work.waiting = None
+
+    async def _try_step(self, workload: str, name: str, work: _Work) -> float | None:
+        """Return the pause before the next step, or None if there is none. No error of one run may end the term."""
+        work.is_woken = False
+        try:
+            rest_s = await self._step(await self._records.get(workload), name, work)
+        except StaleTermError:
+            raise
+        except Exception as error:
+            now_s, is_expected = self._clock.monotonic_s(), isinstance(error, SkepError)
+            text = self._shown(workload, str(error)) if is_expected else "internal error; the log has the details"
+            if work.failing_s > now_s and not isinstance(error, NotReadyError):
+                log.warning("run will be retried", run=name, error=text, exc_info=not is_expected)
+            work.failing_s = min(work.failing_s, now_s)
+            return await self._after_error(workload, name, work, text)
+        work.failing_s = math.inf
+        return rest_s
+
+    async def _after_error(self, workload: str, name: str, work: _Work, error: str) -> float:
+        now_s, wall_s = self._clock.monotonic_s(), self._clock.wall_s()
+        silent_s, stored = now_s - work.failing_s, None
+
+        def noted(stored: StoredRun) -> StoredRun:
+            if not stored.run.state.is_active:
+                return stored
+            if stored.verdict:
+                return progress.ended(stored, wall_s) if now_s - work.stopping_s >= STOP_S else stored
+            verdict = progress.verdict_in_outage(stored, error, silent_s, wall_s)
+            return progress.ended(replace(stored, run=replace(stored.run, message=error), verdict=verdict), wall_s)
+
+        try:
+            stored = await self._change(workload, name, noted)
+        except StaleTermError:
+            raise
+        except SkepError as failure:
+            log.debug("cannot store the state of a run", run=name, error=str(failure))
+        return _pause_s(silent_s, POLL_MAX_S if stored and stored.run.state.is_active else CLEANUP_MAX_S)
+
+    def _shown(self, workload: str, text: str) -> str:
+        return shortened(self._catalog.hidden_values(Key(Kind.WORKLOAD, workload)).removed_from(text), MESSAGE_MAX)
+
+    async def _step(self, runs: StoredRuns, name: str, work: _Work) -> float | None:
+        if (stored := runs.named(name)) is None:
+            return None
+        fate = await self._fate(runs)
+        if stored.verdict is None and stored.run.state.is_active:
+            if fate is _Fate.DELETED:
+                return await self._decide(stored, Verdict(RunState.CANCELLED, message="its workload was deleted"))
+            return await (self._launch(stored, runs, work) if stored.stage is Stage.NEW else self._watch(stored, work))
+        removal_s = surplus(runs).get(name) if fate is _Fate.EXISTS else 0.0
+        if removal_s is not None and removal_s <= self._clock.wall_s() and not stored.run.state.is_active:
+            await (await self._jobs.of(stored)).remove()
+            await self._records.change_run(runs.workload, name, lambda _: None)
+            await self.review(runs.workload)
+            return None
+        if stored.stage is not Stage.CLOSED:
+            return await self._close(stored, work)
+        return None if removal_s is None else max(0.0, removal_s - self._clock.wall_s())
+
+    # --- Steps
+
+    async def _launch(self, stored: StoredRun, runs: StoredRuns, work: _Work) -> float:
+        run = stored.run
+        if work.is_fresh or await (await self._jobs.of(stored)).observe() is None:
+            if late := progress.too_late(stored, self._clock.wall_s() - (self._clock.monotonic_s() - work.since_s)):
+                return await self._decide(stored, late)
+            if writer := next(earlier_writers(stored, runs), ""):
+                raise NotReadyError(f"waiting until {writer} has ended, because it writes to the same volume")
+            try:
+                if not await self._create(stored, work):
+                    return 0.0
+            except (RefusedError, RejectedError, NotFoundError) as error:
+                message = self._shown(run.workload, str(error))
+                return await self._decide(stored, progress.failure(RunFailure.NOT_STARTED, message))
+        work.since_s = self._clock.monotonic_s()
+        await self._change(run.workload, run.name, lambda now: progress.created(now, self._clock.wall_s()))
+        return POLL_MIN_S
+
+    async def _create(self, stored: StoredRun, work: _Work) -> bool:
+        """Return False if the run was woken first, as by its cancellation."""
+        job, run = await self._make_job(stored), stored.run
+
+        def placed(now: StoredRun) -> StoredRun:
+            run = replace(now.run, cluster=job.cluster)
+            return replace(now, run=run, on_swarm=not job.engines, engines=job.engines)
+
+        stored = await self._change(run.workload, run.name, placed) or stored
+        driver, is_prepared = await self._jobs.of(stored), False
+        async with self._interruptible(work, 0 if work.is_woken else stored.timeout_s):
+            await driver.prepare(job)
+            is_prepared = True
+        if work.is_woken:
+            return False
+        if not is_prepared:
+            raise RejectedError("its image was not pulled in time")
+        work.is_fresh = False
+        await driver.create(job)
+        return True
+
+    async def _watch(self, stored: StoredRun, work: _Work) -> float:
+        parts = work.parts = await (await self._jobs.of(stored)).observe()
+        run, now_s = stored.run, self._clock.wall_s()
+        after = await self._change(run.workload, run.name, lambda now: progress.observed(now, parts, now_s))
+        return 0.0 if after and after.verdict else _pause_s(self._clock.monotonic_s() - work.since_s, POLL_MAX_S)
+
+    async def _decide(self, stored: StoredRun, verdict: Verdict) -> float:
+        run = stored.run
+        await self._change(run.workload, run.name, lambda now: replace(now, verdict=now.verdict or verdict))
+        return 0.0
+
+    async def _close(self, stored: StoredRun, work: _Work) -> float:
+        """Stop the job. A container on a node that is down keeps its claim on the volumes that are still there."""
+        work.stopping_s = min(work.stopping_s, self._clock.monotonic_s())
+        left = [part for part in await (await self._jobs.of(stored)).stop() if part.may_run]
+        run, waited_s = stored.run, self._clock.monotonic_s() - work.stopping_s
+
+        def closed(now: StoredRun) -> StoredRun:
+            if progress.is_stopping(left):
+                return progress.ended(now, self._clock.wall_s()) if waited_s >= STOP_S else now
+            there = {volume for part in left if part.node for volume in volumes_on(part.node)}
+            volumes = tuple(volume for volume in now.volumes if volume in there)
+            now = replace(now, volumes=volumes, stage=now.stage if volumes else Stage.CLOSED)
+            return progress.ended(now, self._clock.wall_s())
+
+        after = await self._change(run.workload, run.name, closed)
+        if after is None or after.stage is Stage.CLOSED:
+            await self.review(run.workload)
+            return 0.0
+        return _pause_s(waited_s, POLL_MAX_S if after.run.state.is_active else CLEANUP_MAX_S)
+
+    async def _change(self, workload: str, name: str, change: Callable[[StoredRun], StoredRun]) -> StoredRun | None:
+        """Store a change, and report the end of the run."""
+        before, after = await self._records.change_run(workload, name, change)
+        if before and after and before.run.state.is_active and not after.run.state.is_active:
+            await self._event_log.announce(str(Key(Kind.WORKLOAD, workload)), *end_event(after.run))
+        return after
+
+
+def _pause_s(age_s: float, most_s: float) -> float:
+    return min(most_s, max(POLL_MIN_S, age_s / 10))

@@ -1,0 +1,107 @@
+"""Turns a workload's service or container into the job of a run, which takes no traffic and is never restarted."""
+
+from collections.abc import Sequence
+
+from skep.model.json import Json, JsonObject, list_at, map_strings, object_at, value_at
+from skep.model.placeholders import with_workload
+from skep.model.runs import RUN_LABEL, StoredRun
+from skep.model.spec import WorkloadSpec
+from skep.planner.render.service_spec import CONTROLLER_LABEL, if_set
+
+_PROXIES = ("traefik.", "caddy", "com.df.", "easyhaproxy.", "haproxy.", "nginx", "bunkerweb.", "tsdproxy.")
+_MANAGERS = ("skep.", "swarm.", "com.docker.", "ofelia.", "docker-volume-backup.", "shepherd.", "gantry.")
+"""Prefixes of the labels by which a proxy sends traffic to a service, or a tool starts, updates or prunes it."""
+
+_NO_CHECK: Json = {"Test": ["NONE"]}
+"""A server's health check would kill any other program."""
+
+
+def service_job(service: JsonObject, spec: WorkloadSpec, stored: StoredRun, controller: str) -> JsonObject:
+    """The job's service, from the workload's live one.
+
+    It has no job mode, because Swarm deletes the tasks of such a service, and their output, when it is updated.
+    """
+    template, name = object_at(service, "TaskTemplate"), stored.run.name
+    container = dict(object_at(template, "ContainerSpec"))
+    for key in container.keys() & {"Env", "Mounts", "Hostname"}:
+        container[key] = map_strings(container[key], lambda text: with_workload(text, spec.name))
+    container = _as_job(container, spec, stored, controller, "Command", "Args")
+    networks = [_without(object_at(one), "Aliases") for one in list_at(template, "Networks")]
+    return {
+        "Name": name,
+        "Labels": _labels(object_at(service, "Labels"), name, controller),
+        "Mode": {"Replicated": {"Replicas": stored.replicas}} if stored.replicas else {"Global": {}},
+        "TaskTemplate": {
+            **template,
+            "ContainerSpec": _without(container, "TTY"),
+            "Networks": networks,
+            "RestartPolicy": {"Condition": "none"},
+        },
+        "EndpointSpec": {"Mode": "dnsrr"},
+    }
+
+
+def container_job(body: JsonObject, spec: WorkloadSpec, stored: StoredRun, controller: str) -> JsonObject:
+    """The body of the job's containers, from that of the workload's."""
+    ends = object_at(body, "NetworkingConfig", "EndpointsConfig")
+    return {
+        **_without(_as_job(body, spec, stored, controller, "Entrypoint", "Cmd"), "ExposedPorts", "Tty"),
+        "HostConfig": _without(object_at(body, "HostConfig"), "PortBindings"),
+        "NetworkingConfig": {"EndpointsConfig": {name: _without(object_at(ends, name), "Aliases") for name in ends}},
+    }
+
+
+def _as_job(
+    container: JsonObject, spec: WorkloadSpec, stored: StoredRun, controller: str, entrypoint: str, arguments: str
+) -> dict[str, Json]:
+    """The changes that services and containers share. Only the names of the last two fields differ."""
+    labels = _labels(object_at(container, "Labels"), stored.run.name, controller)
+    job = {**_without(container, "OpenStdin"), "Labels": labels, "Healthcheck": _NO_CHECK}
+    if not stored.command:
+        return job
+    job = _without(job, "Hostname", arguments)  # a host name is also a name in Docker's DNS
+    return {**job, entrypoint if spec.command and not kept_entrypoint(spec) else arguments: list(stored.command)}
+
+
+def kept_entrypoint(spec: WorkloadSpec) -> Sequence[str]:
+    """The words that a user's command follows. A stack file's entrypoint stays, as in `docker compose run`."""
+    return spec.command if spec.stack else ()
+
+
+def _labels(labels: JsonObject, name: str, controller: str) -> JsonObject:
+    kept = {key: value for key, value in labels.items() if not key.lower().startswith(_PROXIES + _MANAGERS)}
+    return {**kept, RUN_LABEL: name, CONTROLLER_LABEL: controller}
+
+
+def _without(fields: JsonObject, *names: str) -> dict[str, Json]:
+    return {name: value for name, value in fields.items() if name not in names}
+
+
+# --- Jobs that have ended
+
+_NOWHERE = "node.id==run-has-ended"
+
+
+def sealed(job: JsonObject) -> JsonObject:
+    """The spec that stops a job's tasks but keeps their output. It fits no node, and holds no secret or network.
+
+    Without it, Swarm would run the job again on a node that joins, or after its own node was removed.
+    """
+    container = if_set(Image=value_at(job, "TaskTemplate", "ContainerSpec", "Image"))
+    return {
+        "Name": job["Name"],
+        "Labels": {name: value_at(job, "Labels", name) for name in (RUN_LABEL, CONTROLLER_LABEL)},
+        "Mode": job["Mode"],
+        "TaskTemplate": {
+            "ContainerSpec": container,
+            "Placement": {"Constraints": [_NOWHERE]},
+            "RestartPolicy": {"Condition": "none"},
+        },
+        "UpdateConfig": {"Parallelism": 0, "FailureAction": "continue"},
+        "EndpointSpec": {"Mode": "dnsrr"},
+    }
+
+
+def is_sealed(job: JsonObject) -> bool:
+    """Whether the job has the spec of `sealed`."""
+    return _NOWHERE in list_at(job, "TaskTemplate", "Placement", "Constraints")

@@ -1,0 +1,147 @@
+"""Names new runs, chooses the ones that are kept, and finds those that must not write a volume together."""
+
+import hashlib
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
+from datetime import UTC, datetime
+from itertools import count
+
+from skep.model.runs import TIMEOUT_S, Run, RunRequest, RunState, Stage, StoredRun, StoredRuns
+from skep.model.spec import WorkloadSpec
+from skep.planner.explain.object_problems import listing
+from skep.planner.volumes.checks import writer_of
+from skep.planner.volumes.pins import pinned_by
+
+NAME_MAX = 63
+"""Swarm's limit for the name of a service."""
+
+KEPT = {RunState.SUCCEEDED: 3, RunState.FAILED: 1, RunState.CANCELLED: 1, RunState.MISSED: 3, RunState.SKIPPED: 3}
+"""The ended runs that are kept: of the workload's own command, and as many of users' commands."""
+
+READING_S = 60.0
+"""A run that a user has started is kept at least this long, so that its result and output can be read."""
+
+ACTIVE_MAX = 50
+"""Active runs of one workload. They share one document in the store."""
+
+PROGRAM_MAX = 100
+
+# --- New runs
+
+
+def name_of(workload: str, at_s: float, number: int = 0) -> str:
+    """`report-20260102-023000` for a due time, in UTC. A run that a user starts also has a `number`."""
+    suffix = f"-{datetime.fromtimestamp(at_s, UTC):%Y%m%d-%H%M%S}{f'-{number}' if number else ''}"
+    if len(workload + suffix) <= NAME_MAX:
+        return workload + suffix
+    suffix = f"-{hashlib.sha256(workload.encode()).hexdigest()[:8]}{suffix}"
+    return re.sub(r"[-_.]+$", "", workload[: NAME_MAX - len(suffix)]) + suffix
+
+
+def new_run(request: RunRequest, spec: WorkloadSpec, runs: StoredRuns, now_s: float) -> StoredRun:
+    """The run that a request asks for. A user's command gets one container, whatever the workload's mode."""
+    numbered = (name_of(spec.name, now_s, number) for number in count(1))
+    run = Run(
+        name_of(spec.name, request.due_s) if request.due_s else next(n for n in numbered if not runs.named(n)),
+        spec.name,
+        RunState.STARTING,
+        who=request.who,
+        why=request.why,
+        program=(request.command[0][:PROGRAM_MAX] or '""') if request.command else "",
+        due_s=request.due_s,
+        created_s=now_s,
+    )
+    replicas = 0 if spec.mode == "global" else request.replicas or spec.replicas_per_run
+    return StoredRun(
+        run,
+        command=request.command,
+        timeout_s=request.timeout_s or (TIMEOUT_S if request.command else spec.timeout_s),
+        replicas=1 if request.command else replicas,
+        volumes=() if request.share_volumes else pinned_by(spec),
+    )
+
+
+def passed_over(workload: str, state: RunState, due_s: float, message: str, times: int, now_s: float) -> StoredRun:
+    """The record of due times that get no job."""
+    run = Run(name_of(workload, due_s), workload, state, due_s=due_s, count=times, created_s=now_s, ended_s=now_s)
+    return StoredRun(replace(run, message=message), Stage.CLOSED)
+
+
+def with_run(runs: StoredRuns, new: StoredRun) -> StoredRuns:
+    """Add a run, unless its due time has been dealt with."""
+    if runs.named(new.run.name) or 0 < new.run.due_s <= runs.last_due_s:
+        return runs
+    return replace(runs, runs=(new, *runs.runs), last_due_s=max(runs.last_due_s, new.run.due_s))
+
+
+def crowding(runs: StoredRuns) -> str:
+    """Why the workload can have no further run, or ""."""
+    is_full = sum(one.run.state.is_active for one in runs.runs) >= ACTIVE_MAX
+    return f"{ACTIVE_MAX} runs of {runs.workload} are active, which is the limit" if is_full else ""
+
+
+def overlap_refusal(new: StoredRun, spec: WorkloadSpec, runs: StoredRuns) -> str:
+    """Why a user may not start the workload's own command now, or ""."""
+    if new.run.program or spec.overlap == "allow" or not runs.history.active:
+        return ""
+    return f"run {runs.history.active[0].name} has not ended. Wait for it, or run `skep job cancel {spec.name}`"
+
+
+# --- Kept runs
+
+
+def surplus(runs: StoredRuns) -> dict[str, float]:
+    """The runs that are not kept, each with the wall time from which it may be removed."""
+    seen: Counter[tuple[bool, RunState]] = Counter()
+    found = {}
+    for one in sorted((one for one in runs.runs if not one.run.state.is_active), key=lambda one: -one.run.ended_s):
+        run, kind = one.run, (bool(one.run.program), one.run.state)
+        seen[kind] += 1
+        if seen[kind] > KEPT[run.state] and not claimed_volumes(one):
+            found[run.name] = 0.0 if run.due_s else run.ended_s + READING_S
+    return found
+
+
+def standing_failure(runs: Iterable[Run]) -> Run | None:
+    """The failed run of the workload's own command that no success has followed."""
+    results = [run for run in runs if not run.program and run.state in (RunState.SUCCEEDED, RunState.FAILED)]
+    last = max(results, key=lambda run: run.ended_s, default=None)
+    return last if last and last.state is RunState.FAILED else None
+
+
+# --- Two writers on one volume
+
+
+def claimed_volumes(stored: StoredRun) -> tuple[str, ...]:
+    """The volumes that the run may be writing, or is about to."""
+    return () if stored.stage is Stage.CLOSED else stored.volumes
+
+
+def earlier_writers(new: StoredRun, runs: StoredRuns) -> Iterator[str]:
+    """The workload's earlier runs that keep this one from its volumes. A schedule decides about its own overlaps."""
+    older = runs.runs[next((at + 1 for at, one in enumerate(runs.runs) if one.run.name == new.run.name), 0) :]
+    for one in older:
+        is_overlap = bool(new.run.due_s) and not one.run.program and one.verdict is None
+        if not is_overlap and set(new.volumes).intersection(claimed_volumes(one)):
+            yield f"run {one.run.name}"
+
+
+def sharing_refusal(new: StoredRun, writers: Collection[str]) -> str:
+    """Why the run must not start beside these writers of its volumes, or ""."""
+    if not writers:
+        return ""
+    return (
+        f"the run would write to volume {listing(list(new.volumes))} while {listing(sorted(writers))} still does, "
+        "which can destroy the data. Stop that first, or use --share-volumes if the programs can share it"
+    )
+
+
+def awaited_run(spec: WorkloadSpec, runs: Iterable[StoredRun]) -> str:
+    """Why the workload must not start yet, or "". A file may give a volume to a job and to another service."""
+    for one in runs:
+        is_rival = bool(one.run.program) or one.run.workload == spec.name
+        if is_rival and (both := sorted(writer_of(spec).sources.intersection(claimed_volumes(one)))):
+            return f"waiting until run {one.run.name} has ended, because it writes to volume {listing(both)}"
+    return ""
