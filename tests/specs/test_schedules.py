@@ -123,6 +123,14 @@ def test_doubtful_schedule_is_a_warning(text: str, part: str) -> None:
     assert part in warning.message
 
 
+@pytest.mark.parametrize("schedule", ["* * * * *", "*/5 * * * *", "@daily"])
+def test_schedule_without_quotes_gets_a_hint(schedule: str) -> None:
+    hint = f"put a value that starts with {schedule[0]} in quotes"
+    assert errors(web("x-skep:", f"  schedule: {schedule}"))[0].endswith(hint)
+    _, (fault,) = parse.read([parse.SourceFile("a.yml", f"Name: a\nSchedule: {schedule}\nImage: a")])
+    assert (fault.line, fault.message.endswith(hint)) == (2, True)
+
+
 def test_workload_with_a_schedule_needs_no_count() -> None:
     (one,) = parse.parse([parse.SourceFile("a.yml", "Name: a\nImage: a\nSchedule: '@daily'\nTimeout: 5m")])
     assert one.spec == WorkloadSpec("a", "a", 0, schedule="@daily", timeout_s=300)

@@ -148,9 +148,8 @@ class _Reader:
     def _alias(self, event: AliasEvent, depth: int, line: int) -> Node:
         node = self._anchors.get(event.anchor)
         if node is None:
-            raise UnreadableError(
-                f"the anchor {str(event.anchor)[:SHOWN_MAX]} is not defined above, or refers to itself", line
-            )
+            message = f"the anchor {str(event.anchor)[:SHOWN_MAX]} is not defined above, or refers to itself"
+            raise UnreadableError(message + _QUOTE.format("*") * str(event.anchor).startswith("/"), line)
         self._counted(_size(node), line)
         if depth + _height(node) > DEPTH_MAX:
             raise UnreadableError(f"a document may have at most {DEPTH_MAX} levels", line)
@@ -239,7 +238,19 @@ def _events(text: str) -> Iterator[Event]:
         if is_next_to(text, space_line, line):
             raise UnreadableError(REPLACE_SPACE, space_line) from error
         told = " ".join(part for part in (error.context, error.problem) if part)
-        raise UnreadableError(f"invalid YAML: {told[:SHOWN_MAX]}{space_hint(text)}", line) from error
+        raise UnreadableError(
+            f"invalid YAML: {told[:SHOWN_MAX]}{space_hint(text)}{quoting_hint(text, line)}", line
+        ) from error
     except (YAMLError, ValueError, OverflowError) as error:
         first = (str(error).strip() or "unreadable").splitlines()[0]
         raise UnreadableError(f"invalid YAML: {first[:SHOWN_MAX]}", 0) from error
+
+
+_QUOTE = "; put a value that starts with {} in quotes"
+_UNQUOTED = re.compile(r":[ \t]+(@|\*(?=[ \t]))")
+
+
+def quoting_hint(text: str, line: int) -> str:
+    """The end of a syntax error in this line, if a value there starts like the schedules `@daily` and `* * * * *`."""
+    found = _UNQUOTED.search("".join(text.split("\n", line)[line - 1 : line]))
+    return _QUOTE.format(found[1]) if found else ""

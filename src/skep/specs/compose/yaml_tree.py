@@ -15,6 +15,7 @@ from ruamel.yaml.tokens import ScalarToken
 
 from skep.model.user_text import REPLACE_OR_QUOTE, REPLACE_SPACE, has_misplaced_space, is_next_to, no_break_line
 from skep.specs.compose.report import QUOTED_MAX, VALUES, WRITTEN_VALUES, YAML_CHARACTERS, YAML_LINES, Place, Report
+from skep.specs.yaml_reader import quoting_hint
 
 DEPTH_MAX = 32
 """The deepest key of the Compose format is at level 9."""
@@ -67,7 +68,7 @@ def parse(text: str, file: str, report: Report) -> Node | None:
         mark = error.problem_mark or error.context_mark
         line, space_line = mark.line + 1 if mark else 0, no_break_line(text)
         if not is_next_to(text, space_line, line):
-            report.error(Place(file, line), f"invalid YAML: {_problem(error)}")
+            report.error(Place(file, line), f"invalid YAML: {_problem(error)}{quoting_hint(text, line)}")
         if space_line:
             report.error(Place(file, space_line), REPLACE_SPACE)
     except ReaderError as error:
