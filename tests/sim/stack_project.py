@@ -113,7 +113,7 @@ class Project:
         for kind, data in data_of(contents):
             if data.name not in self.names(kind):
                 objects.create(kind, data.body, data.content)
-        names = Names(objects.ids("secret"), objects.ids("config"), objects.ids("network"))
+        names = Names(objects.ids("secret"), objects.ids("config"), self.swarm.networks | objects.ids("network"))
         for service in contents.services:
             name, spec = str(service.body["Name"]), with_ids(service.body, names)
             if live := self.swarm.services.find(name):

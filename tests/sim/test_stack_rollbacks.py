@@ -60,6 +60,27 @@ async def test_an_adopted_service_gets_back_the_spec_that_docker_deployed(p: Pro
     assert (image(p, "app"), "ann" in p.swarm.services.named("shop_app").template) == ("web:2", True)
 
 
+@pytest.mark.parametrize("is_adopted", [False, True])
+def test_a_rollback_to_a_deploy_of_docker_knows_the_host_network(is_adopted: bool) -> None:
+    async def body(p: Project) -> None:
+        app = {"image": "web:1", "networks": ["outside"]}
+        p.file = {
+            "services": {"other": {"image": "web:1"}},
+            "networks": {"outside": {"external": True, "name": "host"}},
+        }
+        p.file["services"] |= {} if is_adopted else {"app": app}
+        await p.deploy()
+        p.file["services"]["app"] = app | {"image": "web:2"}
+        await p.deploy_with_docker()
+        await p.sim.clock.sleep(60)
+        p.file["services"]["app"] = app | {"image": "missing:1"}
+        await fail_and_roll_back(p, adopt=is_adopted)
+        assert image(p, "app") == "web:2"
+        assert not [one for one in await p.core.status.problems() if "does not exist" in one.error + one.cause]
+
+    simulated(body)()
+
+
 @pytest.mark.parametrize("rollback", ["restore", "keep"])
 def test_a_rollback_names_the_jobs_that_it_runs_again_unless_they_are_kept(rollback: str) -> None:
     async def body(p: Project) -> None:

@@ -38,8 +38,7 @@ def outside_revision(survey: Survey, taken_over: Collection[str]) -> Revision | 
     stack, foreign = stack_of(last.spec), _foreign_services(survey, taken_over)
     if not foreign:
         return None
-    networks = {one.name: one.id for one in survey.inventory.objects.values() if one.kind == "network"}
-    images = {one.service: one for one in last.deploy.images}
+    networks, images = survey.network_ids, {one.service: one for one in last.deploy.images}
     services, changes = [], []
     known = {one.name: one for one in workloads_of(stack, survey.cluster.name)}
     added = {one.name: one for one in survey.workloads if one.name in foreign and one.name not in known}

@@ -42,8 +42,7 @@ def displaced(survey: Survey, wanted: WorkloadSpec, record: Record) -> Displaced
         return Displaced(name, own.spec, pin if record.image else None)
     if live is None:
         return None
-    networks = {one.name: one.id for one in survey.inventory.objects.values() if one.kind == "network"}
-    body, image = body_of(without_drains(live).spec, networks), live_image(live.spec)
+    body, image = body_of(without_drains(live).spec, survey.network_ids), live_image(live.spec)
     body = {**body, "Labels": {**object_at(body, "Labels"), NAMESPACE_LABEL: survey.spec.name}}
     found = workload_of(StackService(name, body, options=origin_of(wanted).options), survey.spec.name, "")
     return Displaced(name, to_json(found), ServiceImage(name, image_of(body), image.reference, "", image.platforms))

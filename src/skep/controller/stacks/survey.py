@@ -34,7 +34,7 @@ class Survey:
     stored: the workloads on all clusters, by name. `local` names those on this cluster.
     reserved: the stack that declares each service name, for all other stacks. Its workload may not exist yet.
     neighbours: the request's other specs for this cluster.
-    manager, services: set only on a reachable Swarm.
+    manager, services, network_ids: set only on a reachable Swarm. The inventory lacks the Swarm's ID of `host`.
     unreachable: the reason why the inventory and the services are unknown, if they are.
     rollback: set if the request is a rollback.
     """
@@ -52,6 +52,7 @@ class Survey:
     driver: ObjectDriver | None = None
     manager: Engine | None = None
     services: Mapping[str, Service] = field(default_factory=dict)
+    network_ids: Mapping[str, str] = field(default_factory=dict)
     containers: Sequence[Container] = ()
     unreachable: str = ""
     rollback: Deploy | None = None
@@ -160,6 +161,7 @@ class Surveyor:
                 services = {service.name: service for service in await manager.services()} if manager else {}
                 inventory = await take_inventory(driver, spec.name)
                 live = replace(survey, inventory=inventory, driver=driver, manager=manager, services=services)
+                live = replace(live, network_ids=await manager.network_ids()) if manager else live
                 live = await self._with_versions(live)
                 needs_containers = manager is None or live.new_workloads()
                 return replace(live, containers=await driver.containers()) if needs_containers else live
