@@ -19,7 +19,7 @@ from skep.store.replicated import ReplicatedStore
 from skep.store.swarm import SwarmDriver
 from skep.system.clock import SystemClock
 from tests.cli.shell import PROGRAM
-from tests.contract import engine_containers, engine_local, engine_objects, engine_swarm, test_store
+from tests.contract import engine_containers, engine_local, engine_objects, engine_runs, engine_swarm, test_store
 from tests.contract.engine_bed import Bed, Check, name, swarm_of_two
 from tests.engines.host import HostEngine
 from tests.fakes.store_swarm import KEY
@@ -28,6 +28,7 @@ from tests.sim.world import World
 from tests.store.test_copy import sqlite_with
 
 CHECKS: list[Check] = [*engine_swarm.CHECKS, *engine_containers.CHECKS, *engine_local.CHECKS, *engine_objects.CHECKS]
+CHECKS += engine_runs.CHECKS
 
 
 @pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.__name__)

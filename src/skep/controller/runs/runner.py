@@ -195,7 +195,9 @@ class Runner:
             now_s, is_expected = self._clock.monotonic_s(), isinstance(error, SkepError)
             text = self._shown(workload, str(error)) if is_expected else "internal error; the log has the details"
             if work.failing_s > now_s and not isinstance(error, NotReadyError):
-                log.warning("run will be retried", run=name, error=text, exc_info=not is_expected)
+                stored = (self._records.known(workload) or StoredRuns(workload)).named(name)
+                told = type(error).__name__ if stored and stored.command else text  # an error may quote the command
+                log.warning("run will be retried", run=name, error=told, exc_info=not is_expected)
             work.failing_s = min(work.failing_s, now_s)
             return await self._after_error(workload, name, work, text)
         work.failing_s = math.inf

@@ -16,6 +16,7 @@ from skep.model.runs import JobPart, Run, RunHistory, RunPlanView, RunRequest, R
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.planner.runs import history
 from skep.planner.runs.reports import end_event, start_event
+from skep.specs.hidden_values import HiddenValues
 
 
 class Runs:
@@ -145,6 +146,9 @@ class Runs:
         """A run and its containers."""
         stored = await self._require(workload, name)
         return stored.run, await self.runner.parts(stored)
+
+    def hidden_values(self, workload: str) -> HiddenValues:
+        return self._catalog.hidden_values(Key(Kind.WORKLOAD, workload))
 
     async def _require(self, workload: str, name: str) -> StoredRun:
         stored = (await self._records.get(workload)).named(name)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from skep.model.engine import Node, Service
 from skep.model.errors import RefusedError, UnavailableError
 from skep.model.json import JsonObject, list_at
+from skep.model.runs import RUN_LABEL
 from skep.model.service_drain import is_settled, is_updating
 from skep.model.spec import WorkloadSpec
 from skep.model.volumes import VolumeSite, VolumeState, kept_volumes, pins_of, volumes_on, without_pins
@@ -162,9 +163,9 @@ def _behind(survey: Survey, site: VolumeSite, node: Node, seen: Sightings) -> li
 
 
 def to_constrain(survey: Survey, volumes: Sequence[str]) -> list[Service]:
-    """The services that lack a constraint."""
+    """The services that lack a constraint. An update would start a run again, so those stay as they are."""
     names = {name for volume in volumes for name in survey.site(volume).unpinned}
-    return [service for service in survey.data.services if service.name in names]
+    return [service for service in survey.data.services if service.name in names and RUN_LABEL not in service.labels]
 
 
 def require_settled(service: Service) -> None:

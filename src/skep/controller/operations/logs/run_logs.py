@@ -1,6 +1,7 @@
 """Opens the output of a run."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from skep.controller.operations.logs.connections import LogConnections
 from skep.controller.operations.logs.cursor import decode_cursor
@@ -11,6 +12,7 @@ from skep.model.errors import NotFoundError, RefusedError
 from skep.model.logs import LogOptions
 from skep.model.runs import JobPart, Run
 from skep.ports import Clock
+from skep.specs.hidden_values import HiddenValues
 
 LIST_INTERVAL_S = 0.1
 """The containers of an active run are listed from memory."""
@@ -25,7 +27,8 @@ class RunLogs:
     async def open(self, workload: str, name: str, options: LogOptions, cursor: str = "") -> MergedLog:
         positions = decode_cursor(cursor) if cursor else None
         run, parts = await self._runs.containers(workload, name)
-        replicas = _replicas(run, parts)
+        hidden = self._runs.hidden_values(workload)
+        replicas = _replicas(run, parts, hidden)
         if run.started_s and not run.state.is_active and not any(one.container for one in replicas):
             raise RefusedError(f"the output of run {name} is gone, because Docker no longer has its container")
         log = MergedLog(self._connections, self._clock, options, replicas, positions)
@@ -35,17 +38,18 @@ class RunLogs:
             if not run.state.is_active:
                 raise NotFoundError(f"run {name} has ended")
             run, parts = await self._runs.containers(workload, name)
-            return _replicas(run, parts)
+            return _replicas(run, parts, hidden)
 
         if options.follow:
             log.watch(listing, LIST_INTERVAL_S)
         return log
 
 
-def _replicas(run: Run, parts: Sequence[JobPart]) -> list[Replica]:
+def _replicas(run: Run, parts: Sequence[JobPart], hidden: HiddenValues) -> list[Replica]:
     tasks = [task_replica(run.name, run.cluster, part.task, part.node) for part in parts if part.task]
-    return tasks + [
+    containers = [
         Replica(one.name, run.cluster, one.id, one.state, part.node_name, one.created_s, source=part.engine)
         for part in parts
         if (one := part.container)
     ]
+    return [replace(replica, hidden=hidden) for replica in (*tasks, *containers)]
