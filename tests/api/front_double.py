@@ -15,6 +15,7 @@ from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.images import ImageName
 from skep.model.leadership import LeaderView
+from skep.model.lifecycle import Verb
 from skep.model.logs import LogOptions
 from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
@@ -192,7 +193,7 @@ class FrontDouble:
         self.server, self.observations = replace(SERVER, build_image=self.build_image), FIRST_TERM
         self.commands = self.dry_runs = self.status = self.stacks = self.logs = self.exec = self.event_log = self
         self.nodes = SimpleNamespace(list=self.list_nodes, drain=self.drain, activate=self.activate)
-        self.clusters = _Clusters(self)
+        self.clusters, self.lifecycle = _Clusters(self), SimpleNamespace(plan=self.of_verb, carry_out=self.carry_out)
 
     def is_ready(self) -> bool:
         return self.ready
@@ -270,6 +271,12 @@ class FrontDouble:
         view = await self.view(key)
         stack = StackPlanView(restores=request.to or 1) if key.kind is Kind.STACK else None
         return (PlanView(view.key, "configured", stack=stack, generation=view.generation),)
+
+    async def of_verb(self, verb: Verb, key: Key, services: Sequence[str], _: int | None) -> tuple[PlanView, ...]:
+        return await self.of_command(key, DryRun("retry"))
+
+    async def carry_out(self, verb: Verb, key: Key, services: Sequence[str], by: Caller) -> tuple[ChangeView, ...]:
+        return (await self.retry(key, by),)
 
     async def available(self, key: Key) -> tuple[str, ...]:
         return ("resume" if (await self.view(key)).paused else "pause",)

@@ -157,9 +157,9 @@ async def test_only_the_commands_that_would_be_accepted_are_listed(p: Project) -
     async def listed(key: Key) -> str:
         return " ".join(await p.core.dry_runs.available(key))
 
-    assert await listed(WEB) == "apply scale rollback retry pause delete"
-    assert await listed(SHOP) == "apply rollback retry pause delete"
-    assert await listed(SHOP_WEB) == "scale retry pause"
+    assert await listed(WEB) == "apply scale rollback retry pause restart stop delete"
+    assert await listed(SHOP) == "apply rollback retry pause restart stop delete"
+    assert await listed(SHOP_WEB) == "scale retry pause restart stop"
     assert await listed(MANAGERS) == "apply retry pause delete"
     await p.core.commands.pause(WORKERS, Caller("ann"))
     assert await listed(WORKERS) == "apply scale retry resume delete"

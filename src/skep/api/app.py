@@ -23,6 +23,7 @@ from skep.api.routes.exec import exec_router
 from skep.api.routes.files import files_router
 from skep.api.routes.health import health_router
 from skep.api.routes.leader import leader_router
+from skep.api.routes.lifecycle import lifecycle_router
 from skep.api.routes.logs import logs_router
 from skep.api.routes.metrics import metrics_router
 from skep.api.routes.objects import changing_router, reading_router
@@ -90,6 +91,8 @@ def _routers(
     for kind in Kind:
         yield f"/v1/{kind}s", changing_router(commands, kind)
         yield f"/v1/{kind}s", dry_run_router(dry_runs, kind)
+        if kind is not Kind.GROUP:
+            yield f"/v1/{kind}s", lifecycle_router(plane.lifecycle, kind)
     yield "/v1/workloads", logs_router(plane.logs)
     yield "/v1/workloads", exec_router(plane.exec)
     yield "/v1/stacks", deploy_router(commands, dry_runs, parser.turn)

@@ -88,7 +88,7 @@ def total(found: Sequence[Change]) -> str:
     """`Total: 2 configured, 1 unchanged; 3 machines to replace, their disks will be deleted`."""
     changes: dict[str, int] = {}
     effects: dict[tuple[str, str, bool], int] = {}
-    order = ("create", "replace", "remove", "move", "resolve", *_NODE_EFFECTS)
+    order = ("create", "replace", "remove", "move", "resolve", "stop", "start", *_NODE_EFFECTS)
     for one in found:
         word = _change_word(one)
         changes[word] = changes.get(word, 0) + 1
@@ -119,14 +119,16 @@ def _effect(effect: str, what: str, count: int, disks: bool, members: Iterable[s
     return f"{subject} {told}" + (f": {names}" if names else "")
 
 
-def report_plans(plans: list[dict[str, Any]], form: str) -> None:
+def report_plans(
+    plans: list[dict[str, Any]], form: str, nothing: str = "Nothing would change: the files contain no specs."
+) -> None:
     """Print the plans."""
-    emit(plans, form, lambda: _plan_lines(plans))
+    emit(plans, form, lambda: _plan_lines(plans) if plans else [nothing])
 
 
 def _plan_lines(plans: list[dict[str, Any]]) -> list[str]:
     """The plan table, with details below each object and totals at the end."""
-    header, *rows = show(plan_table(plans), "Nothing would change: the files contain no specs.")
+    header, *rows = show(plan_table(plans))
     lines = [header]
     for one in plans:
         count = max(1, len(one["actions"]) + len(one["notes"]))

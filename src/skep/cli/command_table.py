@@ -252,21 +252,26 @@ CHECK = option(
 
 def _resource_commands(kind: str, named: str, removal: str) -> tuple[Command, ...]:
     """The commands that groups and workloads share. `removal` names the delete command."""
-    name = argument("name", metavar=named, completes=kind)
+    name, dissolve = argument("name", metavar=named, completes=kind), [DISSOLVE] * (kind == "group")
     rows = (
         ("ls", "ls", (OUTPUT_WIDE,)),
         ("describe", "describe", (name, OUTPUT)),
         ("inspect", "inspect", (name, OUTPUT_SPEC)),
-        ("scale", "scale", (name, COUNT, IF_GENERATION, WHY, *WAITS, OUTPUT)),
+        ("scale", "scale", (name, COUNT, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)),
         ("retry", "retry", (name, WHY, *WAITS, OUTPUT)),
         ("history", "history", (name, OUTPUT)),
         ("pause", "pause", (name, WHY, OUTPUT)),
         ("resume", "resume", (name, WHY, *WAITS, OUTPUT)),
         ("rollback", "rollback", (name, TO, IF_GENERATION, WHY, *WAITS, OUTPUT)),
         ("free", "free", (name, WHY, *WAITS, OUTPUT)),
-        (removal, "delete", (name, CASCADE, *[DISSOLVE] * (kind == "group"), IF_GENERATION, WHY, *WAITS, OUTPUT)),
+        (removal, "delete", (name, CASCADE, *dissolve, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)),
     )
     return tuple(Command(f"{kind} {one}", f"objects:{does}", has, fixed={"kind": kind}) for one, does, has in rows)
+
+
+def _lifecycle_commands(kind: str, *arguments: click.Parameter) -> tuple[Command, ...]:
+    has = (*arguments, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)
+    return tuple(Command(f"{kind} {verb}", f"lifecycle:{verb}_{kind}", has) for verb in ("restart", "stop", "start"))
 
 
 def _stack_commands() -> tuple[Command, ...]:
@@ -296,11 +301,12 @@ def _stack_commands() -> tuple[Command, ...]:
         Command("stack inspect", "objects:inspect", [STACK, OUTPUT_SPEC], fixed=fixed),
         Command("stack history", "stacks:history", [STACK, all_changes, OUTPUT]),
         Command("stack rollback", "stacks:rollback", [STACK, to, DRY_RUN, NO_PROGRESS, *changes]),
+        *_lifecycle_commands("stack", STACK, services),
         Command("stack retry", "objects:retry", [STACK, WHY, *WAITS, OUTPUT], fixed=fixed),
         Command("stack pause", "objects:pause", [STACK, WHY, OUTPUT], fixed=fixed),
         Command("stack resume", "objects:resume", [STACK, WHY, *WAITS, OUTPUT], fixed=fixed),
         Command("stack free", "objects:free", [STACK, WHY, *WAITS, OUTPUT], fixed=fixed),
-        Command("stack rm", "stacks:rm", [stacks, DETACH, *changes]),
+        Command("stack rm", "stacks:rm", [stacks, DRY_RUN, DETACH, *changes]),
     )
 
 
@@ -326,7 +332,9 @@ COMMANDS = (
         "plan", "apply:plan", [FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, OUTPUT], failure_code=PLAN_FAILED
     ),
     Command(
-        "delete", "apply:delete", [FILES, STACK_FLAG, CASCADE, ORPHAN, DISSOLVE, IF_GENERATION, WHY, *WAITS, OUTPUT]
+        "delete",
+        "apply:delete",
+        [FILES, STACK_FLAG, CASCADE, ORPHAN, DISSOLVE, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT],
     ),
     Command("status", "status:status", [OUTPUT_WIDE]),
     Command("top", "top:top", [ONCE, OUTPUT]),
@@ -388,6 +396,7 @@ COMMANDS = (
     *_resource_commands("group", "ID", "destroy"),
     Command("workload submit", "apply:submit", [*SUBMIT, PRETEND, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, OUTPUT]),
     *_resource_commands("workload", "NAME", "rm"),
+    *_lifecycle_commands("workload", argument("name", metavar="NAME", completes="workload")),
     Command("workload logs", "workload_logs:logs", [REPLICA, *LOG_OPTIONS]),
     *_stack_commands(),
     Command("node ls", "nodes:ls", [NODE_CLUSTER, OUTPUT_WIDE]),

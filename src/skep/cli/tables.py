@@ -65,9 +65,18 @@ def state_of(view: View) -> State:
     if view["observedGeneration"] < view["generation"]:
         detail = reconcile_error(view) or f"generation {view['generation']} is not reconciled yet"
         return State("Removing" if view["removed"] else "Pending", plain(detail))
+    if state := _stop_state(view):
+        return state
     if view["converged"] and not view["removed"]:
         remarks = (c for c in view["conditions"] if c["type"] in REMARKS or c["reason"] == "Held")
-        return State("Ready", next((plain(c["message"]) for c in remarks), rollback_detail(view)))
+        remark = next((plain(c["message"]) for c in remarks), rollback_detail(view))
+        stopped = ", ".join(stopped_services(view))
+        word = "Stopped" if stopped and not view["desired"] else "Ready"
+        return State(word, "; ".join(filter(None, (stopped and f"stopped: {plain(stopped)}", remark))))
+    return _unready_state(view)
+
+
+def _unready_state(view: View) -> State:
     found = {condition["type"]: condition for condition in view["conditions"]}
     for kind, status, word in PROBLEM_STATES:
         condition = found.get(kind)
@@ -81,7 +90,24 @@ def state_of(view: View) -> State:
                 return State(word, f"{_words('', condition['message'])} [{condition['reason']}]")
             reason = "" if word in {*WITHOUT_REASON, condition["reason"]} else condition["reason"]
             return State(word, _words(reason, condition["message"]))
-    return State("Removing" if view["removed"] else "Progressing", _activity(view, found.get("Progressing")))
+    word = "Removing" if view["removed"] else "Stopping" if view.get("stopped") else "Progressing"
+    return State(word, _activity(view, found.get("Progressing")))
+
+
+def _stop_state(view: View) -> State | None:
+    """The failures of a workload do not matter to its stop, but those of the stop itself do."""
+    reasons = {one["reason"]: one["message"] for one in view["conditions"]}
+    if not view.get("stopped") or "DeployedElsewhere" in reasons:
+        return None
+    if view["converged"]:
+        return State("Stopped", plain("; ".join(filter(None, (view["stopped"], reasons.get("Stopped"))))))
+    detail = reasons.get("FailedStop") or next(iter((*view["doing"], *view["waiting"])), "its containers still run")
+    return State("Stopping", plain(detail)) if view["kind"] == "workload" else None
+
+
+def stopped_services(view: View) -> list[str]:
+    """The short names of a stack's stopped services."""
+    return [one["slot"] for one in view["members"] if view["kind"] == "stack" and one["life"] == "stopped"]
 
 
 def reconcile_error(view: View) -> str:

@@ -19,7 +19,16 @@ from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
 from skep.cli.errors import ConnectionLost, Failure, NoServer, Refusal, Stale
 from skep.cli.last_output import last_outputs
 from skep.cli.output import Table, localised, moment, plain
-from skep.cli.tables import View, objects, reconcile_error, service_state, shown_state, state_of, troubled_services
+from skep.cli.tables import (
+    View,
+    objects,
+    reconcile_error,
+    service_state,
+    shown_state,
+    state_of,
+    stopped_services,
+    troubled_services,
+)
 from skep.model.durations import duration_text
 
 Revision = Mapping[str, Any]
@@ -179,6 +188,8 @@ POLL_S = 0.3
 HISTORY_TIMEOUT_S = 2.0
 """The history only selects the output for a report, so it must not hold that report up."""
 
+AT_REST = ("Ready", "Stopped")
+
 NOT_YET_STABLE = "checking that it stays up"
 """A crashing container also looks ready between its start and its exit (W54)."""
 
@@ -188,7 +199,7 @@ class Goal:
     """The target for `key`: converged at `generation` or later, or gone.
 
     count: only the count changed, which also works while paused (W49). own: this command made the change, so the goal
-    fails if another change supersedes it.
+    fails if another change supersedes it. stopped: whether it must be stopped or must run; None accepts either.
     """
 
     key: str
@@ -196,6 +207,7 @@ class Goal:
     gone: bool = False
     count: bool = False
     own: bool = False
+    stopped: bool | None = None
 
 
 DELETIONS = frozenset({"removed", "freed"})
@@ -235,6 +247,17 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
                 raise _with_output(client, wanted, views, messages)
             time.sleep(POLL_S)
     _warn_if_degraded(views[goal.key] for goal in wanted if not goal.gone)
+    _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))
+
+
+def _warn_if_stopped(views: Iterable[View]) -> None:
+    """A stop ends a wait, because only a user can end the stop."""
+    for view in views:
+        services = "" if view.get("stopped") else " ".join(stopped_services(view))
+        if view.get("stopped") or services:
+            command = f"skep {view['kind']} start {view['name']} {services}".rstrip()
+            what = "has stopped services, which do" if services else "is stopped, and does"
+            print(f"skep: warning: {view['key']} {what} not run until `{plain(command)}`", file=sys.stderr)
 
 
 def _warn_if_degraded(views: Iterable[View]) -> None:
@@ -345,10 +368,13 @@ def judge(goal: Goal, view: View | None, waited_s: float = math.inf) -> Line:
     if view is None:
         return Line(goal.key, "-", "Gone" if goal.gone else "Removed", "", done=goal.gone, failed=not goal.gone)
     state, undone = state_of(view), _rollback_reason(goal, view)
-    if undone and not goal.gone:
+    if undone and not (goal.gone or goal.stopped):
         return _rolled_back(view, undone)
+    if goal.stopped is not None and goal.stopped != bool(view["stopped"]):
+        word = "Started" if goal.stopped else "Stopped"
+        return Line(goal.key, f"{view['ready']}/{view['desired']}", word, plain(view["stopped"]), failed=True)
     as_paused = state.word == "Paused" and goal.count
-    done = (state.word == "Ready" or (as_paused and _is_counted(view))) and view["generation"] >= goal.generation
+    done = (state.word in AT_REST or (as_paused and _is_counted(view))) and view["generation"] >= goal.generation
     done, ready = done and not goal.gone, f"{view['ready']}/{view['desired']}"
     if done and view["unprovenSeconds"]:
         return Line(goal.key, ready, state.word, NOT_YET_STABLE)
@@ -361,7 +387,7 @@ def _rolled_back(view: View, reason: str) -> Line:
     """The wait for a stack lasts until its rollback ends, because only then do its services match each other."""
     state = state_of(view)
     line = Line(view["key"], f"{view['ready']}/{view['desired']}", "RolledBack", reason, failed=True)
-    if view["kind"] != "stack" or state.word == "Ready":
+    if view["kind"] != "stack" or state.word in AT_REST:
         return line
     if state.final:
         return replace(line, word="Failed", detail=f"{reason}. The rollback did not complete: {state.detail}")

@@ -31,6 +31,7 @@ from skep.controller.commands.clusters import ClusterCommands
 from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
 from skep.controller.commands.intake import Intake
+from skep.controller.commands.lifecycle import Lifecycle
 from skep.controller.commands.writer import SpecWriter
 from skep.controller.groups.backend import GroupBackend
 from skep.controller.groups.data_guard import DataGuard
@@ -270,7 +271,8 @@ class ControlPlane:
         intake = Intake(self._kinds, checks, self._hosts)
         writer = SpecWriter(catalog, event_log, observations, predictor, clock, world.rng, self.status.spec_changed)
         self.commands = Commands(intake, writer, self._homes, self.volumes)
-        self.dry_runs = DryRuns(intake, writer, self._homes, preview)
+        self.lifecycle = Lifecycle(self._kinds, writer)
+        self.dry_runs = DryRuns(intake, writer, self._homes, preview, self.lifecycle)
         self.clusters = ClusterCommands(
             catalog,
             world.clusters,

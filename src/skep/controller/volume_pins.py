@@ -11,6 +11,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.model import service_stop
 from skep.model.engine import Node, Volume
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, SkepError, UnavailableError
 from skep.model.json import JsonObject
@@ -345,6 +346,7 @@ def _is_deploy(user: VolumeUser, data: SwarmData) -> bool:
     """Whether the workload's spec is about to reach its service."""
     live = next((one for one in data.services if one.name == user.spec.name), None)
     is_outdated = live is None or user.fingerprint not in ("", live.labels.get(FINGERPRINT_LABEL))
+    is_outdated = is_outdated or (live is not None and service_stop.is_stopped(live.spec))
     return bool(user.service) and (is_outdated or user.is_asked_anew)
 
 

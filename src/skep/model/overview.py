@@ -18,7 +18,7 @@ class Attention(StrEnum):
     UNDER_WAY = "under-way"
     """skep or the Swarm is working on it."""
     ON_PURPOSE = "on-purpose"
-    """A user drained or paused it."""
+    """A user drained, paused or stopped it."""
 
 
 class ReplicaState(StrEnum):
@@ -142,6 +142,7 @@ class ServiceSummary:
 
     `previousImage` is set while replicas of an earlier release with another image are running.
     `stack` names the stack that it belongs to, if any. `build` and `previousBuild` are as in KeyView.
+    `stopped` says who stopped it and why, or is empty.
     """
 
     id: str
@@ -153,6 +154,7 @@ class ServiceSummary:
     generation: int
     previous_image: str = ""
     stack: str = ""
+    stopped: str = ""
     build: str = ""
     previous_build: str = ""
 

@@ -18,6 +18,8 @@ class Reason(StrEnum):
     SUPERSEDED = "Superseded"
     REMOVED = "Removed"
     DRIFTED = "Drifted"
+    STOPPING = "Stopping"
+    """A user has stopped the workload."""
 
 
 class ActionKind(StrEnum):
@@ -27,7 +29,7 @@ class ActionKind(StrEnum):
     ADOPT = "adopt"
     START = "start"
     STOP = "stop"
-    """Stop a container and keep it for its logs."""
+    """Stop a container and keep it, or stop all tasks of a service."""
     UPDATE = "update"
     DRAIN = "drain"
     """Remove gracefully: drain, wait, demote, remove from the cluster, destroy."""

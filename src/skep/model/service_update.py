@@ -84,18 +84,18 @@ def wants_renewal(service: Service, tasks: Sequence[Task], login: Login) -> bool
     if not login.is_new_to(service) or is_updating(service) or has_completed(service, tasks):
         return False
     is_current = all((t.template, t.placement) == (service.template, service.placement) for t in tasks if t.runs)
-    return login.is_urgent or (is_current and not _may_complete(service) and not nodes_left(service.spec))
+    return login.is_urgent or (is_current and not may_complete(service) and not nodes_left(service.spec))
 
 
 def may_disturb(service: Service, node: str) -> bool:
     """Whether `disturbs_others` depends on the tasks. A move that has begun goes on."""
-    return node not in nodes_left(service.spec) and (RENEWED_LABEL in service.labels or _may_complete(service))
+    return node not in nodes_left(service.spec) and (RENEWED_LABEL in service.labels or may_complete(service))
 
 
 def disturbs_others(service: Service, tasks: Sequence[Task], node: str) -> bool:
     """Whether keeping the service off a node would replace a replica elsewhere, or run a completed one again."""
     last = last_tasks(service, tasks) if may_disturb(service, node) else ()
-    if _may_complete(service) and any(task.state == "complete" and task.node_id == node for task in last):
+    if may_complete(service) and any(task.state == "complete" and task.node_id == node for task in last):
         return True
     return any(task.node_id != node for task in with_earlier_login(service, last))
 
@@ -110,11 +110,12 @@ def with_earlier_login(service: Service, tasks: Sequence[Task]) -> Sequence[Task
 
 def has_completed(service: Service, tasks: Sequence[Task]) -> bool:
     """Whether all replicas have exited with code 0, and stay stopped."""
-    last = last_tasks(service, tasks) if _may_complete(service) else ()
+    last = last_tasks(service, tasks) if may_complete(service) else ()
     return bool(last) and all(task.state == "complete" for task in last)
 
 
-def _may_complete(service: Service) -> bool:
+def may_complete(service: Service) -> bool:
+    """Whether a task that exits with code 0 stays stopped."""
     condition = value_at(service.spec, "TaskTemplate", "RestartPolicy", "Condition")
     return condition in ("none", "on-failure") or service.job_iteration is not None
 

@@ -272,6 +272,7 @@ class Desired:
     frees: the hosts of this deleted group stay in their Swarm.
     volume_trouble: why a service waits for a volume, or is not pinned to it.
     spec_ms: the spec's time, which new members carry.
+    stopped: a user has stopped the workload. Its members are stopped and kept, and nothing else is done.
     """
 
     key: Key
@@ -312,6 +313,7 @@ class Desired:
     volume_trouble: VolumeTrouble | None = None
     spec_ms: int = 0
     unresolved: Unresolved | None = None
+    stopped: bool = False
 
 
 class Phase(StrEnum):

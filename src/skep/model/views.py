@@ -26,6 +26,7 @@ class MemberView:
     The members of a stack are its services. `id` is the full name, and `slot` the name in the stack file. `life` is
     waiting, deploying, ready, completed, degraded, failed, taken-over (by another tool), removing, orphaned (no longer
     in the stack file), or unmanaged (has the stack's label, but skep never deployed it).
+    After a user's stop, it is stopping or stopped.
     """
 
     id: str
@@ -61,6 +62,8 @@ class KeyView:
     `converged` means that all members exist, are up to date and healthy, and no action is in progress.
     `unprovenSeconds` is how much longer a converged or paused object must stay healthy before a wait succeeds.
     `paused` says who paused rollouts and why, or is empty. `givenUp` means that skep paused a failed rollout.
+    `stopped` says who stopped it and why, or is empty. A stack has it only if it was stopped as a whole. What is
+    stopped does not count in `desired`, and has converged once none of its containers runs.
     `doing` describes the actions in progress. `waiting` describes postponed work, with reasons.
     `completed` counts a job's successful containers. They count as ready even after they are removed.
     `observedAgeSeconds` is the age of the last observation; negative before the first one.
@@ -94,6 +97,7 @@ class KeyView:
     unproven_s: float = 0.0
     given_up: bool = False
     stack: str = ""
+    stopped: str = ""
     build: str = ""
     previous_build: str = ""
 
@@ -163,9 +167,9 @@ class FieldView:
 class EffectView:
     """The effect of a change on `count` members. `what` is machine, container, or node for a group of hosts.
 
-    `effect` is create, replace, remove, keep (no restart), move (replaced if its node no longer fits), or resolve
-    (replaced if its tag points to a new image). `disks` means that the old machines' disks are deleted too. `members`
-    lists the affected existing machines by logical ID or ID.
+    `effect` is create, replace, remove, stop, start, keep (no restart), move (replaced if its node no longer fits), or
+    resolve (replaced if its tag points to a new image). `disks` means that the old machines' disks are deleted too.
+    `members` lists the affected existing machines by logical ID or ID.
 
     The effects on nodes are join, adopt, promote, demote, relabel, leave, free and keep.
     """
@@ -262,9 +266,9 @@ class PositionView:
 
 @dataclass(frozen=True, slots=True)
 class PlanView:
-    """The plan for one object. `change` is created, configured, unchanged, removed, paused or resumed. `changed`,
-    `fields` and `effects` are the same as in the ChangeView of an apply, and so is `stack`, which is null for other
-    kinds.
+    """The plan for one object. `change` is created, configured, unchanged, removed, paused, resumed, restarted, stopped
+    or started. `changed`, `fields` and `effects` are the same as in the ChangeView of an apply, and so is `stack`,
+    which is null for other kinds.
 
     `generation` is the generation that the plan starts from, or 0 for a new object. Send it as `ifGeneration` to
     confirm the plan. `restores` is the generation that a rollback returns to, or 0. `positions` are the changed lines.
@@ -414,13 +418,14 @@ class NodeChangeView:
 
 @dataclass(frozen=True, slots=True)
 class DryRun:
-    """A command to preview. `count` belongs to scale, `to` to rollback, and `cascade` to delete."""
+    """A command to preview. `count` belongs to scale, `to` to rollback, and `cascade` and `dissolve` to delete."""
 
     command: Literal["scale", "rollback", "retry", "pause", "resume", "delete"]
     if_generation: int | None = None
     count: int = 0
     to: int | None = None
     cascade: bool = False
+    dissolve: bool = False
 
 
 @dataclass(frozen=True, slots=True)

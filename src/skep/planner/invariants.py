@@ -61,8 +61,8 @@ class View:
 
 
 def _stops(view: View) -> Iterator[str]:
-    """Only unhealthy numbered members are stopped."""
-    for action in view.plan.actions:
+    """Only unhealthy numbered members are stopped, unless a user has stopped the workload."""
+    for action in () if view.desired.stopped else view.plan.actions:
         member = view.by_id.get(action.member)
         if action.kind is not ActionKind.STOP or member is None:
             continue
@@ -449,6 +449,14 @@ def _pauses(view: View) -> Iterator[str]:
                 yield f"{action.kind} {action.member or action.slot or 'a member'} is part of a paused rollout"
 
 
+def _stays_stopped(view: View) -> Iterator[str]:
+    """Nothing of a stopped workload is started, changed or removed."""
+    allowed = (ActionKind.STOP, ActionKind.ADOPT) if view.desired.numbered else (ActionKind.STOP,)
+    for action in view.plan.actions if view.desired.stopped else ():
+        if action.kind not in allowed:
+            yield f"{action.kind} {action.member or action.slot or 'a member'} would change a stopped workload"
+
+
 def _slots(view: View) -> Iterator[str]:
     """Every creation fills a desired, empty slot, and no slot is filled twice."""
     if view.desired.numbered:
@@ -519,6 +527,7 @@ _RULES = (
     _reasons,
     _removal_of_the_key,
     _pauses,
+    _stays_stopped,
     _slots,
     _managers,
     *NUMBERED_RULES,

@@ -248,6 +248,12 @@ def health_known(observed: Observed) -> bool:
     return HEALTH not in observed.silent
 
 
+def has_stopped(observed: Observed) -> bool:
+    """Whether every member is known to have stopped. A lost source may still run its containers."""
+    is_known = observed.complete and not (observed.unlisted or observed.lost or observed.deployed_elsewhere)
+    return is_known and all(m.life is Life.STOPPED or m.life in ENDED for m in observed.members)
+
+
 def is_cut_off(desired: Desired, observed: Observed) -> bool:
     """Whether outages make progress impossible: a partition, or no eligible source is reachable (W46)."""
     away = observed.silent | observed.lost

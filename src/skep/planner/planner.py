@@ -15,7 +15,17 @@ from skep.model.views import EffectView
 from skep.planner import health, hosts, replicas, rollout
 from skep.planner.data_holds import explain_hold, holds_data, in_surplus_order
 from skep.planner.draft import Draft
-from skep.planner.members import ENDED, LASTING_MAX_S, Census, first_to_go, health_known, is_current, keep_order, take
+from skep.planner.members import (
+    ENDED,
+    LASTING_MAX_S,
+    Census,
+    first_to_go,
+    has_stopped,
+    health_known,
+    is_current,
+    keep_order,
+    take,
+)
 from skep.planner.placement import STREAK_FULL
 
 CONVERGING_S = 1.0
@@ -54,6 +64,8 @@ def _steps(desired: Desired) -> Iterable[Step]:
         return (_remove_all, hosts.name_changes) if desired.removed else _HOSTS
     if desired.removed:
         return _REMOVED_NUMBERED if desired.numbered else (_remove_all,)
+    if desired.stopped:
+        return (_adopt_others, _stop_all) if desired.numbered else (_stop_all,)
     if desired.numbered:
         return _NUMBERED
     return _MACHINES_AND_SERVICES
@@ -66,6 +78,15 @@ def _remove_all(draft: Draft) -> None:
         return
     for member in (*draft.census.gone, *draft.census.dead, *draft.census.free):
         draft.remove(member, Reason.REMOVED, limit=desired.limits.parallel)
+
+
+def _stop_all(draft: Draft) -> None:
+    observed = draft.census.observed
+    if away := observed.silent | observed.lost | observed.unlisted:
+        draft.note_silent(away, "containers may still run there")
+    for member in () if observed.deployed_elsewhere else draft.untouched():
+        if member.life is Life.RUNNING and not (member.foreign and draft.census.desired.numbered):
+            draft.try_act(Action(ActionKind.STOP, Reason.STOPPING, member.slot, member.id))
 
 
 def _clean_up(draft: Draft) -> None:
@@ -268,6 +289,8 @@ def _is_at_rest(draft: Draft) -> bool:
     size = 0 if census.desired.removed or is_refused else census.desired.size
     lasting = all(note.kind in _LASTING for note in draft.notes)
     quiet = not census.ledger.entries and not draft.actions and lasting and census.observed.complete
+    if census.desired.stopped:
+        return quiet and (has_stopped(census.observed) or bool(census.observed.deployed_elsewhere))
     if draft.held:
         others_are_well = all(m.healthy or m.id in draft.held for m in census.staying)
         return quiet and others_are_well and draft.total >= size

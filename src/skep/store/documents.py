@@ -6,7 +6,7 @@ The planner uses monotonic time. Its times are stored as wall time and converted
 import math
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from itertools import takewhile
 from typing import Any, TypeVar, get_type_hints
 
@@ -16,6 +16,7 @@ from skep.model.alerts import Outbox
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.hosts import HostRecord
 from skep.model.leadership import Home, Host
+from skep.model.lifecycle import Restarted, Stop
 from skep.model.overview import ProblemView
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
@@ -83,6 +84,8 @@ class SpecDocument:
     `owner`: set for the workload of a stack's service.
     `leave`: the hosts of this deleted group leave their Swarm. Otherwise they are only freed.
     `spec_ms`: the time of the last user's request that led to this generation (model/spec_time.py).
+    `stopped`: set while a workload is stopped, or a stack as a whole.
+    `restarted`: a workload's newest restart, if it has had one.
     """
 
     key: Key
@@ -99,6 +102,11 @@ class SpecDocument:
     owner: StackOwner | None = None
     leave: bool = False
     spec_ms: int = 0
+    stopped: Stop | None = None
+    restarted: Restarted | None = None
+
+
+_STORED_IF_SET = ("stopped", "restarted")
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,6 +294,9 @@ def encode(
     | Closed,
 ) -> bytes:
     """The bytes that `decode` reads."""
+    if isinstance(document, SpecDocument):
+        values = {field.name: getattr(document, field.name) for field in fields(document)}
+        return _encode({name: value for name, value in values.items() if value or name not in _STORED_IF_SET})
     return _encode(document)
 
 

@@ -20,7 +20,8 @@ def api(tmp_path: Path) -> Iterator[Running]:
 
 
 def test_a_command_is_confirmed_by_the_generation_of_its_plan(api: Running) -> None:
-    assert api.request("GET", f"{WEB}/commands") == (200, ["apply", "scale", "retry", "pause", "delete"])
+    commands = ["apply", "scale", "retry", "pause", "restart", "stop", "delete"]
+    assert api.request("GET", f"{WEB}/commands") == (200, commands)
     _, plan = api.request("POST", f"{WEB}/scale/plan", {"count": 4})
     assert (plan["generation"], plan["changed"]) == (1, ["Count 2 -> 4"])
     for command, change in (("retry", "configured"), ("pause", "paused"), ("resume", "unchanged")):
@@ -31,6 +32,8 @@ def test_a_command_is_confirmed_by_the_generation_of_its_plan(api: Running) -> N
     assert api.request("POST", f"{WEB}/scale/plan", {"count": 5, "ifGeneration": 1})[1]["reason"] == "Conflict"
     for route in ("retry", "pause", "resume", "delete/plan"):
         assert api.request("POST", f"{WEB}/{route}?if_generation=1")[1]["reason"] == "Conflict"
+    for route in ("restart", "stop", "start", "stop/plan"):
+        assert api.request("POST", f"{WEB}/{route}", {"ifGeneration": 1})[1]["reason"] == "Conflict"
     assert [one["generation"] for one in api.request("GET", f"{WEB}/history")[1]] == [2, 1]
     assert api.request("GET", "/v1/groups/absent/commands")[0] == 404
 

@@ -426,6 +426,13 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/plan",
         "/v1/check",
         "/v1/delete",
+        "/v1/delete/plan",
+        *(
+            f"/v1/{kind}/{{name}}/{verb}{plan}"
+            for kind in ("workloads", "stacks")
+            for verb in ("restart", "stop", "start")
+            for plan in ("", "/plan")
+        ),
         "/v1/status",
         "/v1/session",
         "/v1/leader",

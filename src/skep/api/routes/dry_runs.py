@@ -22,13 +22,18 @@ def dry_run_router(dry_runs: DryRuns, kind: Kind) -> APIRouter:
 
     @router.get("/{name}/commands", response_model=list[str], operation_id=f"list_{kind}_commands")
     async def commands(name: str) -> tuple[str, ...]:
-        """List the commands that apply to the object now: apply, scale, rollback, retry, pause, resume, delete."""
+        """List the commands that apply to the object now: apply, scale, rollback, retry, pause, resume, restart, stop,
+        start, delete."""
         return await dry_runs.available(Key(kind, name))
 
     @router.post("/{name}/delete/plan", response_model=answers(PlanView), operation_id=f"plan_{kind}_delete")
-    async def delete(name: str, cascade: bool = False, if_generation: IfGenerationQuery = None) -> tuple[PlanView, ...]:
+    async def delete(
+        name: str, cascade: bool = False, dissolve: bool = False, if_generation: IfGenerationQuery = None
+    ) -> tuple[PlanView, ...]:
         """Preview a deletion without changing anything."""
-        return await dry_runs.of_command(Key(kind, name), DryRun("delete", if_generation, cascade=cascade))
+        return await dry_runs.of_command(
+            Key(kind, name), DryRun("delete", if_generation, cascade=cascade, dissolve=dissolve)
+        )
 
     @router.post(
         "/{name}/rollback/plan", response_model=view, operation_id=f"plan_{kind}_rollback", responses=with_body

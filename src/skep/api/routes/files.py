@@ -12,11 +12,13 @@ from skep.api.requests import who
 from skep.api.schemas import answers
 from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
+from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Kind
 from skep.model.views import (
     ApplyOptions,
     Caller,
     ChangeView,
+    DryRun,
     PlanView,
 )
 
@@ -53,6 +55,14 @@ def files_router(commands: Commands, dry_runs: DryRuns, reading: FileParser) -> 
         if body.orphan:
             return await commands.free_files(files, by)
         return await commands.delete_files(files, by, cascade=body.cascade, dissolve=body.dissolve)
+
+    @router.post("/delete/plan", response_model=answers(PlanView), operation_id="plan_delete")
+    async def plan_delete(body: DeleteBody) -> tuple[PlanView, ...]:
+        """Preview a deletion without changing anything. orphan must not be set."""
+        if body.orphan:
+            raise InvalidError([Fault("has no plan, because it removes nothing", "orphan")])
+        request = DryRun("delete", body.if_generation, cascade=body.cascade, dissolve=body.dissolve)
+        return await dry_runs.of_delete(await reading.read(_texts(body.files)), request)
 
     return router
 

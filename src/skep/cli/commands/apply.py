@@ -5,11 +5,13 @@ import os
 from typing import Any
 
 from skep.cli.api_requests import with_reason
-from skep.cli.changes import report_changes
+from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
 from skep.cli.errors import Failure, Refusal
 from skep.cli.spec_files import post_files, read_files, read_specs, show_plans, store
 from skep.cli.stack_files import StackFlags
+
+NOTHING_TO_DELETE = "Nothing to delete: the objects in these files do not exist."
 
 
 def apply(
@@ -67,6 +69,7 @@ def delete(
     cascade: bool,
     orphan: bool,
     dissolve: bool,
+    dry_run: bool,
     if_generation: int | None,
     why: str,
     wait: bool,
@@ -90,9 +93,11 @@ def delete(
     """
     body = {"files": read_specs(names, StackFlags(stack), names_only=True), "cascade": cascade, "orphan": orphan}
     body |= {"dissolve": True} if dissolve else {}  # older servers refuse the field
+    if dry_run:
+        report_plans(client.post("/v1/delete/plan", with_reason(body, why, if_generation)), form, NOTHING_TO_DELETE)
+        return
     changes = client.post("/v1/delete", with_reason(body, why, if_generation))
-    nothing = "Nothing to delete: the objects in these files do not exist."
-    report_changes(client, changes, wait, timeout_s, form, nothing)
+    report_changes(client, changes, wait, timeout_s, form, NOTHING_TO_DELETE)
 
 
 def commit(

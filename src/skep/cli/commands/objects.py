@@ -2,7 +2,7 @@
 
 from skep.cli import tables
 from skep.cli.api_requests import path_of, with_query, with_reason
-from skep.cli.changes import report_changes
+from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
 from skep.cli.commands.stacks import name_unmanaged
 from skep.cli.describe import description, failure_output, fetch_advice
@@ -56,6 +56,7 @@ def scale(
     kind: str,
     name: str,
     count: int,
+    dry_run: bool,
     if_generation: int | None,
     why: str,
     wait: bool,
@@ -70,8 +71,11 @@ def scale(
     Example:
       skep {kind} {command} {name} 3 --wait
     """
-    change = client.post(path_of(kind, name) + "/scale", with_reason({"count": count}, why, if_generation))
-    report_changes(client, [change], wait, timeout_s, form, count=True)
+    path, body = path_of(kind, name) + "/scale", with_reason({"count": count}, why, if_generation)
+    if dry_run:
+        report_plans([client.post(f"{path}/plan", body)], form)
+    else:
+        report_changes(client, [client.post(path, body)], wait, timeout_s, form, count=True)
 
 
 def retry(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
@@ -164,6 +168,7 @@ def delete(
     kind: str,
     name: str,
     cascade: bool,
+    dry_run: bool,
     if_generation: int | None,
     why: str,
     wait: bool,
@@ -179,5 +184,8 @@ def delete(
     """
     condition = "" if if_generation is None else f"if_generation={if_generation}"
     switches = ("cascade=true" * cascade, "dissolve=true" * dissolve)
-    changes = client.delete(with_query(path_of(kind, name), why, *switches, condition))
-    report_changes(client, changes, wait, timeout_s, form)
+    if dry_run:
+        report_plans(client.post(with_query(f"{path_of(kind, name)}/delete/plan", "", *switches, condition), {}), form)
+    else:
+        changes = client.delete(with_query(path_of(kind, name), why, *switches, condition))
+        report_changes(client, changes, wait, timeout_s, form)

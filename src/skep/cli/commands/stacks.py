@@ -159,6 +159,7 @@ def rollback(
 def rm(
     client: Client,
     names: tuple[str, ...],
+    dry_run: bool,
     if_generation: int | None,
     why: str,
     detach: bool,
@@ -180,8 +181,12 @@ def rm(
     if if_generation is not None and len(names) > 1:
         raise Failure("--if-generation requires exactly one stack")
     condition = "" if if_generation is None else f"if_generation={if_generation}"
+    paths = dict.fromkeys(path_of("stack", name) for name in names)
+    if dry_run:
+        report_plans([client.post(with_query(f"{path}/delete/plan", "", condition), {})[0] for path in paths], form)
+        return
     changes, errors = [], []
-    for path in dict.fromkeys(path_of("stack", name) for name in names):
+    for path in paths:
         try:
             summary = {} if form in {"json", "yaml"} else {"changed": _removal_lines(client, path)}
             changes += [{**one, **summary} for one in client.delete(with_query(path, why, condition))]

@@ -9,7 +9,7 @@ from skep.controller.clusters.topology import Topology
 from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.reconciler import LastReconcile
-from skep.controller.repository.revisions import as_begun, as_settled, fields, revision_at
+from skep.controller.repository.revisions import as_begun, as_settled, fields, revision_at, stop_notes, stopped_by
 from skep.controller.repository.specs import SpecCatalog, is_unchanged, next_document
 from skep.model.errors import SkepError
 from skep.model.images import normal
@@ -69,7 +69,7 @@ class EffectPredictor:
             return ()
         if isinstance(after, GroupSpec):
             return member_effects(*await self._group_state(before, after, seen))
-        if isinstance(after, StackSpec) or self.is_unaccounted(after.key):
+        if isinstance(after, StackSpec) or self.is_unaccounted(after.key) or (before and stopped_by(before)):
             return ()
         effects = await self._of_workload(before, after, seen)
         may_roll = resolve and "@" not in after.image and not _pause(before)
@@ -99,7 +99,7 @@ class EffectPredictor:
                 return ()
             desired = Desired(spec.key, 0, 0, "", removed=True)
             return member_effects(desired, seen.observed, await self._ledger(spec.key, seen))
-        return await self.of(document, replace(spec, count=0, mode="replicated"))
+        return await self.of(replace(document, stopped=None), replace(spec, count=0, mode="replicated"))
 
     def lost_data(self, key: Key, *, leave: bool) -> tuple[str, ...]:
         """A note on the pinned volumes that the deletion of a group destroys, or takes out of their Swarm."""
@@ -293,7 +293,7 @@ class Preview:
         """The plan for storing `wanted`, as if `world` were the stored documents."""
         desired, observed, plan = await self._observations.reconciler(wanted.key.kind).preview(wanted, world)
         actions = tuple(_action(plan, a) for a in plan.actions)
-        notes = tuple(explain_note(n, plan.key.name) for n in plan.notes)
+        notes = (*(explain_note(n, plan.key.name) for n in plan.notes), *stop_notes(wanted))
         change = change_of(before, wanted)
         if change == "unchanged":
             return PlanView(str(wanted.key), change, actions, notes)

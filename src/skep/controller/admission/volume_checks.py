@@ -14,6 +14,7 @@ from skep.controller.repository.workload_index import deleted_terms
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.backend import CONTAINERS
 from skep.model.errors import Fault, NotFoundError, NotReadyError, UnavailableError
+from skep.model.service_stop import is_stopped
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.views import ChangeView, PlanView, StackPlanView
 from skep.model.volumes import VolumeSite, kept_volumes
@@ -70,9 +71,13 @@ class _Cluster:
     sites: Mapping[str, VolumeSite] = field(default_factory=dict)
 
     def writers(self) -> dict[str, Writer]:
-        """By name. A live service overrules its stored spec, and one without a spec may have taken that one's data."""
+        """By name. A live service overrules its stored spec, and one without a spec may have taken that one's data.
+
+        A stopped service keeps the data of its spec, which it writes again when it is started.
+        """
         swarm = self.swarm
-        live = {one.name: live_writer(one, swarm.tasks_of(one)) for one in swarm.services} if swarm else {}
+        running = [one for one in swarm.services if not is_stopped(one.spec)] if swarm else []
+        live = {one.name: live_writer(one, swarm.tasks_of(one)) for one in running} if swarm else {}
         taken = {source for name, one in live.items() if name not in self.stored for source in one.sources}
         stored = map(writer_of, self.stored.values())
         return {one.name: replace(one, sources=one.sources - taken) for one in stored} | live

@@ -10,20 +10,20 @@ from dataclasses import replace
 from functools import partial
 
 from skep.controller.admission.volume_checks import with_notes
-from skep.controller.commands.deletion import groups_last, to_delete
+from skep.controller.commands.deletion import keys_in, to_delete
 from skep.controller.commands.intake import Admitted, Intake
 from skep.controller.commands.writer import WRITE_ATTEMPTS, SpecWriter, changed_too_often
 from skep.controller.groups.homes import GroupHomes
 from skep.controller.kinds.handler import Update
 from skep.controller.operations.volumes import Volumes
-from skep.controller.repository.revisions import begin, is_paused_by_user
+from skep.controller.repository.revisions import begin, is_paused_by_user, stopped_by
 from skep.controller.repository.specs import OtherGenerationError
 from skep.model.errors import ConflictError, Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.spec import GroupSpec, Key, Kind
 from skep.model.state import Record, Role
 from skep.model.views import PLAIN, ApplyOptions, Caller, ChangeView
 from skep.planner.stacks.objects import makers_first
-from skep.specs.parse import SourceFile, parse, require_one
+from skep.specs.parse import SourceFile, require_one
 from skep.store.documents import SpecDocument, spec_of
 
 
@@ -114,7 +114,7 @@ class Commands:
         self, files: Sequence[SourceFile], by: Caller, *, cascade: bool = False, dissolve: bool = False
     ) -> tuple[ChangeView, ...]:
         """Delete the objects in the files: workloads, then workers, then managers. Missing ones are skipped."""
-        wanted = _keys_in(files, by)
+        wanted = keys_in(files, by.if_generation)
         for key in wanted:
             await self._writer.require_generation(key, by.if_generation)
         existing = {key for key in wanted if await self._catalog.get(key)}
@@ -154,13 +154,16 @@ class Commands:
             return document
 
         notes = await self._volumes.notes_on_free(key)
+        own = [await self._catalog.get(key), *await self._observations.owned_by(key)]
+        if any(one and stopped_by(one) for one in own):
+            notes = (*notes, f"what is stopped stays stopped. To start it, take the {key.kind} back first")
         change = await self._kinds[key.kind].free(key, forget)
         await self._event_log.flush()
         return replace(change, notes=(*change.notes, *notes))
 
     async def free_files(self, files: Sequence[SourceFile], by: Caller) -> tuple[ChangeView, ...]:
         """Free the objects in the files, skipping missing ones. Frees none if one of them is being deleted."""
-        keys, changes = _keys_in(files, by), []
+        keys, changes = keys_in(files, by.if_generation), []
         if going := sorted([str(key) for key in keys if (one := await self._catalog.get(key)) and one.removed]):
             raise RefusedError(f"deletion of {', '.join(going)} is already in progress; nothing was freed")
         for key in keys:
@@ -239,9 +242,3 @@ class Commands:
             self._writer.announce("resumed", document, self._writer.author(by))
             return ChangeView(str(key), "resumed", document.generation)
         raise changed_too_often(key)
-
-
-def _keys_in(files: Sequence[SourceFile], by: Caller) -> list[Key]:
-    keys = groups_last({one.spec.key for one in parse(files)})
-    require_one(keys, by.if_generation)
-    return keys

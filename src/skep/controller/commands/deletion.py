@@ -7,6 +7,7 @@ from skep.controller.clusters.topology import Place, Topology
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
 from skep.model.state import Role
+from skep.specs.parse import SourceFile, parse, require_one
 from skep.store.documents import spec_of
 
 
@@ -32,6 +33,13 @@ async def to_delete(
         dependants += [p for p in places if p.removed and p.key in hosts and p.cluster in lost]
     leaving = hosts - {p.key for p in places if p.cluster in {one.cluster for one in kept}}
     return {key: key in leaving for key in groups_last(keys | {p.key for p in dependants})}
+
+
+def keys_in(files: Sequence[SourceFile], if_generation: int | None) -> list[Key]:
+    """The objects that the files name, in the order of their deletion."""
+    keys = groups_last({one.spec.key for one in parse(files)})
+    require_one(keys, if_generation)
+    return keys
 
 
 def groups_last(keys: set[Key]) -> list[Key]:

@@ -8,8 +8,9 @@ from dataclasses import replace
 
 from skep.controller.admission.preview import Preview, with_origin
 from skep.controller.admission.volume_checks import with_notes
-from skep.controller.commands.deletion import to_delete
+from skep.controller.commands.deletion import keys_in, to_delete
 from skep.controller.commands.intake import Intake
+from skep.controller.commands.lifecycle import Lifecycle
 from skep.controller.commands.writer import SpecWriter
 from skep.controller.groups.homes import GroupHomes
 from skep.controller.repository.revisions import as_begun, fields, is_paused_by_user
@@ -26,9 +27,12 @@ PAUSED = "rollouts wait until you resume them. Healing and scaling continue"
 class DryRuns:
     """Stores nothing and records no event. Raises the errors that the real command would raise."""
 
-    def __init__(self, intake: Intake, writer: SpecWriter, homes: GroupHomes, preview: Preview) -> None:
+    def __init__(
+        self, intake: Intake, writer: SpecWriter, homes: GroupHomes, preview: Preview, lifecycle: Lifecycle
+    ) -> None:
         self._intake, self._writer, self._homes, self._preview = intake, writer, homes, preview
         self._kinds, self._catalog, self._observations = intake.kinds, writer.catalog, writer.observations
+        self._lifecycle = lifecycle
 
     async def check(self, files: Sequence[SourceFile]) -> tuple[str, ...]:
         """Validate the files and return the keys that they define. Services that could be adopted are no fault."""
@@ -63,6 +67,7 @@ class DryRuns:
             "retry": True,
             "pause": document.paused is None,
             "resume": document.paused is not None,
+            **await self._lifecycle.available(document),
             "delete": stands_alone,
         }
         return tuple(command for command, does_apply in applies.items() if does_apply)
@@ -70,13 +75,24 @@ class DryRuns:
     async def of_command(self, key: Key, request: DryRun) -> tuple[PlanView, ...]:
         """Return a plan for each affected object. Only a cascading delete has more than one."""
         await self._catalog.require(key)
-        await self._observations.refresh(key)
         if request.command == "delete":
-            await self._writer.require_generation(key, request.if_generation)
-            doomed = await to_delete({key}, self._intake.checks, self._intake.hosts.topology, cascade=request.cascade)
-            return tuple([await self._deletion(one, leave) for one, leave in doomed.items()])
+            return await self._deletions([key], request)
+        await self._observations.refresh(key)
         document = await self._writer.updatable(key, request.if_generation)
         return (replace(await self._change(document, request), generation=document.generation),)
+
+    async def of_delete(self, files: Sequence[SourceFile], request: DryRun) -> tuple[PlanView, ...]:
+        """Return the plans of deleting the objects in the files. Missing ones are skipped."""
+        return await self._deletions(keys_in(files, request.if_generation), request)
+
+    async def _deletions(self, keys: Sequence[Key], request: DryRun) -> tuple[PlanView, ...]:
+        for key in keys:
+            await self._writer.require_generation(key, request.if_generation)
+        existing = [key for key in keys if await self._catalog.get(key)]
+        await self._observations.refresh(*existing)
+        checks, topology = self._intake.checks, self._intake.hosts.topology
+        doomed = await to_delete(set(existing), checks, topology, cascade=request.cascade, dissolve=request.dissolve)
+        return tuple([await self._deletion(one, leave) for one, leave in doomed.items()])
 
     async def _change(self, document: SpecDocument, request: DryRun) -> PlanView:
         kind = self._kinds[document.key.kind]

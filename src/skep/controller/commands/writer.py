@@ -10,7 +10,7 @@ from skep.controller.kinds.handler import Update
 from skep.controller.loop.observations import Observations
 from skep.controller.off_loop import aside
 from skep.controller.repository.events import EventLog
-from skep.controller.repository.revisions import attribution, changes, fields
+from skep.controller.repository.revisions import attribution, changes, fields, stop_notes
 from skep.controller.repository.specs import Author, OtherGenerationError, SpecCatalog, require_generation
 from skep.model.errors import ConflictError, RefusedError
 from skep.model.phrases import SPEC_ACCEPTED
@@ -65,22 +65,23 @@ class SpecWriter:
                     only=by.if_generation,
                     deploy=update.deploy,
                     outside=update.outside,
+                    restart=update.restart,
                 )
             except OtherGenerationError:
                 raise
             except ConflictError:
                 continue
-            change = change_of(before, after)
+            change = "restarted" if update.restart else change_of(before, after)
             if change == "unchanged":
-                return ChangeView(str(spec.key), change, after.generation)
+                return ChangeView(str(spec.key), change, after.generation, notes=stop_notes(after))
             effects = await self.predictor.of(earlier, spec, adopt=adopt, resolve=update.resolve, request=request)
             other, logged = (
                 await _differences(before.spec, after.spec) if before and change == "configured" else ((), ())
             )
             self.announce(change, after, changed=logged)
             descriptions = tuple(map(explain_field, other))
-            held = await self.predictor.held_data(earlier, spec, request)
-            return ChangeView(str(spec.key), change, after.generation, descriptions, other, effects, notes=held)
+            notes = (*await self.predictor.held_data(earlier, spec, request), *stop_notes(after))
+            return ChangeView(str(spec.key), change, after.generation, descriptions, other, effects, notes=notes)
         raise changed_too_often(spec.key)
 
     async def update(self, key: Key, by: Caller, step: Callable[[SpecDocument], Awaitable[Update]]) -> ChangeView:
@@ -129,8 +130,8 @@ class SpecWriter:
 
 
 def _reason(update: Update, why: str) -> str:
-    if update.resolve:
-        return f"{why}; {RESOLVED_AGAIN}" if why else RESOLVED_AGAIN
+    if told := RESOLVED_AGAIN if update.resolve else "restart" if update.restart else "":
+        return f"{why}; {told}" if why else told
     return why or (f"rollback to generation {update.restores}" if update.restores else "")
 
 

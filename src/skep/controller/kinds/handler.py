@@ -25,6 +25,7 @@ class Update:
 
     again: a new generation, even if the spec is unchanged.
     resolve: look up the image tags again.
+    restart: replace all replicas.
     restores: the generation that a rollback returns to.
     deploy, outside: a stack's deploy, and the deploy of another tool that enters the history before it.
     plan: describes the change instead of the differing fields.
@@ -38,6 +39,7 @@ class Update:
     outside: Revision | None = None
     plan: PlanView | None = None
     notes: tuple[str, ...] = ()
+    restart: bool = False
 
 
 Write = Callable[[Update], Awaitable[ChangeView]]

@@ -42,7 +42,7 @@ from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, Observed, Phase, Record
 from skep.planner.explain.conditions import conditions, is_converged, is_deletion_done, is_rolled_out
-from skep.planner.explain.messages import events_between, explain_action
+from skep.planner.explain.messages import STOPPED, STOPPING, events_between, explain_action
 from skep.planner.health import HealthTimers, is_unhealthy_too_long
 from skep.planner.invariants import check_plan
 from skep.planner.members import record_completions, remaining
@@ -57,7 +57,7 @@ from skep.system.logs import log
 AUTHOR = "skep"
 """The author of automatic rollbacks and pauses."""
 
-OLDER_SPEC = frozenset({Reason.SURPLUS, Reason.OUTDATED, Reason.SUPERSEDED, Reason.REMOVED})
+OLDER_SPEC = frozenset({Reason.SURPLUS, Reason.OUTDATED, Reason.SUPERSEDED, Reason.REMOVED, Reason.STOPPING})
 """Reasons for actions that a restored spec would cause if it is older than the members."""
 
 LOSS_NOTICED_S = 20.0
@@ -349,7 +349,7 @@ class Reconciler:
             before = _ActionSnapshot(self._clock.monotonic_s(), self._actions.running(key), self._actions.outcomes(key))
             listed = await observe(resolved.actuator, desired, hidden)
             rounds.leave()
-            if resolved.discard_canary and (desired.hold or desired.removed):
+            if resolved.discard_canary and (desired.hold or desired.removed or desired.stopped):
                 await resolved.discard_canary()
         if self._is_idle(resolved, before, listed):
             self._note_unchanged(resolved)
@@ -398,8 +398,9 @@ class Reconciler:
             self._seen[key] = self._last_reconcile(resolved, state, plan)
             raise
         for one in events_between(record, updated, numbered=desired.numbered, now_s=self._clock.monotonic_s()):
-            is_scaled_up = one.reason == "Unavailable" and updated.observed_generation != record.observed_generation
-            self._event_log.report(key, one.reason, one.message, is_expected=is_scaled_up)
+            was_stopped = any(condition.reason in (STOPPING, STOPPED) for condition in record.conditions)
+            is_asked = was_stopped or updated.observed_generation != record.observed_generation
+            self._event_log.report(key, one.reason, one.message, is_expected=is_asked and one.reason == "Unavailable")
         if (settled.resume or begun) and await self._catalog.get(key) is None:
             return ReconcileResult(recheck_after_s=0.0)  # freed during this reconcile: start nothing
         self._actions.settled(key, outcomes)
@@ -539,12 +540,13 @@ class Reconciler:
         wall_s, now_s = self._clock.wall_s(), self._clock.monotonic_s()
         done = is_rolled_out(desired, observed, ledger) and not plan.actions
         stated = conditions(desired, observed, ledger, plan, record.conditions, wall_s, now_s, record.settled)
+        waits = desired.withheld or desired.stopped or any(m.canary for m in observed.members)
         return replace(
             record,
             observed_generation=desired.generation,
             conditions=stated,
             ledger=ledger,
-            begun=record.begun if desired.withheld or any(m.canary for m in observed.members) else desired.generation,
+            begun=record.begun if waits else desired.generation,
             settled=desired.generation if done else record.settled,
             complete=with_complete(record, desired.generation) if done else record.complete,
             failed=with_failed(record, desired, stated),

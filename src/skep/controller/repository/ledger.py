@@ -256,7 +256,7 @@ class FailureCounter:
         if desired.numbered and not is_blind(self._sight):
             self.failures = count_exits(desired, observed, self._ledger, self.failures, self.now_s, self._unit)
             ledger = replace(ledger, ended=record_seen_exits(ledger.ended, observed))
-        failures = tuple(f for f in self.failures.values() if self._still_matters(f))
+        failures = tuple(filter(self._delays_stop if desired.stopped else self._still_matters, self.failures.values()))
         ledger = replace(ledger, failures=failures)
         ledger = replace(ledger, streak=self.streak) if desired.numbered else replace(ledger, streak=0, ended=())
         ledger = replace(ledger, setbacks=self._setbacks(failures))
@@ -283,6 +283,12 @@ class FailureCounter:
         given = [m for m in self._sight.observed.members if m.fingerprint == desired.fingerprint and not m.foreign]
         is_given = desired.in_place and any(not m.rolled_back and not m.failed for m in given)
         return desired.fingerprint if is_given else self._applied
+
+    def _delays_stop(self, failure: Failure) -> bool:
+        """Exit counts stay too, so that a start does not run a failed job again."""
+        member = self.listing.by_id.get(failure.subject)
+        runs = member is not None and member.life is Life.RUNNING
+        return is_exit_count(failure) or (runs and failure.kind is not ActionKind.UPDATE)
 
     def _still_matters(self, failure: Failure) -> bool:
         desired, observed = self._sight.desired, self._sight.observed
@@ -411,7 +417,7 @@ def _is_wanted(entry: Entry, made: Member | None, sight: Observation, listing: L
         # A manager that never joined looks like an unreachable one. Let it finish, then remove it.
         return True
     is_emptied = desired.role is Role.WORKER and desired.size == 0
-    if desired.removed or is_emptied or (made is None and _left_a_node(entry, sight)):
+    if desired.removed or desired.stopped or is_emptied or (made is None and _left_a_node(entry, sight)):
         return False
     if not (entry.fingerprint == desired.fingerprint or is_settled(desired, entry)):
         return False

@@ -14,7 +14,7 @@ from typing import Any, Literal
 
 from skep.controller.repository.outside_texts import hidden_in
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
-from skep.model.spec import GroupSpec, Spec, StackSpec, WorkloadSpec
+from skep.model.spec import GroupSpec, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Condition, ConditionType, Deploy, Desired, Record, Revision
 from skep.model.views import FieldView
 from skep.planner.explain.messages import explain_field
@@ -203,6 +203,23 @@ def _spec_at(history: Sequence[Revision], generation: int, otherwise: bytes) -> 
 def paused_by(document: SpecDocument) -> str:
     """Describe who paused the rollouts and why, or return "" if they are not paused."""
     return attribution(document.paused.who, document.paused.why) if document.paused else ""
+
+
+def stopped_by(document: SpecDocument) -> str:
+    """Describe who stopped the object and why, or return "" if it should run."""
+    stop = None if document.removed else document.stopped
+    return attribution(stop.who, stop.why) if stop and stop.is_wanted else ""
+
+
+def stop_notes(document: SpecDocument) -> tuple[str, ...]:
+    """The note for any change of a stopped workload."""
+    by, command = stopped_by(document), f"skep workload start {document.key.name}"
+    return (f"stays stopped until `{command}` (stopped {by})",) if by and document.key.kind is Kind.WORKLOAD else ()
+
+
+def must_not_run(document: SpecDocument) -> bool:
+    """Whether a stop is in force. A deletion overrules it."""
+    return not document.removed and document.stopped is not None and document.stopped.is_in_force
 
 
 def attribution(who: str, why: str) -> str:

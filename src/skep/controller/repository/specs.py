@@ -1,7 +1,7 @@
 """Reads and writes specs: the users' declarations. Each write is a compare-and-set."""
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
 from weakref import WeakValueDictionary
@@ -11,6 +11,7 @@ from skep.controller.repository.outside_texts import hidden_in
 from skep.controller.repository.revisions import attribution, kept
 from skep.controller.repository.workload_index import WorkloadIndex, deleted_terms
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, did_you_mean
+from skep.model.lifecycle import Restarted, Stop
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import Deploy, Revision
 from skep.model.text_cache import Results, keep
@@ -181,6 +182,8 @@ class SpecCatalog:
         owner: StackOwner | None = None,
         deploy: Deploy | None = None,
         outside: Revision | None = None,
+        restart: bool = False,
+        stopped: Stop | None = None,
         term: int | None = None,
     ) -> SpecDocument:
         """Store a spec as the next generation. A new object gets `uid`; a freed one keeps its UID and members.
@@ -189,6 +192,7 @@ class SpecCatalog:
         generation `only`. Calls for one key are serialised, so they do not conflict with each other.
         A workload keeps its `owner` until it is freed. Users' requests have no `term`.
         `outside` is another tool's deploy of a stack. It enters the history first, unless its generation is taken.
+        `restart` makes the generation replace all replicas. `stopped` applies unless the object is stopped already.
         """
         _parsed = await _parse([spec])
         async with self._lock(key):
@@ -206,6 +210,8 @@ class SpecCatalog:
             history = await self.extended_history(before, revision)
             owner = owner or (current.owner if current else None)
             document = replace(document, history=history, owner=owner, spec_ms=self._next_ms(before, author))
+            restarted = Restarted(document.generation, document.spec_ms) if restart else document.restarted
+            document = replace(document, restarted=restarted, stopped=document.stopped or stopped)
             await self._drop_home(key)  # a crash may have left it
             value = encode(document)
             self._index.add(document)  # a write without a response may still succeed
@@ -311,6 +317,17 @@ class SpecCatalog:
         """Set or clear the pause, without a new generation. Raises like `undo`. Users' requests have no `term`."""
         await self._replace(before, replace(before, paused=paused), term)
 
+    async def change_stop(
+        self, key: Key, step: Callable[[Stop | None], Stop | None], term: int | None = None
+    ) -> SpecDocument:
+        """Replace the object's stop with the result of `step`, without a new generation. Raises like `undo`."""
+        async with self._lock(key):
+            before = await self.sound(key)
+            after = replace(before, stopped=step(before.stopped))
+            if after.stopped != before.stopped:
+                await self._replace(before, after, term)
+            return after
+
     async def set_deploy(self, before: SpecDocument, deploy: Deploy, term: int) -> SpecDocument:
         """Update the deploy of the newest revision. Raises like `undo`."""
         after = replace(before, history=(replace(before.history[0], deploy=deploy), *before.history[1:]))
@@ -409,7 +426,8 @@ def next_document(
         before = SpecDocument(key, "", 0, False, b"", ())
     elif before.removed:
         # The name starts over with a new UID. The old one is remembered, so that its members are removed first (W22).
-        before = replace(before, uid="", paused=None, lives=(before.uid, *before.lives)[:LIVES_MAX])
+        lives = (before.uid, *before.lives)[:LIVES_MAX]
+        before = replace(before, uid="", paused=None, stopped=None, restarted=None, lives=lives)
     generation = before.generation + 1
     return SpecDocument(
         key=key,
@@ -424,4 +442,6 @@ def next_document(
         paused=None if before.paused and before.paused.automatic else before.paused,
         resolve=generation if resolve else before.resolve,
         spec_ms=before.spec_ms,
+        stopped=before.stopped,
+        restarted=before.restarted,
     )

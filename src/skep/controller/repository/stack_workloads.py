@@ -75,6 +75,7 @@ class OwnedWorkloads:
                     created_in=stored.owner.created_in if stored and stored.owner else 0,
                     claims=_claims(spec),
                     unchanged=stored is not None and spec_of(stored.spec) == spec,
+                    stop=stored.stopped if stored and not stored.removed else None,
                     conflict="" if stored else _conflict(stack, await self._catalog.get(spec.key)),
                 )
             )

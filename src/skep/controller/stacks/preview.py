@@ -8,13 +8,14 @@ from itertools import chain, islice
 
 from skep.controller.admission.preview import EffectPredictor, of_found
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.revisions import fields, is_secret
+from skep.controller.repository.revisions import fields, is_secret, stopped_by
 from skep.controller.repository.specs import SpecCatalog, next_document
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
 from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task, is_global
 from skep.model.errors import NotFoundError
+from skep.model.service_stop import without_stop
 from skep.model.service_update import with_earlier_login
 from skep.model.spec import Kind, Spec, WorkloadSpec
 from skep.model.stack import StackContents
@@ -81,12 +82,14 @@ class ServicePreview:
         waiting, done = chain(plans, (_orphan(survey, name) for name in survey.orphans())), list[ServicePlanView]()
         while batch := [*islice(waiting, AT_ONCE)]:
             done += await asyncio.gather(*batch)
-        return tuple(done)
+        return tuple(_unless_stopped(survey, one) for one in done)
 
     async def _on_swarm(
         self, survey: Survey, swarm: _Swarm, spec: WorkloadSpec, resolve: bool, hidden: HiddenValues
     ) -> ServicePlanView:
         live, stored = survey.services.get(spec.name), survey.stored.get(spec.name)
+        if live and stored and isinstance(earlier_spec := spec_of(stored.spec), WorkloadSpec):
+            live = replace(live, spec=without_stop(live.spec, earlier_spec.count))
         warning = _placement_warning(spec, swarm)
         own, record = survey.own_workload(spec.name), await self.observations.record(spec.key)
         if live is None and own and record.ledger.completed and _is_same_job(spec_of(own.spec), spec):
@@ -172,6 +175,14 @@ class ServicePreview:
         wanted = next_document(spec.key, to_json(spec), freed, uid="", adopt=False, resolve=False)
         desired, observed, _ = await self.observations.reconciler(Kind.WORKLOAD).preview(wanted, ())
         return of_found(desired, observed, spec)
+
+
+def _unless_stopped(survey: Survey, plan: ServicePlanView) -> ServicePlanView:
+    """A stopped service gets the deploy when it is started. So does a new service of a stopped stack."""
+    stored = survey.stored.get(plan.name) or survey.before
+    if plan.change == "removed" or stored is None or not (by := stopped_by(stored)):
+        return plan
+    return replace(plan, replicas=0, restarts=0, note=f"stays stopped (stopped {by})")
 
 
 _TAG_MOVED = "the tag points to a new image"

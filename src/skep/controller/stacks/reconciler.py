@@ -18,7 +18,7 @@ from skep.controller.loop.reconciler import AUTHOR, ReconcileResult, backup_hold
 from skep.controller.off_loop import aside
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.records import RecordRepository
-from skep.controller.repository.revisions import attribution, is_automatic, paused_by
+from skep.controller.repository.revisions import attribution, is_automatic, paused_by, stopped_by
 from skep.controller.repository.specs import Author, SpecCatalog
 from skep.controller.repository.stack_history import adopts, current_deploy, differs, stack_of, successful
 from skep.controller.repository.stack_workloads import OwnedWorkloads, wanted_workloads, workload_key
@@ -27,7 +27,9 @@ from skep.controller.stacks.rollbacks import restored
 from skep.controller.stacks.views import with_services
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import key_view
+from skep.controller.workloads.swarm.group_readiness import is_newer
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
+from skep.model.lifecycle import Stop
 from skep.model.phrases import UNDONE
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Deploy, Record, ServiceImage
@@ -45,6 +47,7 @@ from skep.planner.stacks.deploy import (
     removal_hold,
 )
 from skep.planner.stacks.on_engine import with_restart
+from skep.planner.stacks.stops import next_stops
 from skep.ports import Clock
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, StackOwner
@@ -85,6 +88,17 @@ class _ClusterCheck:
 def _runs_with_deploy(spec: WorkloadSpec) -> bool:
     """Whether the service is a one-shot that the deploy starts. A scheduler starts one without replicas."""
     return with_restart(spec).restart.is_one_shot and (bool(spec.count) or spec.mode == "global")
+
+
+def _unless_changed(known: Stop | None, following: Stop | None, stored: Stop | None) -> Stop | None:
+    """A user's newer request wins."""
+    return following if stored == known else stored
+
+
+def _is_untried(workload: SpecDocument, record: Record) -> bool:
+    if workload.fault or not stopped_by(workload):
+        return False
+    return not record.settled or is_newer(workload, record)
 
 
 class StackReconciler:
@@ -139,32 +153,40 @@ class StackReconciler:
         await self._event_log.flush()  # the request's events must not wait for a slow cluster
         check = await self._check_cluster(document, record, round)
         document = await self._checked(document, check)
-        if not (record.made_in or check.facts.hold or document.removed):
-            record = replace(record, made_in=check.cluster, made_static=self._clusters.is_static(check.cluster))
-            await self._records.write(record)
-        if not check.facts.hold and check.facts.volume_originals != record.volume_originals:
-            record = replace(record, volume_originals=check.facts.volume_originals)
-            await self._records.write(record)
+        record = await self._with_cluster(document, record, check)
         facts = await self._facts(document, record, check.cluster, check.facts)
         if document.removed and not (facts.services or facts.cluster.hold or (facts.prune and facts.cluster.unmanaged)):
             if not (hold := await self._clusters.remove_objects(document, check.cluster, record) or self._lingers(key)):
                 return await self._finish_deletion(document)
             facts = replace(facts, cluster=ClusterFacts(hold))
+        if await self._advance_stops(document, facts):
+            return ReconcileResult(0.0)
         plan = await aside([document.spec], partial(plan_stack, facts, self._clock.wall_s()))
         if not facts.succeeded and (plan.failure or plan.ready):
             await self._mark_failed_services(document, plan)
         document = await self._note_late_failures(document, check.cluster, plan)
         if plan.failure and not (deploy := current_deploy(document)).failed:
             document = await self._catalog.set_deploy(document, replace(deploy, failed=True), self._records.term)
-        if plan.failure and not deployed_elsewhere(facts) and await self._roll_back(document, plan.failure):
+        may_roll_back = plan.failure and not (deployed_elsewhere(facts) or facts.awaits_start)
+        if may_roll_back and await self._roll_back(document, plan.failure):
             return ReconcileResult(0.0)
         await self._act(document, check, plan)
-        if plan.ready:
+        if plan.ready and not facts.awaits_start:
             record = await self._finish_deploy(document, record, check, facts)
         await self._records.write(replace(record, observed_generation=document.generation, conditions=plan.conditions))
         for event in new_events(facts, plan):
             self._event_log.report(key, event.reason, event.message)
         return ReconcileResult(self._schedule(key, facts, plan, check))
+
+    async def _with_cluster(self, document: SpecDocument, record: Record, check: _ClusterCheck) -> Record:
+        """Store what the check has shown about the stack's cluster."""
+        if not (record.made_in or check.facts.hold or document.removed):
+            record = replace(record, made_in=check.cluster, made_static=self._clusters.is_static(check.cluster))
+            await self._records.write(record)
+        if not check.facts.hold and check.facts.volume_originals != record.volume_originals:
+            record = replace(record, volume_originals=check.facts.volume_originals)
+            await self._records.write(record)
+        return record
 
     def _schedule(self, key: Key, facts: StackFacts, plan: StackPlan, check: _ClusterCheck) -> float | None:
         """Wake the workloads that may now have stayed up long enough, and return the delay until the next reconcile."""
@@ -174,7 +196,7 @@ class StackReconciler:
         for service, view in unproven.items():
             if view.observed_age_s >= view.unproven_s:
                 self._workloads.changed(workload_key(key.name, service))
-        awaits_user = not facts.removed and (plan.failure or facts.paused)
+        awaits_user = not facts.removed and (plan.failure or facts.paused or (plan.ready and facts.awaits_start))
         return None if awaits_user and not unproven else POLL_S
 
     # --- Observing
@@ -230,16 +252,19 @@ class StackReconciler:
         views = {view.name: view for view in await self._workloads.views(list(owned.values()))}
         records = {name: await self._records.glance(one.key) for name, one in owned.items()}
         has_vanished = any(one.vanished == workload.generation for workload, one in await self._reached(document))
+        untried = {name for name, one in owned.items() if _is_untried(one, records[name])}
+        services = await self.owned.facts(document, cluster, owned, views)
         return StackFacts(
             vanished=removal_hold(document.key.name) if has_vanished else "",
             generation=document.generation,
-            services=await self.owned.facts(document, cluster, owned, views),
+            services=tuple(replace(one, is_untried=True) if one.name in untried else one for one in services),
             cluster=found,
             removed_elsewhere=frozenset(name for name, one in records.items() if one.removed_in == document.generation),
             # A deletion also removes unmanaged services, as `docker stack rm` does, if skep ever ran the stack.
             prune=bool(record.settled) if document.removed else stack_of(document.spec).prune,
             removed=document.removed,
             paused=paused_by(document),
+            stopped=document.stopped is not None,
             succeeded=deploy.succeeded,
             restores=deploy.restores,
             cannot_undo=stack_of(document.spec).rollback_on_failure and not any(successful(document)),
@@ -265,6 +290,17 @@ class StackReconciler:
     async def _require_current(self, document: SpecDocument) -> None:
         if await self._catalog.get(document.key) != document:
             raise ConflictError(f"{document.key} was changed by another request")
+
+    async def _advance_stops(self, document: SpecDocument, facts: StackFacts) -> bool:
+        """Stop or start the services whose turn has come. Returns whether there were any."""
+        before = {one.name: one.stop for one in facts.services}
+        turns = [] if document.removed else list(next_stops(facts.services, document.stopped))
+        for service, stop in turns:
+            await self._require_current(document)
+            key = workload_key(document.key.name, service)
+            await self._catalog.change_stop(key, partial(_unless_changed, before[service], stop), self._records.term)
+            self._workloads.changed(key)
+        return bool(turns)
 
     async def _act(self, document: SpecDocument, check: _ClusterCheck, plan: StackPlan) -> None:
         key = document.key
@@ -317,6 +353,7 @@ class StackReconciler:
             again=True,
             resolve=image is not None or (resolves and not deploy.restores),
             owner=StackOwner(document.key.name, document.generation, image, created_in),
+            stopped=document.stopped,
             term=self._records.term,
         )
         if before is not None and not before.removed and before.spec == after.spec:

@@ -12,9 +12,10 @@ from skep.planner.stacks.deploy import (
     StackPlan,
     ready_count,
     trouble,
+    wanted_count,
 )
 
-_ACTIVE = (ServiceState.DEPLOYING, ServiceState.DEGRADED, ServiceState.REMOVING)
+_ACTIVE = (ServiceState.DEPLOYING, ServiceState.DEGRADED, ServiceState.REMOVING, ServiceState.STOPPING)
 
 
 def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dict[str, int]) -> KeyView:
@@ -28,9 +29,13 @@ def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dic
     troubled = {one.name for one in workloads if trouble(one)}
     active = sorted((row for row in rows if row.life in _ACTIVE), key=lambda row: row.id not in troubled)
     waiting = (f"{row.slot} {row.detail}" for row in rows if row.life == ServiceState.WAITING and row.detail)
-    converged = plan.ready and facts.succeeded and view.observed_generation >= view.generation and not view.waiting
+    is_over = plan.ready and (facts.succeeded or facts.awaits_start)
+    converged = is_over and view.observed_generation >= view.generation and not view.waiting
+    if facts.stopped:  # also its orphans, and the services that its stop has yet to reach
+        converged = converged and all(one.view.stopped and one.view.converged for one in facts.services if one.view)
     return replace(
         view,
+        desired=wanted_count(facts),
         current=len(workloads),
         ready=ready_count(facts, plan),
         outdated=sum(not row.current for row in rows),

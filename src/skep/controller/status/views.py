@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.loop.reconciler import LastReconcile
-from skep.controller.repository.revisions import paused_by
+from skep.controller.repository.revisions import must_not_run, paused_by, stopped_by
 from skep.controller.status.builds import running_builds
 from skep.controller.status.replica_views import Now, outlook_of, with_containers, with_next, with_tasks
 from skep.controller.workloads.containers.actuator import ContainerActuator
@@ -53,13 +53,38 @@ def key_view(
         paused=paused_by(document),
         given_up=document.paused is not None and document.paused.automatic,
         stack=document.owner.stack if document.owner else "",
+        stopped=stopped_by(document),
     )
     if seen is not None:
         view = _with_observation(view, document, record, seen, now)
+    if document.key.kind is Kind.WORKLOAD and not document.removed:
+        view = _with_stop(view, document, seen)
     if document.fault:
         unread = Condition(ConditionType.WAITING, True, "SpecUnreadable", document.fault, now.wall_s)
         return replace(view, converged=False, conditions=(unread,), waiting=(document.fault,))
     return with_error(view, f"the last reconcile failed: {trouble}", now) if trouble else view
+
+
+_TURNS = {
+    "queued": "waits for the services that depend on it to stop",
+    "ending": "waits for the services that it depends on",
+}
+
+
+def _with_stop(view: KeyView, document: SpecDocument, seen: LastReconcile | None) -> KeyView:
+    """A stop or start has no generation, so the observation must show that it has been followed."""
+    stop, was_stopped = document.stopped, seen is not None and seen.desired.stopped
+    if was_stopped != must_not_run(document):
+        view = replace(view, converged=False)
+    if stop and not stop.is_wanted:
+        view = replace(view, desired=_count(spec_of(document.spec)))
+    if must_not_run(document) and view.stopped:
+        view = replace(view, desired=0, ready=0, outdated=0)
+    if stop is None or stop.phase == "stopped":
+        return view
+    turn = Condition(ConditionType.WAITING, True, "NotReady", _TURNS[stop.phase], stop.when_s)
+    others = tuple(one for one in view.conditions if one.type is not turn.type)
+    return replace(view, converged=False, conditions=(*others, turn), waiting=(turn.message, *view.waiting))
 
 
 def after_losses(view: KeyView, losses: Mapping[str, float]) -> KeyView:

@@ -7,7 +7,7 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.backend import NowhereActuator, Resolved
 from skep.controller.repository.image_digests import pin_restored
-from skep.controller.repository.revisions import revision_at
+from skep.controller.repository.revisions import must_not_run, revision_at
 from skep.controller.workloads.containers.backend import ContainerBackend
 from skep.controller.workloads.swarm.actuator import is_reached
 from skep.controller.workloads.swarm.backend import ServiceBackend
@@ -45,6 +45,8 @@ class WorkloadBackend:
         if record.unresolved and record.observed_generation != document.generation:
             record = replace(record, unresolved=None)
         resolved = await self._in_place(document, pin_restored(document, record), world)
+        if must_not_run(document) and not isinstance(resolved.actuator, NowhereActuator):
+            return replace(resolved, desired=_stopped(resolved.desired), poll_s=None, refusal="")
         if not resolved.desired.hold and (hold := self._awaited_writer(document, record, resolved.cluster, world)):
             resolved = replace(resolved, desired=replace(resolved.desired, hold=hold), poll_s=LEFT_POLL_S)
         unresolved = resolved.record.unresolved
@@ -135,6 +137,13 @@ def _workload(text: bytes) -> WorkloadSpec:
     spec = spec_of(text)
     assert isinstance(spec, WorkloadSpec)
     return spec
+
+
+def _stopped(desired: Desired) -> Desired:
+    """Nothing holds a stop, and no trouble of the spec matters until the start."""
+    limits = replace(desired.limits, failure_action="")
+    calm = replace(desired, hold="", refused=False, blocked=False, undone="", given_up=False, volume_trouble=None)
+    return replace(calm, stopped=True, limits=limits)
 
 
 def _made_on(resolved: Resolved, document: SpecDocument, kind: ClusterKind, *, static: bool) -> Resolved:

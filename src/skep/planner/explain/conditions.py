@@ -22,11 +22,13 @@ from skep.planner import members
 from skep.planner.explain.messages import (
     DEPLOYED_ELSEWHERE,
     REMOVING,
+    STOPPED,
+    STOPPING,
     UNSEEN,
     explain_note,
     explain_retry,
 )
-from skep.planner.members import LASTING_MAX_S, Census, is_exit_count, proven_s, take
+from skep.planner.members import LASTING_MAX_S, Census, has_stopped, is_exit_count, proven_s, take
 from skep.planner.probation import is_rolling_out, probation_s
 
 _NOTED = {
@@ -74,7 +76,10 @@ def is_converged(desired: Desired, observed: Observed, ledger: Ledger) -> bool:
     """Whether all desired members are in their slots, up to date and healthy, with no action in flight (W50).
 
     A job must have completed (W54). A deletion does not converge while a source is lost: its members may return (W35).
+    A stopped workload has converged once nothing of it runs.
     """
+    if desired.stopped:
+        return has_stopped(observed) and not ledger.entries
     census = take(desired, observed, ledger)
     return (
         observed.complete
@@ -92,7 +97,7 @@ def is_converged(desired: Desired, observed: Observed, ledger: Ledger) -> bool:
 
 def is_rolled_out(desired: Desired, observed: Observed, ledger: Ledger) -> bool:
     """Whether the object has converged, and is not merely between two crashes of its release."""
-    if not is_converged(desired, observed, ledger):
+    if desired.stopped or not is_converged(desired, observed, ledger):
         return False
     census = take(desired, observed, ledger)
     return not (is_rolling_out(census) and probation_s(census))
@@ -114,6 +119,8 @@ def unproven_s(desired: Desired, observed: Observed, ledger: Ledger) -> float:
 
     The time doubles with each consecutive exit in a slot, so that a replica must outlive its predecessors (W30).
     """
+    if desired.stopped:
+        return 0.0
     census = take(desired, observed, ledger)
     waits = [_lasting_s(census, m) - m.well_s for m in census.staying] if desired.lasting_s else []
     return max((probation_s(census), *waits))
@@ -189,6 +196,8 @@ def _since(condition: Condition, before: tuple[bool, float] | None, wall_s: floa
 
 
 def _available(census: Census, observed: Observed, plan: Plan) -> Condition:
+    if census.desired.stopped:
+        return Condition(ConditionType.AVAILABLE, True, "MinimumReplicasAvailable", "0 of 0")
     no_count = UNREADABLE if EVERYTHING in observed.silent else UNSEEN
     if census.desired.once:
         done, left = len(census.desired.done), census.desired.size
@@ -214,6 +223,10 @@ def _available(census: Census, observed: Observed, plan: Plan) -> Condition:
 def _progressing(desired: Desired, census: Census, plan: Plan, settled: int) -> Condition:
     if elsewhere := census.observed.deployed_elsewhere:
         return Condition(ConditionType.PROGRESSING, False, DEPLOYED_ELSEWHERE, elsewhere)
+    if desired.stopped:
+        reason = STOPPED if is_converged(desired, census.observed, census.ledger) else STOPPING
+        unseen = next((m.detail for m in census.staying if desired.in_place), "")
+        return Condition(ConditionType.PROGRESSING, True, reason, unseen)
     refused = next((n for n in plan.notes if n.kind in _FINAL), None)
     if refused is not None:
         message = explain_note(refused, desired.key.name, desired.stack)
@@ -278,9 +291,9 @@ def _from_notes(plan: Plan, ahead_s: float) -> list[Condition]:
 def next_progress(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> Progress | None:
     """The progress to store after this observation. Each generation starts from zero.
 
-    A hold, a pause or a deletion resets the deadline (W49). Completion is recorded even during a hold or a pause.
+    A hold, pause, stop or deletion resets the deadline (W49). Completion is recorded even during a hold or a pause.
     """
-    before, waits = ledger.progress, bool(desired.hold or desired.paused)
+    before, waits = ledger.progress, bool(desired.hold or desired.paused or desired.stopped)
     known = before if before is not None and before.generation == desired.generation else None
     if desired.removed or not (desired.limits.progress_s or desired.limits.failure_action):
         return None

@@ -84,8 +84,8 @@ class Forecast:
             return Next(WAITS(why=held))
         if member.life is Life.UNKNOWN:
             return self._unheard(member)
-        if member.life is Life.STOPPED:
-            return Next("started")
+        if member.life is Life.STOPPED or self.desired.stopped:
+            return Next("" if self.desired.stopped else "started")
         of_machine = self._of_host if self.desired.hosts else self._of_machine
         of_machine = self._of_holder if holds_data(self.desired, member) else of_machine
         return self._of_numbered(member) if self.desired.numbered else of_machine(member)
@@ -97,7 +97,7 @@ class Forecast:
     @cached_property
     def openings(self) -> tuple[MissingMember, ...]:
         """Missing members and the rollout's next surge; empty if the listing failed. Cattle have empty slots."""
-        if EVERYTHING in self.observed.silent or self.desired.in_place:
+        if EVERYTHING in self.observed.silent or self.desired.in_place or self.desired.stopped:
             return ()
         begun = [MissingMember(e.slot or "", self._again(e), e) for e in self._census.creating]
         return (*begun, *(MissingMember(slot, self._opened(slot)) for slot in self._empty()))

@@ -25,6 +25,8 @@ from skep.model.views import FieldView
 from skep.planner.render.service_spec import (
     LEFT_SO,
     RENEWED,
+    RESTARTED,
+    STARTED,
     at_once,
     clash_of,
     has_health_check,
@@ -52,6 +54,7 @@ _WHY = {
     Reason.SUPERSEDED: "superseded by a newer spec",
     Reason.REMOVED: "the spec was deleted",
     Reason.DRIFTED: "changed outside skep",
+    Reason.STOPPING: "stopped by a user",
 }
 
 TRIED_AGAIN = "the spec is unchanged; failed actions are retried"
@@ -67,6 +70,9 @@ UNSEEN = "no service found"
 
 REMOVING = "Removing"
 """The reason of the Progressing condition during a deletion."""
+
+STOPPING, STOPPED = "Stopping", "Stopped"
+"""The reasons of the Progressing condition while a stop is in force."""
 
 DEPLOYED_ELSEWHERE = "DeployedElsewhere"
 """The reason of the Progressing condition after another tool has deployed a stack's service."""
@@ -161,6 +167,8 @@ def explain(plan: Plan) -> tuple[str, ...]:
 
 def explain_action(kind: Kind, action: Action) -> str:
     """Describe an action: `create machine 10.20.0.10: the spec has changed`."""
+    if request := next((one for one in action.detail if one in (STARTED, RESTARTED)), ""):
+        return f"{_doing(kind, action)}: {request}"
     what = f" ({', '.join(_fields(action))})" if action.detail and action.host is not HostChange.ADOPT else ""
     return f"{_doing(kind, action)}: {_why(kind, action)}{what}"
 
@@ -344,7 +352,7 @@ def _next(failure: Failure, now_s: float) -> str:
 
 
 def _available(before: Record, after: Record) -> Iterator[EventText]:
-    if any(c.reason == REMOVING for c in after.conditions):
+    if any(c.reason in (REMOVING, STOPPING, STOPPED) for c in after.conditions):
         return
     was = next((c for c in before.conditions if c.type is ConditionType.AVAILABLE), None)
     now = next((c for c in after.conditions if c.type is ConditionType.AVAILABLE), None)

@@ -67,7 +67,8 @@ class Release:
 class ObjectFacts:
     """The inputs for one object. All times are wall times.
 
-    changed_s, paused_s: when its spec was last changed, and when it was paused.
+    changed_s, paused_s, stopped_s: when its spec was last changed, when it was paused, and when it was stopped.
+    is_stack_stopped: its stack is stopped as a whole, and reports that once for all services.
     retry_s: the next retry of a failed action.
     deadline: skep's response if the rollout makes no more progress.
     blocked: only a user can end its hold.
@@ -83,6 +84,8 @@ class ObjectFacts:
     shortfalls: tuple[Shortfall, ...] = ()
     changed_s: float = 0.0
     paused_s: float = 0.0
+    stopped_s: float = 0.0
+    is_stack_stopped: bool = False
     retry_s: float = 0.0
     deadline: Step = NO_STEP
     blocked: bool = False
@@ -188,6 +191,7 @@ RULES = {
     "NotReady": Rule(WAITING_S, "waiting to continue"),
     "RolledBack": Rule(WAITING_S, "rolling back a failed release", command="skep {kind} history {name}"),
     "Removing": Rule(NEVER, "being deleted"),
+    "Stopping": Rule(WAITING_S, "its containers are stopping", next="skep waits for them to exit"),
     "Running": Rule(NEVER, "the job is running", command=_LOGS),
     "Repairing": Rule(WAITING_S, "{repair}"),
     "Updating": Rule(NEVER, "{change}", command="skep wait {kind}/{name}"),
@@ -237,6 +241,7 @@ SIDE_RULES = {
     "Paused": Rule(
         NEVER, "rollouts paused {paused}", "Resume them when you are ready.", "skep {kind} resume {name}", ""
     ),
+    "Stopped": Rule(NEVER, "stopped {stopped}", "Start it when you are ready.", "skep {kind} start {name}", ""),
     "RollFailed": Rule(
         AT_ONCE, "skep rolled back a failed release", "Apply a corrected spec.", "skep {kind} history {name}", ""
     ),
@@ -312,7 +317,7 @@ def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
     reasons = set(stated)
     if view.observed_generation < view.generation or view.observed_age_s < 0:
         reasons.add("Pending")
-    if view.given_up:
+    if view.given_up and not view.stopped:
         reasons.add("RolloutFailed")
     if view.paused and "Paused" in stated:
         fallback = "Repairing" if view.ready < view.desired else ""
@@ -353,6 +358,9 @@ def _crash_rule(release: Release | None, loop: Condition, known: Rule | None) ->
 
 
 def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) -> Iterator[ProblemView]:
+    if facts.view.stopped and not facts.is_stack_stopped:
+        stopped = _problem(facts, "Stopped", SIDE_RULES["Stopped"], stated.get("Stopped"))
+        yield replace(stopped, attention=Attention.ON_PURPOSE)
     if facts.view.paused and not facts.view.given_up:
         paused = _problem(facts, "Paused", SIDE_RULES["Paused"], None)
         waits = f"; generation {facts.view.generation} is waiting" if "Paused" in stated else ""
@@ -425,6 +433,7 @@ def _words(facts: ObjectFacts) -> dict[str, object]:
         "release": facts.release.generation if facts.release else view.generation,
         "change": f"scaling to {count}" if facts.scaling else f"rolling out generation {view.generation}",
         "paused": view.paused,
+        "stopped": view.stopped,
         "member": member,
         "short": short or f"a {member}",
         "repair": f"restoring {short}" if short else f"{member}s are being moved, updated or removed",
@@ -467,6 +476,8 @@ def _since_s(facts: ObjectFacts, reason: str, condition: Condition | None) -> fl
     """Progressing stays true from one change to the next, so its time does not say when a change began."""
     if reason in ("Paused", "RolloutFailed"):
         return facts.paused_s
+    if reason in ("Stopping", "Stopped"):
+        return facts.stopped_s
     if reason == "Repairing":
         return next((c.since_s for c in facts.view.conditions if c.reason == "MinimumReplicasUnavailable"), 0.0)
     if reason in ("Updating", "Removing"):

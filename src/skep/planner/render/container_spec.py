@@ -439,10 +439,16 @@ def _api(engine: EngineState) -> tuple[int, ...]:
 def life_of(container: Container) -> Life:
     """A container's life. A container that was only created is STOPPED and can be started (W28).
 
+    So is one that has exited because a user stopped its workload.
     Classic Swarm lists the containers of an unreachable node as unknown (semantics.md 5.4).
     """
+    if container.state == "exited" and container.name.endswith(STOPPED_SUFFIX):
+        return Life.STOPPED
     return _LIVES.get(container.state, Life.RUNNING)
 
+
+STOPPED_SUFFIX = ".stopped"
+"""Ends the name of a container from the stop of its workload until its start. Labels cannot be changed."""
 
 _LIVES = {"created": Life.STOPPED, "exited": Life.DEAD, "dead": Life.DEAD, "unknown": Life.UNKNOWN}
 

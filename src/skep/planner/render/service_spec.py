@@ -69,6 +69,9 @@ _OPTION_PATHS = tuple(f".{name}" for name in OPTION_MAPS)
 _NULLABLE_PATHS = ("ContainerSpec.Init", "RestartPolicy.Delay")
 """Fields in which false or 0 differs from no value."""
 
+RESTART_LABEL = "skep.restart"
+"""On a service: the newest restart that has reached it. It is sent with the update that replaces the tasks."""
+
 FORMAT_LABEL = "skep.format"
 """The format that a service or container was written in; there was no such label before format 2."""
 
@@ -97,6 +100,8 @@ DOUBLED = "a replica has more than one running task"
 FAILED = "the release failed; restoring the previous version"
 RENEWED = "a newer login for the image's registry"
 STALE_CANARY = "the canary of an earlier release is no longer needed"
+STARTED = "started by a user"
+RESTARTED = "restarted by a user"
 LEFT_SO = frozenset({INTERRUPTED, MOVED, DOUBLED, FAILED, STALE_CANARY})
 """Problems that Swarm does not repair by itself. They are reported as drift, so that skep updates the service."""
 

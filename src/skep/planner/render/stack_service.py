@@ -14,6 +14,7 @@ from skep.model.errors import BugError
 from skep.model.images import is_of_tag, unaliased
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
 from skep.model.service_drain import nodes_left, returned
+from skep.model.service_stop import without_stop
 from skep.model.service_update import LOGIN_LABELS
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import IMAGE_LABEL, LeftField, StackOrigin
@@ -21,7 +22,7 @@ from skep.model.views import FieldView
 from skep.model.volumes import without_pins
 from skep.planner.render.constraints import holds
 from skep.planner.render.left_fields import with_left
-from skep.planner.render.service_spec import NANOSECONDS, RATIO_DIGITS, Names, image_of, is_empty
+from skep.planner.render.service_spec import NANOSECONDS, RATIO_DIGITS, RESTART_LABEL, Names, image_of, is_empty
 
 _CONTAINER = ("TaskTemplate", "ContainerSpec")
 _PLACEMENT = ("TaskTemplate", "Placement")
@@ -124,7 +125,7 @@ def _with_names(service: JsonObject, network_names: Mapping[str, str]) -> JsonOb
 
 def body_of(live: JsonObject, networks: Mapping[str, str]) -> JsonObject:
     """A live spec in the form of a stack's service: with names, and without a digest. `networks` are IDs by name."""
-    body = _with_names(without_pins(live), {id: name for name, id in networks.items()})
+    body = _with_names(without_pins(without_stop(live, 0)), {id: name for name, id in networks.items()})
     return _with_value(body, (*_CONTAINER, "Image"), unaliased(image_of(live)).partition("@")[0])
 
 
@@ -186,7 +187,8 @@ _UNORDERED = frozenset(
 """Lists whose order depends on the Docker client that wrote them."""
 
 _OWN_LABELS = frozenset(
-    (*LOGIN_LABELS, *(f"skep.{name}" for name in ("controller", "workload", "uid", "fingerprint", "spec_time")))
+    {*LOGIN_LABELS, RESTART_LABEL}
+    | {f"skep.{name}" for name in ("controller", "workload", "uid", "fingerprint", "spec_time")}
 )
 
 

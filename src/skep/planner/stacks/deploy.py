@@ -8,11 +8,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from skep.model.lifecycle import Stop
 from skep.model.phrases import SERVICE_FAILED, without_advice
 from skep.model.stack import Dependency
 from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView, ObjectPlanView
-from skep.planner.explain.messages import DEPLOYED_ELSEWHERE, EventText
+from skep.planner.explain.messages import DEPLOYED_ELSEWHERE, STOPPED, EventText
 
 DEPLOY_FAILED = "DeployFailed"
 REMOVED_ELSEWHERE = "RemovedElsewhere"
@@ -48,9 +49,12 @@ class ServiceState(StrEnum):
     REMOVING = "removing"
     ORPHANED = "orphaned"
     UNMANAGED = "unmanaged"
+    STOPPING = "stopping"
+    STOPPED = "stopped"
 
 
 UP = frozenset({ServiceState.READY, ServiceState.COMPLETED})
+STOPS = frozenset({ServiceState.STOPPING, ServiceState.STOPPED})
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +67,8 @@ class ServiceFacts:
     claims: its published ports and writable volumes, which a removed service must release first.
     conflict: the reason why the stack cannot own a workload of this name, if any.
     unchanged: its workload already has the spec that this deploy gives it.
+    stop: the stop of its workload, if any.
+    is_untried: it is stopped, and has never been up with its workload's spec.
     """
 
     name: str
@@ -75,6 +81,8 @@ class ServiceFacts:
     claims: frozenset[str] = frozenset()
     conflict: str = ""
     unchanged: bool = False
+    stop: Stop | None = None
+    is_untried: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +112,7 @@ class ClusterFacts:
 class StackFacts:
     """The inputs of a plan. All times are wall times.
 
+    stopped: the stack is stopped as a whole.
     succeeded: all services of this generation were ready once.
     restores: the generation that this deploy rolls back to, or 0.
     cannot_undo: a rollback on failure was requested, but no earlier deploy has succeeded.
@@ -119,6 +128,7 @@ class StackFacts:
     prune: bool = False
     removed: bool = False
     paused: str = ""
+    stopped: bool = False
     succeeded: bool = False
     restores: int = 0
     cannot_undo: bool = False
@@ -126,6 +136,11 @@ class StackFacts:
     conditions: tuple[Condition, ...] = ()
     removed_elsewhere: frozenset[str] = frozenset()
     vanished: str = ""
+
+    @property
+    def awaits_start(self) -> bool:
+        """Whether the deploy can succeed only after a start. Until then, it is not rolled back either."""
+        return not self.succeeded and any(one.declared and one.is_untried for one in self.services)
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +155,7 @@ class ServiceStatus:
 class StackPlan:
     """The next steps and the status of a stack. Services go by their short names, unmanaged ones by their full names.
 
-    ready: all declared services are ready or completed, and nothing is left to remove.
+    ready: all declared services are ready, completed or stopped, and nothing is left to remove.
     failure: the reason why this deploy has failed, if it has.
     """
 
@@ -158,7 +173,7 @@ def plan_stack(facts: StackFacts, wall_s: float) -> StackPlan:
     states = {service.name: _status(facts, service, wall_s) for service in facts.services}
     unmanaged = facts.cluster.unmanaged if facts.prune and not facts.succeeded else ()
     hold = facts.cluster.hold or facts.cluster.object_error
-    is_up = all(status.state in (*UP, ServiceState.ORPHANED) for status in states.values())
+    is_up = all(status.state in (*UP, ServiceState.STOPPED, ServiceState.ORPHANED) for status in states.values())
     ready = is_up and not (hold or unmanaged or facts.removed)
     failure = "" if ready or facts.succeeded or facts.removed else _failure(facts, states, wall_s)
     waits = {s.name: _awaited(facts, s, states) for s in facts.services if states[s.name].state is ServiceState.WAITING}
@@ -189,8 +204,27 @@ def _status(facts: StackFacts, service: ServiceFacts, wall_s: float) -> ServiceS
     if service.conflict:
         return ServiceStatus(ServiceState.FAILED, service.conflict)
     if view is None or view.removed or service.generation != facts.generation:
-        return ServiceStatus(ServiceState.WAITING)
+        job = _stopped_job(facts, service)
+        why = f"needs {job} to complete, which is stopped. Start it, then retry"
+        return ServiceStatus(ServiceState.FAILED, why) if job else ServiceStatus(ServiceState.WAITING)
+    if view.stopped and not any(one.reason == DEPLOYED_ELSEWHERE for one in view.conditions):
+        return _stop_status(view)
     return _workload_status(facts, view, service.written_s, wall_s)
+
+
+def _stopped_job(facts: StackFacts, service: ServiceFacts) -> str:
+    """The job that must complete before the service gets a new spec, but that cannot run. Empty if there is none."""
+    needed = {one.service for one in service.depends_on if one.condition == "completed" and one.required}
+    if not needed or service.unchanged or service.stop or facts.stopped:
+        return ""
+    reached = (one for one in facts.services if one.name in needed and one.generation == facts.generation)
+    return next((one.name for one in reached if one.is_untried), "")
+
+
+def _stop_status(view: KeyView) -> ServiceStatus:
+    if view.converged:
+        return ServiceStatus(ServiceState.STOPPED, view.stopped)
+    return ServiceStatus(ServiceState.STOPPING, trouble(view) or (*view.waiting, view.stopped)[0])
 
 
 def _unreached_status(facts: StackFacts, service: ServiceFacts, awaited: str, failure: str) -> ServiceStatus:
@@ -200,7 +234,7 @@ def _unreached_status(facts: StackFacts, service: ServiceFacts, awaited: str, fa
     if not facts.paused:
         return ServiceStatus(ServiceState.WAITING, awaited)
     if service.unchanged and service.view and service.view.converged:
-        return _up_status(service.view)
+        return _stop_status(service.view) if service.view.stopped else _up_status(service.view)
     return ServiceStatus(ServiceState.WAITING, "waits for the stack to be resumed")
 
 
@@ -286,6 +320,8 @@ def _is_met(facts: StackFacts, dependency: Dependency, view: KeyView | None, sta
         return not dependency.required or bool(facts.restores)
     if view is None or state is ServiceState.WAITING or not _is_observed(view):
         return False
+    if state in STOPS:
+        return True
     if dependency.condition == "started":
         return view.converged or (view.current > view.outdated and not view.doing)
     return state in UP and (dependency.condition == "healthy" or view.completed >= view.desired)
@@ -333,11 +369,16 @@ def ready_count(facts: StackFacts, plan: StackPlan) -> int:
     """The number of ready services. A waiting or taken-over service counts if the replicas that it has are ready."""
     others = _named(plan.services, ServiceState.WAITING, ServiceState.TAKEN_OVER)
     views = (one.view for one in facts.services if one.name in others and one.view and not one.view.removed)
-    return len(_named(plan.services, *UP)) + sum(view.ready >= view.desired for view in views)
+    return len(_named(plan.services, *UP)) + sum(view.ready >= view.desired and not view.stopped for view in views)
+
+
+def wanted_count(facts: StackFacts) -> int:
+    """The number of services that should be ready."""
+    return sum(one.declared and not (one.view and one.view.stopped) for one in facts.services)
 
 
 def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
-    ready, wanted = ready_count(facts, plan), sum(service.declared for service in facts.services)
+    ready, wanted = ready_count(facts, plan), wanted_count(facts)
     reason = "ServicesReady" if ready == wanted else "ServicesNotReady"
     yield Condition(ConditionType.AVAILABLE, ready == wanted, reason, f"{ready} of {wanted} services")
     yield Condition(ConditionType.PROGRESSING, *_progress(facts, plan))
@@ -372,7 +413,9 @@ def _declared_but_removed(facts: StackFacts) -> list[str]:
 def _progress(facts: StackFacts, plan: StackPlan) -> tuple[bool, str, str]:
     """The status, reason and message of Progressing. False means that a user has to act."""
     if facts.removed or plan.ready:
-        return True, "Removing" if facts.removed else "Complete", ""
+        reason = "Removing" if facts.removed else STOPPED if facts.awaits_start else "Complete"
+        later = f"generation {facts.generation} is complete when its stopped services have started"
+        return True, reason, later if reason == STOPPED else ""
     if (facts.succeeded or plan.failure) and (taken := deployed_elsewhere(facts)):
         advice = "Deploy the stack with skep again, or free it"
         return False, DEPLOYED_ELSEWHERE, f"another tool has deployed {', '.join(taken)}. {advice}"
@@ -416,8 +459,9 @@ def new_events(facts: StackFacts, plan: StackPlan) -> Iterator[EventText]:
         yield EventText("Pruned", f"{generation}: removing {', '.join(plan.remove)}")
     if plan.deploy:
         yield EventText("Deploying", f"{generation}: {', '.join(plan.deploy)}")
-    if plan.ready and not facts.succeeded:
-        yield EventText("Deployed", f"{generation}: all services are ready")
+    if plan.ready and not (facts.succeeded or facts.awaits_start):
+        stopped = ", ".join(_named(plan.services, ServiceState.STOPPED))
+        yield EventText("Deployed", f"{generation}: all services are ready{f', or stopped: {stopped}' * bool(stopped)}")
     for one in plan.conditions:
         if one.reason in (DEPLOY_FAILED, REMOVED_ELSEWHERE, "Orphaned") and (one.reason, one.message) not in known:
             yield EventText(one.reason, f"{generation}: {one.message}")

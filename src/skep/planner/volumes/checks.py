@@ -45,7 +45,7 @@ class Writer:
 
 
 def writer_of(spec: WorkloadSpec) -> Writer:
-    """A stopped service writes nothing."""
+    """A service without replicas writes nothing."""
     runs = spec.count or spec.mode == "global"
     sources = frozenset(one.source for one in _data_mounts(spec) if runs and one.source and "{{" not in one.source)
     program = (repository(spec.image), spec.command, spec.args)

@@ -113,6 +113,7 @@ export interface DescriptionView {
   unprovenSeconds: number;
   givenUp: boolean;
   stack: string;
+  stopped: string;
   build: string;
   previousBuild: string;
   volumes: Array<VolumeView>;
@@ -240,6 +241,7 @@ export interface KeyView {
   unprovenSeconds: number;
   givenUp: boolean;
   stack: string;
+  stopped: string;
   build: string;
   previousBuild: string;
 }
@@ -254,6 +256,11 @@ export interface LeaderView {
   storeAgeSeconds: number | null;
   storeError: string;
   leaderError: string;
+}
+
+export interface LifecycleBody {
+  why?: string;
+  ifGeneration?: number | null;
 }
 
 export interface Link {
@@ -524,6 +531,7 @@ export interface ServiceSummary {
   generation: number;
   previousImage: string;
   stack: string;
+  stopped: string;
   build: string;
   previousBuild: string;
 }
@@ -573,6 +581,12 @@ export interface StackFileBody {
   name: string;
   text: string;
   encoding?: "utf-8" | "base64";
+}
+
+export interface StackLifecycleBody {
+  why?: string;
+  ifGeneration?: number | null;
+  services?: Array<string>;
 }
 
 export interface StackPlanBody {

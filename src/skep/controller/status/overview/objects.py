@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 
 from skep.controller.loop.backend import NowhereActuator
 from skep.controller.loop.reconciler import LastReconcile, failure_response
+from skep.controller.repository.revisions import must_not_run
 from skep.controller.status.overview.releases import is_scaling, restored_by_rollback, undoable_release
 from skep.controller.status.overview.replicas import UP, ObjectState, ReplicaFacts, step_of, unplaced, wall_time_s
 from skep.controller.status.replica_views import Now, outlook_of
@@ -65,6 +66,8 @@ def summarise(
         summary.groups = (GroupSummary(view.name, view.cluster, view.role, view.desired, view.ready),)
         summary.machines = tuple((m.id, m.healthy) for m in seen.observed.members) if seen else ()
         shortfalls = tuple(_missing_machines(state, now))
+    elif isinstance(spec, WorkloadSpec) and must_not_run(state.document):
+        summary.services = (_service(state, spec, ()),)
     elif isinstance(spec, WorkloadSpec) and is_unlisted and before.services:
         service, known = _service(state, spec, before.replicas), before.services[0]
         desired = known.desired if spec.mode == "global" else service.desired
@@ -100,6 +103,7 @@ def _service(state: ObjectState, spec: WorkloadSpec, replicas: Sequence[ReplicaS
         generation=view.generation,
         previous_image=previous if has_old else "",
         stack=view.stack,
+        stopped=view.stopped,
         build=view.build,
         previous_build=view.previous_build,
     )
@@ -121,6 +125,8 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
         shortfalls=shortfalls,
         changed_s=document.history[0].when_s if document.history else 0.0,
         paused_s=document.paused.when_s if document.paused else 0.0,
+        stopped_s=document.stopped.when_s if document.stopped else 0.0,
+        is_stack_stopped=state.stack is not None and state.stack.stopped is not None,
         retry_s=wall_time_s(min(retries, default=0.0), now),
         deadline=_deadline(state, now),
         blocked=(is_homeless and (seen is not None or document.key.kind is Kind.STACK))

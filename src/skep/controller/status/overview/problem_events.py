@@ -31,6 +31,8 @@ ROUTINE = frozenset(
         "Repairing",
         "RolledBack",
         "Paused",
+        "Stopping",
+        "Stopped",
         "NodeDraining",
         "NodeDrained",
         "NodePaused",

@@ -27,7 +27,7 @@ from skep.model.spec import WorkloadSpec
 from skep.model.spec_time import spec_ms_of
 from skep.model.state import Adopted, Desired, Entry, Health, Life, Member, Observed, Phase
 from skep.planner.render import anonymous_volumes, container_spec, data_mounts, service_spec
-from skep.planner.render.container_spec import image_asked_for, matches_body
+from skep.planner.render.container_spec import STOPPED_SUFFIX, image_asked_for, matches_body
 from skep.ports import Advance, Engine, InspectsContainers, can
 from skep.system.logs import log
 
@@ -134,6 +134,8 @@ class ContainerActuator:
         workload = self._workload
         ours = [*own, *orphans, *(one for one in left_over if workload.adopt and one[1].uid != workload.uid)]
         members = [self._member(f, marks) for f, marks in ours]
+        if half_started := {f.container.id for f, _ in ours if _is_marked_but_runs(f) and not desired.stopped}:
+            members = [_to_start(m, desired) if m.id in half_started else m for m in members]
         if workload.spec.restart.policy == "on-failure":
             members = await self._with_checked_completions(members)
         choice = Choice()
@@ -428,12 +430,33 @@ class ContainerActuator:
         self._listings.started(source, container)
 
     async def start(self, desired: Desired, member: Member) -> None:
-        engine = self._engine(member.source)
-        await _connect(engine, member.id, self._template(desired, member)[0])
+        """A stopped container is renamed last: without its suffix, its exit would count as a crash or completion."""
+        engine, name = self._engine(member.source), self._name_of(member)
+        if not name.endswith(STOPPED_SUFFIX):
+            await _connect(engine, member.id, self._template(desired, member)[0])
         await self._start(engine, member.source, member.id)
+        if name.endswith(STOPPED_SUFFIX) and can(engine, InspectsContainers):
+            await engine.rename_container(member.id, name.removesuffix(STOPPED_SUFFIX))
+
+    def _name_of(self, member: Member) -> str:
+        return next((f.container.name for f in self.found if f.container.id == member.id), "")
+
+    async def _stop_for_later(self, engine: Engine, member: Member) -> None:
+        """Stop a container so that it can be started again, with its files and anonymous volumes."""
+        found = await engine.container(member.id)
+        if found is None or container_spec.life_of(found) is not Life.RUNNING:
+            return
+        if self._workload.spec.stack:
+            await self._listings.volumes.release(engine, found)  # `docker system prune` removes stopped containers
+        if not found.name.endswith(STOPPED_SUFFIX) and can(engine, InspectsContainers):
+            await engine.rename_container(member.id, found.name + STOPPED_SUFFIX)
+        await engine.stop_container(member.id, None)
 
     async def stop(self, desired: Desired, member: Member) -> None:
         engine = self._engine(member.source)
+        if desired.stopped:
+            await self._stop_for_later(engine, member)
+            return
         found = await engine.container(member.id) if desired.may_complete else None
         if found is not None and not found.name.endswith(_UNHEALTHY) and can(engine, InspectsContainers):
             await engine.rename_container(member.id, found.name + _UNHEALTHY)
@@ -473,7 +496,8 @@ class ContainerActuator:
         await advance(Phase.DESTROYED)
         if self._listings.hidden.may_hide(member.id) and await engine.container(member.id) is None:
             raise _not_shown(member.id[:12], source)
-        await engine.remove_container(member.id, keep_volumes=keeps_volumes)
+        failed_to_start = entry.reason is Reason.DEAD and self._name_of(member).endswith(STOPPED_SUFFIX)
+        await engine.remove_container(member.id, keep_volumes=keeps_volumes or failed_to_start)
         self._listings.removed(source, member.id)
         await self._adoptions.release(desired.key, {member.id})
         log.info(CONTAINER_REMOVED, key=str(desired.key), container=member.id, engine=source)
@@ -483,6 +507,17 @@ class ContainerActuator:
         if not source:
             raise NotReadyError(f"the container's engine in cluster {self._workload.cluster} is not known yet")
         return self._book.engine(self._workload.cluster, source)
+
+
+def _is_marked_but_runs(found: Found) -> bool:
+    """Whether a crash has interrupted the container's stop or start."""
+    return not found.stale and found.container.state == "running" and found.container.name.endswith(STOPPED_SUFFIX)
+
+
+def _to_start(member: Member, desired: Desired) -> Member:
+    """An outdated container is replaced anyway, and must get its graceful stop."""
+    is_kept = member.fingerprint == desired.fingerprint
+    return replace(member, life=Life.STOPPED, health=Health.UNKNOWN) if is_kept else member
 
 
 async def _ensure_image(engine: Engine, image: str) -> None:

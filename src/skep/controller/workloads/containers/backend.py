@@ -90,13 +90,14 @@ class ContainerBackend:
         if not document.removed:
             record = pin_settled(asked, record, spec.image) or record
             record, unfixed = await self._fixed(asked, spec, record, sight)
+            record = await self._with_running_build(asked, record, sight)
         image = pinned(record, spec.image)
         workload = self._workload(document, spec, image, sight, record.platforms)
         followed = self._settled(asked, record, workload, sight)
         settled = container_spec.render(followed, settled_image(record), self._controller) if followed else {}
         workload = replace(workload, settled=settled, entries=record.ledger.entries, completed=record.ledger.completed)
         # Hash the original image reference, so that replacements get the same fingerprint as existing containers.
-        as_made = self._fingerprint(followed, record.settled_image) if followed else ""
+        as_made = self._fingerprint(document, followed, record.settled_image) if followed else ""
         is_blocked = bool(refusal)
         refusal = refusal or self._choices(sight).refusal(spec) or _nowhere(workload, sight)
         listings = self._listings_of(document, record, sight)
@@ -184,7 +185,7 @@ class ContainerBackend:
         surge, unavailable = container_spec.rollout_limits(size, there, per_engine, service_spec.updating_of(spec))
         # Hash the refusal too, so that no existing container matches an unsupported spec.
         refused = choices.refusal(spec)
-        fingerprint = self._fingerprint(spec, str(workload.rendered["Image"]), refused)
+        fingerprint = self._fingerprint(document, spec, str(workload.rendered["Image"]), refused)
         return Desired(
             key=document.key,
             generation=document.generation,
@@ -221,9 +222,23 @@ class ContainerBackend:
             per_source_max=0 if sight.kind is ClusterKind.CLASSIC else per_engine,
         )
 
-    def _fingerprint(self, spec: WorkloadSpec, image: str, refused: str = "") -> str:
+    def _fingerprint(self, document: SpecDocument, spec: WorkloadSpec, image: str, refused: str = "") -> str:
+        """Includes the newest restart, if any, so that all earlier containers are outdated."""
         asked = container_spec.render(spec, image, self._controller, service_spec.FIRST_FORMAT)
+        asked |= {"Restarted": document.restarted.spec_ms} if document.restarted else {}
         return service_spec.fingerprint({**asked, "Refused": refused} if refused else asked, self._secrets.keyed_hash)
+
+    async def _with_running_build(self, asked: SpecDocument, record: Record, sight: ClusterSnapshot) -> Record:
+        """Before a restart, name a local image by its ID if its tag has moved to another build."""
+        is_new = asked.restarted is not None and asked.restarted.generation > record.begun
+        if not is_new or record.image_id in ("", record.image) or "@" in record.image:
+            return record
+        sources = [e.source for e in sight.engines if e.answers]
+        tagged, _ = await self._ask_all(sight, sources, lambda engine: engine.image(record.image), LISTING_S)
+        if all(one and one.id == record.image_id for one in tagged.values()):
+            return record
+        held, _ = await self._ask_all(sight, tagged, lambda engine: engine.image(record.image_id), LISTING_S)
+        return replace(record, image=record.image_id) if held and all(held.values()) else record
 
     async def _fixed(
         self, asked: SpecDocument, spec: WorkloadSpec, record: Record, sight: ClusterSnapshot

@@ -2,7 +2,7 @@
 
 import contextlib
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar
 
@@ -13,6 +13,7 @@ from skep.controller.workloads.ownership import taken_over
 from skep.controller.workloads.swarm import canary as service_canary
 from skep.controller.workloads.swarm import completions as service_completions
 from skep.controller.workloads.swarm import status as service_status
+from skep.controller.workloads.swarm import stops as service_stops
 from skep.controller.workloads.swarm import undo as service_undo
 from skep.controller.workloads.swarm.status import TaskCounts
 from skep.controller.workloads.swarm.undo import SERVED_LABEL
@@ -33,7 +34,8 @@ from skep.model.json import JsonObject, object_at, value_at
 from skep.model.phrases import NAME_CONFLICT
 from skep.model.plan import Cause, NoteKind, Reason
 from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, nodes_left, returned
-from skep.model.service_update import LOGIN_LABEL, Login, replaces_tasks, wants_renewal
+from skep.model.service_stop import is_stopped, with_stop, without_stop
+from skep.model.service_update import LOGIN_LABEL, Login, has_completed, replaces_tasks, wants_renewal
 from skep.model.spec import Key
 from skep.model.spec_time import spec_ms_of
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Member, Observed, Phase
@@ -48,7 +50,9 @@ from skep.planner.render.service_spec import (
     INTERRUPTED,
     MOVED,
     RENEWED,
+    RESTARTED,
     STALE_CANARY,
+    STARTED,
     UID_LABEL,
 )
 from skep.planner.volumes.pins import ServicePins
@@ -132,6 +136,7 @@ class ServiceActuator:
         self._canary: Service | None = None
         self._expects_canary = self._is_leaving = False
         self._observed: Service | None = None
+        self._live: tuple[Service, Sequence[Task]] | None = None
         self.tasks: tuple[Task, ...] = ()
         self.template = ""
         self.pins = ServicePins()
@@ -139,8 +144,38 @@ class ServiceActuator:
     async def observe(self, desired: Desired) -> Observed:
         observed, workload = await self._observe_on_any_manager(desired), self._workload
         if workload.engine and observed.complete and not (desired.removed or observed.deployed_elsewhere):
+            observed = self._with_request(observed)
             observed = self._with_outside_changes(observed, desired) if observed.members else self._vanished(desired)
+            if desired.stopped:
+                return Observed(tuple([await self._as_stopped(workload.engine, one) for one in observed.members]))
         return replace(observed, members=tuple([await self._with_advice(member) for member in observed.members]))
+
+    def _with_request(self, observed: Observed) -> Observed:
+        """A service is outdated until a user's start or restart has reached it."""
+        if not (observed.members and self._live and (request := self._request(*self._live))):
+            return observed
+        [member] = observed.members
+        member = replace(member, fingerprint="", health=Health.UNHEALTHY, drift=(*member.drift, request))
+        if request == STARTED:
+            member = replace(member, rolled_back=False, completed=0, failed=0, detail="", trouble=None, crash=None)
+        return replace(observed, members=(member,))
+
+    def _request(self, live: Service, tasks: Sequence[Task]) -> str:
+        """STARTED or RESTARTED if the next update must create new tasks, otherwise empty."""
+        if is_stopped(live.spec):
+            return STARTED
+        return RESTARTED if self._workload.awaits_restart(live) and not has_completed(live, tasks) else ""
+
+    async def _as_stopped(self, engine: Engine, member: Member) -> Member:
+        if self._live is None:  # it has completed, and was removed
+            return service_stops.as_stopped(member, (), (), is_due=False)
+        live, tasks = self._live
+        left = service_stops.unended(live, tasks)
+        nodes = await service_pages.nodes_of(engine, live) if left else ()
+        return service_stops.as_stopped(member, left, nodes, is_due=self._needs_stop(live, tasks))
+
+    def _needs_stop(self, live: Service, tasks: Sequence[Task]) -> bool:
+        return service_stops.needs_stop(live, tasks, has_completed=bool(self._workload.completed_of))
 
     def _vanished(self, desired: Desired) -> Observed:
         """The observation without a service. The fingerprint is empty while a secret, config or network is missing."""
@@ -248,12 +283,12 @@ class ServiceActuator:
         return Observed((replace(member, drift=(FAILED,), rolled_back=False) if needs_undo else member,))
 
     async def _with_tasks(self, engine: Engine, found: Service) -> tuple[Service, Sequence[Task]]:
-        """The service without its pins and the effects of drains in progress, and its tasks."""
+        """The service without its pins, its stop and the effects of drains in progress, and its tasks."""
         spec = self.pins.hidden(returned(found.spec, await drained_nodes(engine, found)))
+        spec = without_stop(spec, self._workload.spec.count)
         self._is_leaving = bool(nodes_left(found.spec))
-        tasks = await self._explained(
-            engine, service_status.current_run(found, await service_pages.tasks_of(engine, found))
-        )
+        self._live = found, await service_pages.tasks_of(engine, found)
+        tasks = await self._explained(engine, service_status.current_run(*self._live))
         state = service_status.update_state(self._workload.spec, found, tasks)
         self._observed = replace(found, spec=spec, update_state=state)
         return self._observed, tasks
@@ -268,8 +303,9 @@ class ServiceActuator:
         return wants_renewal(found, tasks, login) and (login.is_urgent or not self._is_leaving)
 
     def _own(self, found: Service) -> Service:
-        """The service without the constraints of pins and drains."""
-        return replace(found, spec=self.pins.hidden(without_drains(found).spec))
+        """The service without the constraints of pins, drains and a stop."""
+        spec = self.pins.hidden(without_drains(found).spec)
+        return replace(found, spec=without_stop(spec, self._workload.spec.count))
 
     async def _explained(self, engine: Engine, tasks: Sequence[Task]) -> Sequence[Task]:
         workload = self._workload
@@ -394,7 +430,7 @@ class ServiceActuator:
             await until_stopped(engine, workload.spec.name, self._clock)
         try:
             labelled = {**spec, "Labels": {**object_at(spec, "Labels"), **login.marks}}
-            await engine.create_service(self.pins.on_new(labelled), login.value)
+            await engine.create_service(self.pins.on_new(workload.with_restart(labelled)), login.value)
         except ConflictError as error:
             if await self._find(engine, workload) is None:
                 named = await service_named(engine, workload.spec.name)
@@ -412,10 +448,22 @@ class ServiceActuator:
         )
 
     async def start(self, desired: Desired, member: Member) -> None:
-        raise BugError("services are never stopped")
+        raise BugError("a service is started by an update")
 
     async def stop(self, desired: Desired, member: Member) -> None:
-        raise BugError("services are never stopped")
+        """Change nothing else of the live spec, so that a stop needs no image, secret or volume."""
+        engine = self._workload.engine
+        assert engine is not None
+
+        async def send(found: Service) -> None:
+            tasks = await engine.tasks({"service": [found.id]})
+            if self._needs_stop(found, tasks):
+                labels = {name: text for name, text in found.labels.items() if name not in (UNDONE_LABEL, SERVED_LABEL)}
+                await send_update(
+                    engine, found, with_stop({**found.spec, "Labels": labels}), may_rerun=True, tasks=tasks
+                )
+
+        await self._on_newest(engine, send)
 
     async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         if FAILED in member.drift and entry.reason is Reason.DRIFTED:
@@ -537,14 +585,19 @@ class ServiceActuator:
     async def _apply(
         self, fingerprint: str, advance: Advance, is_retry: bool = False, reason: Reason = Reason.OUTDATED
     ) -> None:
-        """Send the complete spec, and retry on version conflicts."""
-        workload, engine = self._ready()
+        """Send the complete spec."""
+        _, engine = self._ready()
+        await self._on_newest(engine, lambda found: self._apply_to(found, fingerprint, advance, is_retry, reason))
+
+    async def _on_newest(self, engine: Engine, send: Callable[[Service], Awaitable[None]]) -> None:
+        """Read the service and call `send`. Start over after a version conflict."""
+        workload = self._workload
         for _ in range(TRIES):
             found = await self._find(engine, workload)
             if found is None:
                 return
             try:
-                await self._apply_to(found, fingerprint, advance, is_retry, reason)
+                await send(found)
             except ConflictError:
                 await self._clock.sleep(0.05 + 0.1 * self._rng.random())
                 continue
@@ -560,8 +613,8 @@ class ServiceActuator:
         spec, changed = workload.spec_for(own, fingerprint), workload.changed(own, fingerprint)
         is_same = not any(path.startswith("TaskTemplate") for path in changed)
         tasks = await engine.tasks({"service": [found.id]})
-        is_forced = is_retry or (is_same and service_undo.is_mixed(found, tasks))
-        merged = _merged_with_live(own.spec, spec, is_forced, self._served(found, tasks))
+        is_forced = is_retry or bool(self._request(found, tasks)) or (is_same and service_undo.is_mixed(found, tasks))
+        merged = workload.with_restart(_merged_with_live(own.spec, spec, is_forced, self._served(found, tasks)))
         await advance(Phase.BEGUN)
         merged = await self._pinned(found, merged, replaces=replaces_tasks(found.spec, merged))
         await self._send(found, tasks, leaving(merged, drained, halt=halts_on_failure(found.spec)), advance, reason)

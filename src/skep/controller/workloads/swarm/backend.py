@@ -16,6 +16,7 @@ from skep.controller.repository.revisions import (
     as_begun,
     failure_action,
     is_automatic,
+    must_not_run,
     pause_on_failure,
     settled_spec,
 )
@@ -143,9 +144,8 @@ class ServiceBackend:
         accepted_s = document.history[0].when_s if document.history else 0.0
         may_wait = not hold and 0 <= self._clock.wall_s() - accepted_s < NODES_WAIT_S
         pins = not (hold or document.removed) and is_due(asked, record, spec.image)
-        loading = ""
-        if may_wait or (pins and not spec.stack and is_awaited(asked, record)):
-            loading = await self._surroundings.pending_image(cluster, spec.image, world, pins=pins)
+        may_load = may_wait or (pins and not spec.stack and is_awaited(asked, record))
+        loading = await self._surroundings.pending_image(cluster, spec.image, world, pins=pins) if may_load else ""
         workload = Workload(
             spec,
             cluster,
@@ -164,14 +164,14 @@ class ServiceBackend:
             memory_kills=self._memory_kills,
             completed_of=record.ledger.completed_of if record.ledger.completed else "",
             returning_drift=self._returning_drift,
+            restarted=asked.restarted,
+            settled=record.settled,
         )
         prepare = self._prepare_stack_service if spec.stack else self._prepare
         prepared = await prepare(asked, record, workload, self._desired(document, spec))
         record, actuator, missing = prepared.record, prepared.actuator, prepared.missing
         refusal = "" if document.removed else prepared.refusal or (missing if engine is not None else "")
-        # An unknown cluster is an error only before the service has been created.
-        is_known = document.removed or bool(record.made_in) or (engine is not None and bool(cluster))
-        nowhere = "" if is_known else unplaced(cluster, self._topology.names(world))
+        nowhere = self._unknown_cluster(document, record, workload, world)
         hold = prepared.desired.hold or refusal or nowhere or hold or missing or loading
         if not hold and may_wait:
             hold = await self._awaited_nodes(document, record, engine, cluster, world)
@@ -179,10 +179,16 @@ class ServiceBackend:
         desired = replace(prepared.desired, hold="" if document.removed else hold or moves, refused=bool(refusal))
         waits = is_awaited(asked, record)
         desired = apply_pause(replace(desired, withheld=waits and workload.awaits_image), asked, document, waits=waits)
-        poll_s = MOVES_POLL_S if moves or missing or loading else None
-        refusal = refusal or nowhere
+        poll_s, refusal = MOVES_POLL_S if moves or missing or loading else None, refusal or nowhere
         resolved = Resolved(desired, record, actuator, cluster, poll_s, refusal, discard_canary=actuator.discard_canary)
         return await self._with_pins(document, resolved, actuator)
+
+    def _unknown_cluster(
+        self, document: SpecDocument, record: Record, workload: Workload, world: Sequence[SpecDocument]
+    ) -> str:
+        """An unknown cluster is an error only before the service has been created."""
+        is_known = document.removed or bool(record.made_in) or (workload.engine is not None and bool(workload.cluster))
+        return "" if is_known else unplaced(workload.cluster, self._topology.names(world))
 
     async def _with_pins(self, document: SpecDocument, resolved: Resolved, actuator: "ServiceActuator") -> Resolved:
         """Find the nodes of the workload's volumes. This comes last: no node is chosen while machines come and go."""
@@ -194,7 +200,7 @@ class ServiceBackend:
         if workload.engine is None:
             actuator.pins = ServicePins.unknown(kept_volumes(workload.spec), desired.hold)
             return resolved
-        service = {} if desired.hold else workload.rendered.get(FORMAT, {})
+        service = {} if desired.hold or must_not_run(document) else workload.rendered.get(FORMAT, {})
         earlier = [spec_of(one.spec) for one in readable(document.history) if one.generation in record.complete]
         is_sent = workload.spec.restart.once or record.ledger.applied == desired.fingerprint
         user = VolumeUser(

@@ -38,6 +38,7 @@ from skep.model.images import is_of_tag, same_image
 from skep.model.json import JsonObject, object_at
 from skep.model.plan import ActionKind, NoteKind, Reason
 from skep.model.service_drain import halts_on_failure, is_updating, leaving
+from skep.model.service_stop import is_stopped
 from skep.model.service_update import CLIENT_LOGIN_LABEL, LOGIN_LABEL, Login
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.spec_time import spec_ms_of, time_label
@@ -346,6 +347,7 @@ class StackServiceActuator(ServiceActuator):
         interrupted = service_status.is_interrupted(found, tasks, nodes)
         # A rollback to the desired spec has undone another tool's update, not this release.
         is_restored = found.update_state in ("rollback_started", "rollback_completed") and not changed
+        is_restored = is_restored and not self._request(found, tasks)
         if found.update_state in service_status.UNDONE and not interrupted and not is_restored:
             detail = member.detail or found.update_message
             member = replace(member, health=Health.UNHEALTHY, rolled_back=True, detail=detail)
@@ -446,14 +448,15 @@ class StackServiceActuator(ServiceActuator):
         workload, engine = self._ready()
         live = self._own(found)
         changed = self._differences(live, fingerprint)
-        if self._is_deployed_elsewhere(live, changed) or (is_job(live.spec) and not changed and not is_retry):
+        is_done = is_job(live.spec) and not (changed or is_retry or is_stopped(found.spec))
+        if self._is_deployed_elsewhere(live, changed) or is_done:
             return
         tasks = await engine.tasks({"service": [found.id]})
         replaces = is_job(live.spec) or any(one.replaces_tasks for one in changed)
         is_stuck = found.update_state == "paused" and service_undo.is_mixed(found, tasks)
-        force = (is_retry or is_stuck) and not replaces
+        force = (is_retry or is_stuck or bool(self._request(found, tasks))) and not replaces
         desired = left_fields.with_left(self._labelled(fingerprint), live.spec, workload.left(live, fingerprint))
-        spec = stack_service.update_spec(live.spec, desired, changed, force=force)
+        spec = workload.with_restart(stack_service.update_spec(live.spec, desired, changed, force=force))
         await advance(Phase.BEGUN)
         spec = await self._pinned(found, spec, replaces=replaces or force)
         spec = leaving(spec, await drained_nodes(engine, found), halt=halts_on_failure(found.spec))

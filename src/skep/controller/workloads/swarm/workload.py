@@ -9,11 +9,12 @@ from skep.controller.workloads.swarm.memory_kills import MemoryKills
 from skep.controller.workloads.swarm.returning_drift import ReturningDrift
 from skep.model.engine import Service, hosts_for
 from skep.model.json import Json, JsonObject, object_at
+from skep.model.lifecycle import Restarted
 from skep.model.service_drain import UNDONE_LABEL
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import LeftField
 from skep.planner.render import left_fields, service_adoption, service_spec
-from skep.planner.render.service_spec import FINGERPRINT_LABEL, FORMAT
+from skep.planner.render.service_spec import FINGERPRINT_LABEL, FORMAT, RESTART_LABEL
 from skep.ports import Engine
 
 SLOT = "service"
@@ -37,6 +38,7 @@ class Workload:
     awaits_image: groups are still copying the image to their machines, so the tag is not pinned yet.
     completed_of: the fingerprint with which all replicas have completed, or empty.
     released: the fields that this release sets even if they are left to another tool.
+    restarted: its newest restart. It is over once `settled`, the newest rolled-out generation, has reached it.
     """
 
     spec: WorkloadSpec
@@ -61,6 +63,21 @@ class Workload:
     completed_of: str = ""
     released: frozenset[LeftField] = frozenset()
     returning_drift: ReturningDrift | None = None
+    restarted: Restarted | None = None
+    settled: int = 0
+
+    def awaits_restart(self, found: Service) -> bool:
+        """Whether a restart has yet to reach the service. An adoption restarts nothing."""
+        restarted = self.restarted
+        if restarted is None or restarted.generation <= self.settled or not self.owner.owns(found):
+            return False
+        return found.labels.get(RESTART_LABEL) != str(restarted.spec_ms)
+
+    def with_restart(self, spec: JsonObject) -> JsonObject:
+        """Label a spec with the newest restart. Unless the service has it already, the spec must replace all tasks."""
+        if self.restarted is None:
+            return spec
+        return {**spec, "Labels": {**object_at(spec, "Labels"), RESTART_LABEL: str(self.restarted.spec_ms)}}
 
     async def image_alias(self) -> str:
         """Implements image_digests.FindAlias."""

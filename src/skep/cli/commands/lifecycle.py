@@ -1,0 +1,112 @@
+"""Restarts, stops and starts workloads and stacks."""
+
+from typing import Any
+
+from skep.cli.api_requests import path_of, with_reason
+from skep.cli.changes import report_changes, report_plans
+from skep.cli.client import Client
+from skep.cli.output import flush
+from skep.cli.wait import Goal, wait_for
+
+
+def restart_workload(client: Client, name: str, **options: Any) -> None:
+    """Replace the replicas of a workload.
+
+    The replicas are replaced as in a release, with the same spec and the same build of the image.
+
+    \b
+    Example:
+      skep workload restart web --wait
+    """
+    _send(client, "restart", path_of("workload", name), **options)
+
+
+def stop_workload(client: Client, name: str, **options: Any) -> None:
+    """Stop a workload until you start it.
+
+    Its spec and its data stay. It stays stopped if you apply, scale or roll it back.
+
+    \b
+    Example:
+      skep workload stop web --why "moving the database" --wait
+    """
+    _send(client, "stop", path_of("workload", name), **options)
+
+
+def start_workload(client: Client, name: str, **options: Any) -> None:
+    """Start a stopped workload.
+
+    \b
+    Example:
+      skep workload start web --wait
+    """
+    _send(client, "start", path_of("workload", name), **options)
+
+
+def restart_stack(client: Client, name: str, **options: Any) -> None:
+    """Replace the replicas of a stack's services.
+
+    Restarts all services, or the given ones, each at its own pace. Skips jobs and stopped services.
+
+    \b
+    Examples:
+      skep stack restart shop --dry-run
+      skep stack restart shop web --wait
+    """
+    _send(client, "restart", path_of("stack", name), **options)
+
+
+def stop_stack(client: Client, name: str, **options: Any) -> None:
+    """Stop a stack's services until you start them.
+
+    Stops all services, or the given ones, each after those that depend on it. They keep their data, and stay stopped
+    if you deploy or roll back the stack.
+
+    \b
+    Examples:
+      skep stack stop shop --why "closed for the winter" --wait
+      skep stack stop shop web worker
+    """
+    _send(client, "stop", path_of("stack", name), **options)
+
+
+def start_stack(client: Client, name: str, **options: Any) -> None:
+    """Start a stack's stopped services.
+
+    Starts all services, or the given ones, each after those that it depends on. Finished jobs do not run again.
+
+    \b
+    Examples:
+      skep stack start shop --wait
+      skep stack start shop db
+    """
+    _send(client, "start", path_of("stack", name), **options)
+
+
+def _send(
+    client: Client,
+    verb: str,
+    path: str,
+    dry_run: bool,
+    if_generation: int | None,
+    why: str,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+    selected: tuple[str, ...] = (),
+) -> None:
+    body = with_reason({"services": list(selected)} if selected else {}, why, if_generation)
+    if dry_run:
+        report_plans(client.post(f"{path}/{verb}/plan", body), form)
+        return
+    changes = client.post(f"{path}/{verb}", body)
+    report_changes(client, changes, False, timeout_s, form)
+    workloads = [one for one in changes if one["key"].startswith("workload/")]
+    wanted = [
+        Goal(one["key"], one["generation"], count=verb == "start", stopped=verb == "stop")
+        for one in workloads
+        if verb != "restart" or one["change"] != "unchanged"
+    ]
+    if wait and wanted:
+        flush()
+        wait_for(client, wanted, timeout_s)

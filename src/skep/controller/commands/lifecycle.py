@@ -1,0 +1,300 @@
+"""Restarts, stops and starts workloads, and the services of stacks. A plan and its command make the same decisions.
+
+A restart is a new generation of a workload, and rolls out like a release. A stop is stored beside the spec, as a pause
+is, so neither it nor the start retries anything that has failed or completed.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+
+from skep.controller.commands.writer import SpecWriter
+from skep.controller.kinds.handler import KindHandler, Update
+from skep.controller.repository.revisions import attribution, paused_by
+from skep.controller.repository.stack_history import stack_of
+from skep.controller.repository.stack_workloads import workload_key
+from skep.controller.workloads.containers.actuator import ContainerActuator
+from skep.controller.workloads.swarm.group_readiness import is_newer
+from skep.controller.workloads.swarm.stack_services import is_taken_over
+from skep.model.errors import NotFoundError, RefusedError, did_you_mean
+from skep.model.images import is_id, unaliased
+from skep.model.lifecycle import Stop, Verb
+from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.state import Life, Record
+from skep.model.views import Caller, ChangeView, EffectView, KeyView, PlanView
+from skep.planner.explain.messages import pace, pace_on_engines
+from skep.planner.members import is_current
+from skep.planner.planner import CONTAINER
+from skep.planner.render.anonymous_volumes import are_used
+from skep.planner.stacks.on_engine import with_restart
+from skep.planner.stacks.stops import start_order
+from skep.store.documents import SpecDocument, spec_of
+
+DONE: Mapping[Verb, str] = {"restart": "restarted", "stop": "stopped", "start": "started"}
+
+
+@dataclass(frozen=True, slots=True)
+class _Target:
+    """A workload that a command acts on. `after` are the services of the same command that go before it."""
+
+    document: SpecDocument
+    record: Record
+    view: KeyView
+    after: tuple[str, ...] = ()
+
+    @property
+    def spec(self) -> WorkloadSpec:
+        spec = spec_of(self.document.spec)
+        assert isinstance(spec, WorkloadSpec)
+        return spec
+
+
+@dataclass(frozen=True, slots=True)
+class _Decision:
+    """`plans` has one plan for each target. Before them, it has that of their `stack`, if the command names one."""
+
+    stack: SpecDocument | None
+    targets: Sequence[_Target]
+    plans: Sequence[PlanView]
+
+
+class Lifecycle:
+    """`services` selects among the services of a stack, by their short or full names. Empty means the whole stack."""
+
+    def __init__(self, kinds: Mapping[Kind, KindHandler], writer: SpecWriter) -> None:
+        self._kinds, self._writer = kinds, writer
+        self._catalog, self._observations = writer.catalog, writer.observations
+
+    async def available(self, document: SpecDocument) -> dict[str, bool]:
+        """Whether each verb would change the object. Calls no engine."""
+        applies: dict[str, bool] = {}
+        for verb in () if document.key.kind is Kind.GROUP else DONE:
+            try:
+                applies[verb] = (await self._decide(verb, document, ())).plans[0].change != "unchanged"
+            except RefusedError:
+                applies[verb] = False
+        return applies
+
+    async def plan(
+        self, verb: Verb, key: Key, services: Sequence[str], if_generation: int | None
+    ) -> tuple[PlanView, ...]:
+        """The plan of the object, followed by those of a stack's services in the order of acting."""
+        return tuple((await self._decide_afresh(verb, key, services, if_generation)).plans)
+
+    async def carry_out(self, verb: Verb, key: Key, services: Sequence[str], by: Caller) -> tuple[ChangeView, ...]:
+        """Store the request, and return a change for each of `plan`'s entries. A refusal changes nothing."""
+        decision = await self._decide_afresh(verb, key, services, by.if_generation)
+        author, generations = self._writer.author(by), {}
+        stop = Stop(by.who, author.when_s, by.why)
+        if verb == "start" or (verb == "stop" and decision.stack and not services):
+            await self._mark_stack(verb, decision, stop, by)
+        for target, plan in zip(decision.targets, decision.plans[bool(decision.stack) :], strict=True):
+            if plan.change == "unchanged":
+                continue
+            if verb == "restart":
+                change = await self._writer.update(target.document.key, Caller(by.who, by.why), _restarted)
+                generations[change.key] = change.generation
+            else:
+                step = partial(_stopped if verb == "stop" else _started, stop, waits=bool(target.after))
+                self._writer.announce(DONE[verb], await self._catalog.change_stop(target.document.key, step), author)
+        await self._writer.event_log.flush()
+        return tuple(
+            ChangeView(
+                one.key, one.change, generations.get(one.key, one.generation), effects=one.effects, notes=one.notes
+            )
+            for one in decision.plans
+        )
+
+    async def _mark_stack(self, verb: Verb, decision: _Decision, stop: Stop, by: Caller) -> None:
+        """A stack that is stopped as a whole stops every service that it gets. The start of any service ends that."""
+        owners = (one.document.owner for one in decision.targets)
+        key = decision.stack.key if decision.stack else next((Key(Kind.STACK, o.stack) for o in owners if o), None)
+        stack = await self._catalog.get(key) if key else None
+        if stack is None or (stack.stopped is not None) == (verb == "stop"):
+            return
+        stack = await self._catalog.change_stop(stack.key, lambda _: stop if verb == "stop" else None)
+        self._writer.announce(DONE[verb], stack, self._writer.author(by))
+        for one in await self._observations.owned_by(stack.key):
+            self._writer.changed(one.key)  # either they or their stack show the stop
+
+    # --- Decisions
+
+    async def _decide_afresh(
+        self, verb: Verb, key: Key, services: Sequence[str], if_generation: int | None
+    ) -> _Decision:
+        await self._catalog.require(key)
+        await self._observations.refresh(key)
+        return await self._decide(verb, await self._writer.updatable(key, if_generation), services)
+
+    async def _decide(self, verb: Verb, document: SpecDocument, services: Sequence[str]) -> _Decision:
+        stack = document if document.key.kind is Kind.STACK else None
+        targets = await self._services(verb, stack, services) if stack else [await self._target(document)]
+        is_named = stack is None or bool(services)
+        faults = [
+            f"cannot {verb} {one.document.key}: {why}" for one in targets if (why := _refusal(verb, one, is_named))
+        ]
+        if stack and verb == "restart" and (why := _standstill(stack)):
+            faults = [f"cannot restart {stack.key}: {why}"]
+        if faults:
+            raise RefusedError("\n".join(faults))
+        plans = [replace(self._plan(verb, one), generation=one.document.generation) for one in targets]
+        return _Decision(
+            stack, targets, [await self._stack_plan(verb, stack, services, plans), *plans] if stack else plans
+        )
+
+    async def _target(self, document: SpecDocument, after: Sequence[str] = ()) -> _Target:
+        view, _ = await self._kinds[Kind.WORKLOAD].summary(document)
+        return _Target(document, await self._observations.record(document.key), view, tuple(after))
+
+    async def _services(self, verb: Verb, stack: SpecDocument, selected: Sequence[str]) -> list[_Target]:
+        """The selected services in the order of acting. A restart has none: all its services roll at once."""
+        name, declared = stack.key.name, stack_of(stack.spec).contents.services
+        owned = {
+            one.key.name.removeprefix(f"{name}_"): one
+            for one in await self._observations.owned_by(stack.key)
+            if not one.removed
+        }
+        chosen = {_short_name(stack, owned, one) for one in selected} or set(owned)
+        needs = {one.name: one.depends_on for one in declared}
+        order = start_order({service: needs.get(service, ()) for service in chosen})
+        after: dict[str, list[str]] = {service: [] for service in order}
+        for service in order if verb != "restart" else ():
+            for other in (one.service for one in needs.get(service, ()) if one.service in chosen):
+                later, earlier = (other, service) if verb == "stop" else (service, other)
+                after[later].append(earlier)
+        return [await self._target(owned[one], after[one]) for one in (order[::-1] if verb == "stop" else order)]
+
+    async def _stack_plan(
+        self, verb: Verb, stack: SpecDocument, services: Sequence[str], plans: Sequence[PlanView]
+    ) -> PlanView:
+        is_marked = (verb == "stop" and not services and not stack.stopped) or (verb == "start" and stack.stopped)
+        change = DONE[verb] if is_marked or any(one.change != "unchanged" for one in plans) else "unchanged"
+        members = () if services else (await self._kinds[Kind.STACK].summary(stack))[0].members
+        others = ", ".join(one.id for one in members if one.life == "unmanaged")
+        notes = (f"skep does not manage these services, and leaves them as they are: {others}",) if others else ()
+        return PlanView(str(stack.key), change, notes=notes, generation=stack.generation)
+
+    def _plan(self, verb: Verb, target: _Target) -> PlanView:
+        key, stop, spec = str(target.document.key), target.document.stopped, target.spec
+        if verb == "restart":
+            why = _needs_no_restart(target) or ("" if spec.count or spec.mode == "global" else "it has no replicas")
+            if why:
+                return PlanView(key, "unchanged", notes=(f"not restarted: {why}",))
+            return PlanView(key, DONE[verb], effects=_effects("replace", target.view.current), notes=self._pace(target))
+        step = partial(_stopped if verb == "stop" else _started, Stop("", 0.0), waits=bool(target.after))
+        if step(stop) == stop:
+            told = (f"already stopped {attribution(stop.who, stop.why)}",) if stop and verb == "stop" else ()
+            return PlanView(key, "unchanged", notes=told)
+        order = (f"{verb}s after {', '.join(target.after)}",) if target.after else ()
+        if verb == "stop":
+            notes = (*order, *_stop_warnings(target))
+            return PlanView(key, DONE[verb], effects=_effects("stop", target.view.current), notes=notes)
+        if self._has_finished(target):
+            return PlanView(key, DONE[verb], notes=("it has finished, and does not run again",))
+        count = spec.count if spec.mode == "replicated" and not (stop and stop.phase == "queued") else 0
+        return PlanView(key, DONE[verb], effects=_effects("start", count), notes=order)
+
+    def _has_finished(self, target: _Target) -> bool:
+        """Whether all replicas have run to their end with the present spec."""
+        seen, record = self._observations.seen(target.document.key), target.record
+        members = seen.observed.members if seen else ()
+        if not members:
+            return bool(record.ledger.completed)
+        is_same = seen is not None and all(is_current(seen.desired, one) for one in members)
+        has_ended = all(one.finished or one.failed or one.life is Life.DEAD for one in members)
+        return is_same and has_ended and with_restart(target.spec).restart.may_complete
+
+    def _pace(self, target: _Target) -> tuple[str, ...]:
+        """The notes on a restart's downtime, and on anything that it cannot keep."""
+        seen, spec, image = self._observations.seen(target.document.key), target.spec, target.record.image
+        if seen and isinstance(seen.actuator, ContainerActuator):
+            loses = not spec.stack and are_used(one.container for one in seen.actuator.found)
+            lost = "warning: as in a release, the anonymous volumes are deleted. To keep them, stop and start it"
+            return tuple(filter(None, (pace_on_engines(spec), lost if loses else "")))
+        is_exact = "@" in image or is_id(image) or unaliased(image) != image
+        loose = f"image {spec.image} has no digest, so each node starts the build that it has under this tag"
+        return tuple(filter(None, (pace(spec), "" if is_exact else loose)))
+
+
+def _short_name(stack: SpecDocument, owned: Mapping[str, SpecDocument], given: str) -> str:
+    name = given if given in owned else given.removeprefix(f"{stack.key.name}_")
+    if name in owned:
+        return name
+    if any(one.name == name for one in stack_of(stack.spec).contents.services):
+        raise RefusedError(f"{workload_key(stack.key.name, name)} is not deployed yet")
+    hint = did_you_mean(name, owned) or f"; list them with `skep stack services {stack.key.name}`"
+    raise NotFoundError(f"{stack.key} has no service {given}{hint}")
+
+
+def _effects(effect: str, count: int) -> tuple[EffectView, ...]:
+    return (EffectView(effect, CONTAINER, count),) if count else ()
+
+
+# --- Refusals and warnings
+
+
+def _refusal(verb: Verb, target: _Target, is_named: bool) -> str:
+    """Why the command must not go ahead. The restart of a whole stack skips the services that need none."""
+    document, record = target.document, target.record
+    owner = f"stack {document.owner.stack}" if document.owner else f"workload {document.key.name}"
+    if document.fault:
+        return document.fault
+    if verb != "start" and is_taken_over(document, record):
+        return f"another tool has deployed it. Deploy {owner} with skep first"
+    if verb != "restart":
+        return ""
+    if why := _needs_no_restart(target):
+        return why if is_named else ""
+    if record.settled and is_newer(document, record) and not document.paused:
+        kind, name = owner.split()
+        return f"its release is unfinished. Wait for it with `skep wait {kind}/{name}`, or roll it back"
+    return _standstill(document)
+
+
+def _standstill(document: SpecDocument) -> str:
+    """Why nothing of the object may roll now."""
+    kind, name = document.key.kind, document.key.name
+    if stop := document.stopped:
+        return f"it was stopped {attribution(stop.who, stop.why)}. Run `skep {kind} start {name}`"
+    if document.paused:
+        return f"its rollouts are paused {paused_by(document)}. Run `skep {kind} resume {name}` first"
+    return ""
+
+
+def _needs_no_restart(target: _Target) -> str:
+    document, view, restart = target.document, target.view, with_restart(target.spec).restart
+    if document.stopped:
+        return _standstill(document)
+    if restart.once or view.completed or target.record.ledger.completed:
+        return "it is a job" if restart.once else "it has completed, and would run again"
+    return "it has exited, and would run again" if restart.is_one_shot and view.desired and not view.current else ""
+
+
+def _stop_warnings(target: _Target) -> tuple[str, ...]:
+    if target.spec.restart.once and target.view.current:
+        return ("the job has not finished, and runs again after a start",)
+    if target.record.settled and is_newer(target.document, target.record):
+        return ("its release is unfinished: a start runs the new spec. To start the old one, roll back before that",)
+    return ()
+
+
+# --- The next stored state
+
+
+async def _restarted(document: SpecDocument) -> Update:
+    return Update(spec_of(document.spec), again=True, restart=True)
+
+
+def _stopped(new: Stop, before: Stop | None, *, waits: bool) -> Stop | None:
+    """A stop keeps its first author. Repeated for a single service, it no longer waits for its turn."""
+    if before is None:
+        return replace(new, phase="queued") if waits else new
+    if before.phase == "ending":
+        return new
+    return before if waits else replace(before, phase="stopped")
+
+
+def _started(new: Stop, before: Stop | None, *, waits: bool) -> Stop | None:
+    if before is None or before.phase == "queued" or not waits:
+        return None
+    return before if before.phase == "ending" else replace(new, phase="ending")

@@ -1,0 +1,43 @@
+"""Stops a Swarm service without changing its template: pure.
+
+A stopped service has a constraint that no node meets. That stops global services and jobs, which have no count, and
+keeps other tools from starting a task by scaling. Like a drain's, the constraint is no part of a workload's spec.
+"""
+
+from skep.model.json import JsonObject, list_at, object_at, value_at
+
+NO_NODE = "node.id==skep.stopped"
+
+
+def is_stopped(service: JsonObject) -> bool:
+    """Whether skep has stopped the service with this spec."""
+    return NO_NODE in _constraints(service)
+
+
+def wants_tasks(service: JsonObject) -> bool:
+    """Whether the spec lacks a part of the stop."""
+    return not is_stopped(service) or bool(value_at(service, "Mode", "Replicated", "Replicas"))
+
+
+def with_stop(service: JsonObject) -> JsonObject:
+    """The spec that runs no task."""
+    return _changed(service, [*_constraints(without_stop(service, 0)), NO_NODE], 0)
+
+
+def without_stop(service: JsonObject, count: int) -> JsonObject:
+    """The spec as it would be if it were not stopped. A replicated service gets `count` replicas."""
+    if not is_stopped(service):
+        return service
+    return _changed(service, [one for one in _constraints(service) if one != NO_NODE], count)
+
+
+def _constraints(service: JsonObject) -> list[str]:
+    return list(map(str, list_at(service, "TaskTemplate", "Placement", "Constraints")))
+
+
+def _changed(service: JsonObject, constraints: list[str], count: int) -> JsonObject:
+    template = object_at(service, "TaskTemplate")
+    placement = {**object_at(template, "Placement"), "Constraints": constraints}
+    is_replicated = value_at(service, "Mode", "Replicated") is not None
+    mode: JsonObject = {"Mode": {"Replicated": {"Replicas": count}}} if is_replicated else {}
+    return {**service, **mode, "TaskTemplate": {**template, "Placement": placement}}

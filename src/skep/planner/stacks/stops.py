@@ -1,0 +1,53 @@
+"""Orders the stops and starts of a stack's services by their `depends_on`."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from graphlib import TopologicalSorter
+
+from skep.model.lifecycle import Stop
+from skep.model.stack import Dependency
+from skep.model.state import ConditionType
+from skep.planner.stacks.deploy import ServiceFacts
+
+
+def start_order(dependencies: Mapping[str, Sequence[Dependency]]) -> list[str]:
+    """The services, each after those that it depends on."""
+    graph = {name: [one.service for one in dependencies[name]] for name in sorted(dependencies)}
+    return [name for name in TopologicalSorter(graph).static_order() if name in dependencies]
+
+
+def next_stops(services: Sequence[ServiceFacts], whole: Stop | None) -> Iterator[tuple[str, Stop | None]]:
+    """The services whose turn has come, each with its next stop. None starts it.
+
+    `whole` is the stop of the whole stack. It reaches the services that a crash has kept from getting it.
+    """
+    deployed = {one.name: one for one in services if one.view and not one.view.removed}
+    if whole and (missed := [name for name, one in deployed.items() if not (one.stop and one.stop.is_wanted)]):
+        for name in missed:
+            yield name, whole if deployed[name].stop else replace(whole, phase="queued")
+        return
+    needed = {needs.service for one in deployed.values() if _is_stopping(one) for needs in one.depends_on}
+    for name, one in deployed.items():
+        are_met = (_is_met(needs, deployed[needs.service]) for needs in one.depends_on if needs.service in deployed)
+        if one.stop and one.stop.phase == "queued" and name not in needed:
+            yield name, replace(one.stop, phase="stopped")
+        elif one.stop and one.stop.phase == "ending" and all(are_met):
+            yield name, None
+
+
+def _is_stopping(service: ServiceFacts) -> bool:
+    return bool(service.stop and service.stop.is_wanted and service.view and not service.view.converged)
+
+
+def _is_met(dependency: Dependency, service: ServiceFacts) -> bool:
+    """A dependency that stays stopped is not waited for."""
+    view = service.view
+    if service.stop or view is None:
+        return service.stop is None or service.stop.is_wanted
+    has_failed = any(one.type is ConditionType.PROGRESSING and not one.status for one in view.conditions)
+    if has_failed and not dependency.required:
+        return True
+    if dependency.condition == "completed":
+        return view.converged and view.completed >= view.desired
+    is_started = dependency.condition == "started" and view.current > 0
+    return is_started or view.converged or 0 < view.desired <= view.ready
