@@ -194,6 +194,7 @@ class FrontDouble:
         self.commands = self.dry_runs = self.status = self.stacks = self.logs = self.exec = self.event_log = self
         self.nodes = SimpleNamespace(list=self.list_nodes, drain=self.drain, activate=self.activate)
         self.clusters, self.lifecycle = _Clusters(self), SimpleNamespace(plan=self.of_verb, carry_out=self.carry_out)
+        self.runs = self.run_logs = SimpleNamespace()
 
     def is_ready(self) -> bool:
         return self.ready

@@ -1,5 +1,6 @@
 """Every route has a deliberate role, and the TLS listener enforces it."""
 
+import json
 import re
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from skep.api.app import create_api
 from tests.api.front_double import FrontDouble
 from tests.api.tls_certificates import Subject
 from tests.api.tls_running import tls_running
+from tests.api.whole import LateFront
 
 APP = create_api(FrontDouble())
 HTTP_ROUTES = {f"{method.upper()} {path}" for path, methods in APP.openapi()["paths"].items() for method in methods}
@@ -63,6 +65,16 @@ def test_a_viewer_lists_volumes_and_cannot_change_them(tmp_path: Path) -> None:
         for action in ("pin", "remove"):
             assert server.ask(viewer, "POST", f"/v1/volumes/data/{action}", b"{}").status == 403
     assert not front.volumes.requests
+
+
+def test_a_viewer_sees_neither_the_command_of_a_run_nor_its_output(tmp_path: Path) -> None:
+    with tls_running(LateFront(), tmp_path) as server:
+        admin, viewer = (server.authority.issue(Subject(role, units=[f"skep:{role}"])) for role in ("admin", "viewer"))
+        started = server.ask(admin, "POST", "/v1/workloads/web/runs", b'{"command": ["printenv"]}')
+        path = f"/v1/workloads/web/runs/{json.loads(started.body)['name']}"
+        programs = [json.loads(server.ask(pair, "GET", path).body)["program"] for pair in (admin, viewer)]
+        assert (started.status, programs) == (201, ["printenv", "(hidden)"])
+        assert [server.ask(pair, "GET", f"{path}/logs").status for pair in (admin, viewer)] == [200, 403]
 
 
 @pytest.mark.parametrize("route", ["GET /v1/new", "GET /v1/workloads/web/new", "WEBSOCKET /v1/status", "PUT /status"])

@@ -5,6 +5,7 @@ import base64
 import json
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Any
@@ -19,9 +20,18 @@ from skep.controller.control_plane import ControlPlane
 from skep.docker.decode import TaskAnswer, read_task
 from skep.model.alerts import Receiver, ReceiverKind, Topic
 from skep.model.engine import Task
-from skep.model.errors import NotReadyError, RejectedError, SkepError, SpecRefusedError, UnavailableError
+from skep.model.errors import (
+    NotFoundError,
+    NotReadyError,
+    RefusedError,
+    RejectedError,
+    SkepError,
+    SpecRefusedError,
+    UnavailableError,
+)
 from skep.model.logs import LogLine
 from skep.model.machine import MemberHealth
+from skep.model.runs import RunRequest
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.state import Health
 from skep.model.views import Caller
@@ -219,17 +229,26 @@ class Witness:
         except (SkepError, ValueError) as error:
             self.texts.append(("error", str(error)))
 
+    async def _start_runs(self) -> list[str]:
+        """Run the workload's own command, and one that is a secret. Returns the names of all its runs."""
+        for command in ((), (plain_marker("program", 0), marker("word", 0))):
+            with suppress(NotFoundError, RefusedError):
+                await self._core.runs.start(RunRequest("web", "ann", command=command, share_volumes=True))
+        return [one.name for one in (await self._core.runs.history("web")).runs]
+
     async def look(self, after_s: float) -> None:
+        runs = await self._start_runs()
         await self._sim.clock.sleep(after_s)
         names = {f"{kind}s": [one.key.name for one in await self._core.catalog.list(kind)] for kind in Kind}
         names["clusters"] = [one.name for one in await self._core.status.clusters()]
         for route in ROUTES:
             path = route.removeprefix("GET ")
             for name in names[path.split("/")[2]] if "{" in path else [""]:
-                status, text = await as_viewer(self._app, re.sub("{.*?}", name, path))
-                assert status != 500, (path, text)
-                self.texts.append((path, text))
-                self.answered |= {route} if status == 200 else set()
+                for filled in [path.replace("{run}", one) for one in runs] if "{run}" in path else [path]:
+                    status, text = await as_viewer(self._app, re.sub("{.*?}", name, filled))
+                    assert status != 500, (path, text)
+                    self.texts.append((path, text))
+                    self.answered |= {route} if status == 200 else set()
         for prefix in ("record/", "event/", "overview/", "outbox/"):
             self.texts += [(one.key, one.value.decode()) for one in await self._sim.store.list(prefix)]
         self.texts += [("alert", repr(message)) for message in self._sim.senders.accepted("ops")]

@@ -29,6 +29,7 @@ from skep.api.routes.metrics import metrics_router
 from skep.api.routes.objects import changing_router, reading_router
 from skep.api.routes.overview import overview_router
 from skep.api.routes.revocations import revocations_router
+from skep.api.routes.runs import runs_router
 from skep.api.routes.service_changes import service_changes_router
 from skep.api.routes.session import session_router
 from skep.api.routes.stacks import deploy_router, services_router, unmanaged_router
@@ -95,6 +96,7 @@ def _routers(
             yield f"/v1/{kind}s", lifecycle_router(plane.lifecycle, kind)
     yield "/v1/workloads", logs_router(plane.logs)
     yield "/v1/workloads", exec_router(plane.exec)
+    yield "/v1/workloads", runs_router(plane.runs, plane.run_logs)
     yield "/v1/stacks", deploy_router(commands, dry_runs, parser.turn)
     yield "/v1/stacks", services_router(plane.stacks, status, plane.logs)
     yield "/v1/stacks", service_changes_router(plane.stacks, commands, dry_runs)

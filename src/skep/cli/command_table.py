@@ -324,6 +324,41 @@ def _volume_commands() -> tuple[Command, ...]:
     )
 
 
+def _run_commands() -> tuple[Command, ...]:
+    name = argument("name", metavar="NAME", completes="workload")
+    and_command = argument("name", metavar="NAME [--] COMMAND…", completes="workload")
+    run = argument("run_name", metavar="[RUN]", required=False, default="")
+    deadline = option(
+        "timeout_s",
+        "--timeout",
+        metavar="DURATION",
+        convert=duration,
+        default=0.0,
+        help="Stop the run after this time. [default: 6h, or the timeout of the workload's job]",
+    )
+    share = switch("share_volumes", "--share-volumes", help="Run even while a service writes to its volumes.")
+    starts = (DRY_RUN, WHY, share, deadline, OUTPUT)
+    detach = switch("detach", "-d", "--detach", help="Start the run and exit without waiting.")
+    waits = switch("wait", "--wait", help="Print the output and wait for the exit code (the default).")
+    wait = switch("wait", "--wait", help="Print the output and wait for the end. Exit 1 unless the run succeeds.")
+    failed = switch("failed", "--failed", help="Show the last failed run.")
+    follow = switch("follow", "-f", "--follow", help="Keep printing new output until the run ends.")
+    return (
+        Command(
+            "run",
+            "jobs:run",
+            [and_command, detach, waits, *starts],
+            failure_code=EXEC_FAILED,
+            passes_on="command",
+            runs_command=True,
+        ),
+        Command("job run", "jobs:job_run", [name, wait, *starts]),
+        Command("job history", "jobs:history", [name, OUTPUT]),
+        Command("job logs", "jobs:logs", [name, run, failed, follow, *LOG_OPTIONS[1:]]),
+        Command("job cancel", "jobs:cancel", [name, run, WHY, OUTPUT]),
+    )
+
+
 COMMANDS = (
     Command(
         "apply", "apply:apply", [FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, IF_GENERATION, WHY, *WAITS, OUTPUT]
@@ -386,6 +421,7 @@ COMMANDS = (
         [argument("key", metavar="[KEY]", required=False, default="", completes="key"), FOLLOW, SINCE, OUTPUT],
     ),
     Command("exec", "exec:exec_command", [*EXEC], failure_code=EXEC_FAILED, passes_on="command", runs_command=True),
+    *_run_commands(),
     Command("events", "events:events", [FOLLOW, SINCE, OUTPUT]),
     Command(
         "group commit",
@@ -504,6 +540,7 @@ SECTIONS = {
     "group": "Manage groups of machines.",
     "workload": "Manage workloads.",
     "stack": "Deploy and manage stacks from Docker stack files.",
+    "job": "Run jobs, and show their schedules, results and output.",
     "node": "List the nodes of Swarms.",
     "volume": "List, pin and remove the local volumes of Swarms.",
     "cluster": "Show the clusters that workloads run on.",

@@ -54,6 +54,7 @@ from skep.controller.loop.worker import KeyReconciler, WorkerPool
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.operations.exec_sessions import ExecSessions
 from skep.controller.operations.logs.connections import LogConnections
+from skep.controller.operations.logs.run_logs import RunLogs
 from skep.controller.operations.logs.stream import WorkloadLogs
 from skep.controller.operations.node_engines import NodeEngines, Replicas
 from skep.controller.operations.nodes import Nodes
@@ -61,6 +62,12 @@ from skep.controller.operations.volumes import Volumes
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.records import RecordRepository
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.runs.copies import Copies
+from skep.controller.runs.guard import RunGuard
+from skep.controller.runs.jobs import Jobs
+from skep.controller.runs.problems import RunProblems
+from skep.controller.runs.records import RunRecords
+from skep.controller.runs.runs import Runs
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
@@ -203,6 +210,7 @@ class ControlPlane:
             "hosts": self._hosts,
             "drains": self._drain_queue,
             **({"alerts": self.alerts} if options.overview else {}),
+            "runs": self.runs.runner,
         }
         """They start in this order, on which the seeds of the simulation depend."""
 
@@ -229,7 +237,7 @@ class ControlPlane:
         self.client_logins = ClientLogins()
 
     def _build_operations(self, world: Dependencies, options: Options) -> None:
-        """The parts that run beside the reconcile loop: status, logs, shells, drains and volumes."""
+        """The parts that run beside the reconcile loop: runs, status, logs, shells, drains and volumes."""
         store, clusters, static, clock = world.store, world.clusters, world.static, world.clock
         catalog, observations, event_log = self.catalog, self.observations, self.event_log
         endpoints, roster = world.node_endpoints, self._hosts.parts.roster
@@ -243,11 +251,16 @@ class ControlPlane:
         self.pins = Pins(
             store, catalog, clusters, event_log, engines.if_known, engines.machine_of, world.shared_volumes
         )
+        self._run_records, name = RunRecords(store, observations), options.controller
+        copies = Copies(catalog, observations, clusters, static, self.pins, self.client_logins, clock, name)
+        self.runs = Runs(self._run_records, copies, Jobs(clusters, static, name), event_log)
         sources = Sources(clusters, static, engines.of_node, clock, options.resync_s)
         self.status = Status(
             store, catalog, observations, self._kinds, event_log, sources, world.engines, world.secrets, world.wakeups
         )
-        self.logs = WorkloadLogs(self.replicas, LogConnections(engines.of_replica, clusters.manager), clock)
+        connections = LogConnections(engines.of_replica, clusters.manager)
+        self.logs = WorkloadLogs(self.replicas, connections, clock)
+        self.run_logs = RunLogs(self.runs, connections, clock)
         self.exec = ExecSessions(self.replicas, engines, event_log, clock, world.rng)
         self._drain_queue = DrainQueue(
             store, clusters, event_log, clock, world.rng, self._drain_scope, self.pins, observations
@@ -370,7 +383,9 @@ class ControlPlane:
             options.call_limit,
             options.classic_age_s,
         )
-        return WorkloadBackend(self._topology, world.static, services, containers)
+        workloads = WorkloadBackend(self._topology, world.static, services, containers)
+        problems = RunProblems(self._run_records, self.status.monitor.set_problems)
+        return RunGuard(workloads, self._run_records, self.runs.runner, problems)
 
     async def _formed_clusters(self) -> frozenset[str]:
         return self._topology.formed(await self.catalog.list(Kind.GROUP))
@@ -443,6 +458,7 @@ class ControlPlane:
         await records.recall(set(keys))
         self.status.monitor.begin(keys)
         await self._drain_queue.begin()
+        await self._run_records.load()
         if self._options.host:
             await self._late_calls.begin(documents, records)
         return records, documents

@@ -18,6 +18,7 @@ from skep.model.hosts import HostRecord
 from skep.model.leadership import Home, Host
 from skep.model.lifecycle import Restarted, Stop
 from skep.model.overview import ProblemView
+from skep.model.runs import StoredRuns
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
 from skep.model.text_cache import while_kept
@@ -213,6 +214,11 @@ def pin_path(cluster: str, volume: str = "") -> str:
     return f"pin/{cluster}/{volume}"
 
 
+def runs_path(workload: str) -> str:
+    """The store path of a workload's `StoredRuns`."""
+    return f"runs/{workload}"
+
+
 def host_path(cluster: str | None = None, address: str = "") -> str:
     """The store path of a `HostRecord`. With fewer arguments, the prefix of a cluster's records, or of all."""
     return "host/" if cluster is None else f"host/{cluster}/{address}"
@@ -291,6 +297,7 @@ def encode(
     | Home
     | HostRecord
     | Pin
+    | StoredRuns
     | Closed,
 ) -> bytes:
     """The bytes that `decode` reads."""

@@ -13,8 +13,10 @@ from skep.controller.workloads.swarm.actuator import ServiceActuator, service_na
 from skep.controller.workloads.swarm.stack_services import ClientLogins
 from skep.model.engine import EXITED_STATES, LIVE, ClusterKind
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
+from skep.model.images import unaliased
 from skep.model.json import JsonObject
 from skep.model.runs import RUN_LABEL, Job, RunPlanView, StoredRun
+from skep.model.service_stop import without_stop
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.volumes import kept_volumes, local_volumes, pins_of, volumes_on
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL, image_of
@@ -102,7 +104,7 @@ class Copies:
         return RunPlanView(
             spec.name,
             cluster,
-            image,
+            unaliased(image),
             stored.timeout_s,
             containers=stored.replicas,
             node=", ".join(nodes) if stored.replicas else "",
@@ -162,7 +164,7 @@ class Copies:
             raise
         if live is None or not (spec.stack or live.labels.get(CONTROLLER_LABEL) == self.controller):
             raise NotReadyError(f"the service of {spec.name} does not exist yet")
-        return without_drains(live).spec
+        return without_stop(without_drains(live).spec, 0)
 
     async def _service_writers(self, cluster: str, volumes: Collection[str]) -> set[str]:
         data = await self.pins.read(cluster, await self.clusters.manager(cluster), volumes)

@@ -36,7 +36,7 @@ class RunGuard:
             why = await self.runner.clean_up(document.key.name) if self.records.known(document.key.name) else ""
             return replace(resolved, lingers=resolved.lingers or why, poll_s=POLL_S) if why else resolved
         claims = [one for one in self.records.claims() if one.run.cluster in ("", resolved.cluster)]
-        hold = "" if resolved.desired.hold else awaited_run(spec, claims)
+        hold = "" if resolved.desired.hold or resolved.desired.stopped else awaited_run(spec, claims)
         return replace(resolved, desired=replace(resolved.desired, hold=hold), poll_s=POLL_S) if hold else resolved
 
     async def _note_schedule(self, resolved: Resolved, workload: str, *, is_scheduled: bool) -> None:

@@ -10,13 +10,8 @@ from skep.model.errors import RefusedError
 from skep.model.runs import StoredRun, StoredRuns
 from skep.planner.runs.history import claimed_volumes
 from skep.ports import Store, Versioned
-from skep.store.documents import decode, encode
+from skep.store.documents import decode, encode, runs_path
 from skep.system.logs import log
-
-
-def runs_path(workload: str) -> str:
-    """The store path of a workload's `StoredRuns`."""
-    return f"runs/{workload}"
 
 
 class RunRecords:
@@ -72,8 +67,7 @@ class RunRecords:
             if (after := change(before)) == before:
                 return before, after
             term, version = self._observations.records().term, stored.version if stored else 0
-            value = encode(after)  # type: ignore[arg-type]
-            self._remember(await self._store.put(runs_path(workload), value, version=version, term=term), after)
+            self._remember(await self._store.put(runs_path(workload), encode(after), version=version, term=term), after)
         self._tell(workload)
         return before, after
 

@@ -30,6 +30,7 @@ from skep.planner.runs import progress
 from skep.planner.runs.history import earlier_writers, surplus
 from skep.planner.runs.reports import end_event
 from skep.ports import Clock
+from skep.specs.hidden_values import HiddenValues, SpecValues
 from skep.system.logs import log
 
 POLL_MIN_S, POLL_MAX_S = 0.05, 2.0
@@ -188,16 +189,19 @@ class Runner:
         """Return the pause before the next step, or None if there is none. No error of one run may end the term."""
         work.is_woken = False
         try:
-            rest_s = await self._step(await self._records.get(workload), name, work)
+            runs = await self._records.get(workload)
+            if (stored := runs.named(name)) is None:
+                return None
+            command = HiddenValues(lambda: [SpecValues(("secret", word) for word in stored.command)])
+            with (self._catalog.hidden_values(Key(Kind.WORKLOAD, workload)) | command).removed_from_errors():
+                rest_s = await self._step(stored, runs, work)
         except StaleTermError:
             raise
         except Exception as error:
             now_s, is_expected = self._clock.monotonic_s(), isinstance(error, SkepError)
-            text = self._shown(workload, str(error)) if is_expected else "internal error; the log has the details"
+            text = shortened(str(error), MESSAGE_MAX) if is_expected else "internal error; the log has the details"
             if work.failing_s > now_s and not isinstance(error, NotReadyError):
-                stored = (self._records.known(workload) or StoredRuns(workload)).named(name)
-                told = type(error).__name__ if stored and stored.command else text  # an error may quote the command
-                log.warning("run will be retried", run=name, error=told, exc_info=not is_expected)
+                log.warning("run will be retried", run=name, error=text, exc_info=not is_expected)
             work.failing_s = min(work.failing_s, now_s)
             return await self._after_error(workload, name, work, text)
         work.failing_s = math.inf
@@ -223,13 +227,8 @@ class Runner:
             log.debug("cannot store the state of a run", run=name, error=str(failure))
         return _pause_s(silent_s, POLL_MAX_S if stored and stored.run.state.is_active else CLEANUP_MAX_S)
 
-    def _shown(self, workload: str, text: str) -> str:
-        return shortened(self._catalog.hidden_values(Key(Kind.WORKLOAD, workload)).removed_from(text), MESSAGE_MAX)
-
-    async def _step(self, runs: StoredRuns, name: str, work: _Work) -> float | None:
-        if (stored := runs.named(name)) is None:
-            return None
-        fate = await self._fate(runs)
+    async def _step(self, stored: StoredRun, runs: StoredRuns, work: _Work) -> float | None:
+        name, fate = stored.run.name, await self._fate(runs)
         if stored.verdict is None and stored.run.state.is_active:
             if fate is _Fate.DELETED:
                 return await self._decide(stored, Verdict(RunState.CANCELLED, message="its workload was deleted"))
@@ -257,7 +256,8 @@ class Runner:
                 if not await self._create(stored, work):
                     return 0.0
             except (RefusedError, RejectedError, NotFoundError) as error:
-                message = self._shown(run.workload, str(error))
+                hidden = self._catalog.hidden_values(Key(Kind.WORKLOAD, run.workload))
+                message = shortened(hidden.removed_from(str(error)), MESSAGE_MAX)
                 return await self._decide(stored, progress.failure(RunFailure.NOT_STARTED, message))
         work.since_s = self._clock.monotonic_s()
         await self._change(run.workload, run.name, lambda now: progress.created(now, self._clock.wall_s()))

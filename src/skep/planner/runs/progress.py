@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from skep.model.durations import duration_text
 from skep.model.engine import LIVE, Container, Node, Task
+from skep.model.images import unaliased
 from skep.model.phrases import OUT_OF_MEMORY
 from skep.model.runs import JobPart, Run, RunFailure, RunState, Stage, StoredRun, Verdict
 from skep.model.swarm_errors import NODE_DIED_CODE, exit_code, is_failed_start, is_node_fault
@@ -42,7 +43,7 @@ def _task_part(task: Task, node: Node | None) -> JobPart:
     is_on_its_way = task.state in ("assigned", "accepted", "preparing", "ready", "starting", "running")
     return JobPart(
         node_name=name,
-        image=task.image,
+        image=unaliased(task.image),
         is_placed=task.state not in ("new", "pending"),
         has_started=task.state == "running" or (end is not None and end.exit_code is not None),
         may_run=is_on_its_way and node is not None,

@@ -33,6 +33,10 @@ export interface ApplyBody {
 
 export type Attention = "needs-you" | "under-way" | "on-purpose";
 
+export interface CancelBody {
+  why?: string;
+}
+
 export interface ChangeView {
   key: string;
   change: string;
@@ -493,6 +497,55 @@ export interface RollbackBody {
   why?: string;
   ifGeneration?: number | null;
 }
+
+export interface Run {
+  name: string;
+  workload: string;
+  state: RunState;
+  cluster: string;
+  who: string;
+  why: string;
+  program: string;
+  dueSeconds: number;
+  count: number;
+  createdSeconds: number;
+  startedSeconds: number;
+  endedSeconds: number;
+  deadlineSeconds: number;
+  image: string;
+  node: string;
+  exitCode: number | null;
+  failure: RunFailure | null;
+  message: string;
+}
+
+export interface RunBody {
+  why?: string;
+  command?: Array<string>;
+  timeoutSeconds?: number;
+  shareVolumes?: boolean;
+}
+
+export type RunFailure = "exited" | "not-started" | "timed-out" | "node-down" | "interrupted";
+
+export interface RunPlanView {
+  workload: string;
+  cluster: string;
+  image: string;
+  timeoutSeconds: number;
+  containers: number;
+  node: string;
+  variables: Array<string>;
+  secrets: Array<string>;
+  configs: Array<string>;
+  networks: Array<string>;
+  volumes: Array<string>;
+  notes: Array<string>;
+  refusal: string;
+  needsSharing: boolean;
+}
+
+export type RunState = "starting" | "running" | "succeeded" | "failed" | "cancelled" | "missed" | "skipped";
 
 export interface ScaleBody {
   count: number;
