@@ -137,6 +137,74 @@ def test_skep_and_docker_take_over_from_each_other_without_restarts(swarm: World
     stack.remove()
 
 
+def test_a_stack_is_restarted_stopped_and_started(swarm: World, tmp_path: Path) -> None:
+    def containers(name: str) -> set[str]:
+        label = {"label": [f"com.docker.swarm.service.name=verbs_{name}"], "status": ["running"]}
+        return {one["Id"] for at in swarm.machines() for one in ask(swarm.socket(at), "/containers/json", label)}
+
+    data, slow = {"volumes": ["data:/data"]}, "trap 'sleep 1; exit' TERM; sleep 9999 & wait"
+    quickly = {"update_config": {"parallelism": 0, "monitor": "1s"}}
+    services = {
+        "db": service(slow) | data,
+        "migrate": service("echo ran >> /data/log", mode="replicated-job") | data,
+        "agent": service(slow, mode="global", **quickly) | {"depends_on": ["db"]},
+    }
+    stack, skep = Stack(swarm, tmp_path, "verbs", services, HOST_NETWORK | {"volumes": {"data": {}}}), swarm.skep
+    stack.deploy()
+    first, pin = containers("agent"), stack.spec("db")["TaskTemplate"]["Placement"]["Constraints"]
+    assert "agent" in skep.run("stack", "restart", "verbs", "agent", *WAIT)
+    assert (len(containers("agent")), containers("agent") & first) == (len(first), set())
+
+    assert "stops after agent" in skep.run("stack", "stop", "verbs", "--dry-run")
+    skep.run("stack", "stop", "verbs", "--why", "moving", *WAIT)
+    assert containers("db") | containers("agent") == set()
+    services["db"]["environment"] = {"RELEASE": "2"}
+    assert "stack/verbs is stopped" in stack.deploy()
+    assert "On purpose" in (status := skep.run("status")) and ": moving" in status
+    assert stack.tasks("running") == set()
+
+    skep.run("stack", "start", "verbs", *WAIT)
+    assert len(containers("agent")) == len(first)
+    assert stack.exec("db", "sh", "-c", "echo $RELEASE; cat /data/log").split() == ["2", "ran"]
+    assert stack.spec("db")["TaskTemplate"]["Placement"]["Constraints"] == pin
+    stack.remove()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", ["replicated-job", "global-job"])
+def test_an_unfinished_job_is_stopped_and_runs_after_a_start(swarm: World, tmp_path: Path, mode: str) -> None:
+    job = service("trap exit TERM; sleep 9999 & wait", mode=mode)
+    stack, skep = Stack(swarm, tmp_path, "unfinished", {"job": job}, HOST_NETWORK), swarm.skep
+    count = len(swarm.nodes()) if mode == "global-job" else 1
+    skep.run("stack", "deploy", "-c", stack.file(), *LOCAL_IMAGES, stack.name)
+    eventually(lambda: len(stack.tasks("running")), count)
+    skep.run("stack", "stop", stack.name, *WAIT)
+    assert stack.tasks("running") == set()
+    skep.run("stack", "start", stack.name)
+    eventually(lambda: len(stack.tasks("running")), count)
+    skep.run("stack", "stop", stack.name, *WAIT)  # Engine 20.10 leaves the running task of a removed job
+    stack.remove()
+
+
+@pytest.mark.slow
+def test_a_workload_is_restarted_stopped_scaled_and_started(swarm: World) -> None:
+    skep = swarm.skep
+    skep.apply(f"{{Name: plain, Image: {IMAGE}, Count: 2, StopGrace: 1s}}")
+    first = swarm.containers()["plain"]
+    skep.run("workload", "restart", "plain")
+    skep.kill()
+    skep.start()
+    skep.run("wait", "plain")
+    eventually(lambda: len(set(swarm.containers()["plain"]) - set(first)), 2)
+    assert swarm.services()["plain"]["Spec"]["TaskTemplate"]["ForceUpdate"] == 1
+    skep.run("workload", "stop", "plain", *WAIT)
+    assert "stays stopped" in skep.run("workload", "scale", "plain", "3", *WAIT)
+    assert "plain" not in swarm.containers()
+    skep.run("workload", "start", "plain", *WAIT)
+    assert len(swarm.containers()["plain"]) == 3
+    skep.run("workload", "rm", "plain", *WAIT)
+
+
 @pytest.mark.slow
 def test_a_stack_is_changed_rolled_back_and_pruned(swarm: World, tmp_path: Path) -> None:
     stack = shop(swarm, tmp_path, "changes")

@@ -136,6 +136,34 @@ def test_a_stack_is_deployed_rotated_and_removed(site: Site) -> None:
     assert site.docker("ps", "-aq") == ""
 
 
+def test_a_stop_keeps_the_data_and_a_restart_the_build(site: Site) -> None:
+    site.deploy(f"""
+services:
+  migrate: {{image: {IMAGE}, command: [sh, -c, "echo migrated >> /data/log"], volumes: [data:/data]}}
+  web:
+    image: {IMAGE}
+    depends_on: {{migrate: {{condition: service_completed_successfully}}}}
+    volumes: [/cache, data:/data]
+    networks: [back, front]
+    stop_grace_period: 1s
+networks: {{back: null, front: null}}
+volumes: {{data: null}}
+""")
+    site.run("web", "echo kept > /cache/file")
+    first = site.container("web")
+    site.skep.run("stack", "stop", "shop", "--wait")
+    assert site.docker("ps", "-q") == ""
+    site.skep.run("stack", "start", "shop", "--wait")
+    assert site.container("web") == first
+
+    build = site.docker("inspect", "-f", "{{.Image}}", first)
+    site.docker("commit", first, IMAGE)
+    site.skep.run("workload", "restart", "shop_web", "--wait")
+    assert site.container("web") != first
+    assert site.docker("inspect", "-f", "{{.Image}}", site.container("web")) == build
+    assert (site.run("web", "cat /cache/file"), site.run("web", "cat /data/log")) == ("kept", "migrated")
+
+
 @pytest.mark.slow
 def test_a_stack_survives_a_prune_and_restarts(site: Site) -> None:
     site.deploy()
