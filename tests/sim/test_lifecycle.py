@@ -277,6 +277,21 @@ def test_a_stack_stops_and_starts_in_order_and_reruns_no_job(crash_after_s: floa
     simulated(body)()
 
 
+@simulated
+async def test_a_started_global_service_is_not_ready_before_it_has_tasks(project: Project) -> None:
+    project.db["deploy"], project.web["depends_on"] = {"mode": "global"}, ["db"]
+    await project.deploy()
+    await do(project, "stop", SHOP)
+    for task in project.swarm.services.named("shop_db").tasks:
+        task.desired = "shutdown"  # as a real Swarm leaves them
+    kernel = project.sim.world.kernel
+    kernel.timings = replace(kernel.timings, update_begin_s=10)
+    await ask(project, "start", SHOP)
+    await project.sim.clock.sleep(3)
+    assert (await line_of(project, Goal("workload/shop_db", 1))).ready == "0/2"
+    assert "waits for the services that it depends on" in (await line_of(project, Goal("workload/shop_web", 1))).text
+
+
 @pytest.mark.parametrize("mode", ["replicated", "global"])
 @pytest.mark.parametrize("command", ["exit 0", "exit 1", "sleep"])
 def test_only_an_unfinished_job_runs_after_a_start(mode: str, command: str) -> None:
@@ -368,6 +383,17 @@ async def test_a_stop_is_on_purpose_and_neither_it_nor_the_start_needs_anybody(s
     await do(shop, "start", SHOP)
     assert await shop.problems() == {}
     assert not {"NeedsYou", "UnderWay"} & {event.reason for event in shop.core.event_log.since(0)}
+
+
+@with_database
+async def test_a_stop_silences_a_failed_deploy(shop: Database) -> None:
+    shop.file["services"]["web"] = {"image": "web:1", "depends_on": {"db": {"condition": "service_healthy"}}}
+    await shop.deploy()
+    shop.db["image"] = "web:missing"
+    await shop.send()
+    assert Attention.NEEDS_YOU in {one.attention for one in (await shop.problems(300)).values()}
+    await do(shop, "stop", SHOP)
+    assert set(await shop.problems()) == {"Stopped"}
 
 
 @with_database

@@ -3,9 +3,12 @@
 import pytest
 
 from skep.cli.wait import Goal
+from skep.model.lifecycle import Verb
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import Behaviour
-from tests.sim.test_lifecycle import SHOP, WEB, ask, do, line_of
+from tests.sim.container_run import farm as simulated_farm
+from tests.sim.loop import run
+from tests.sim.test_lifecycle import SHOP, WEB, ask, do, line_of, wait
 from tests.sim.test_stacks_on_engine import deploy, web
 
 
@@ -28,6 +31,30 @@ def test_a_start_brings_back_the_same_containers_with_their_anonymous_volumes() 
         assert containers(farm) == before
 
     farmed(body, engines=2)
+
+
+@pytest.mark.parametrize("crash_at", [*range(-9, 0), *range(1, 10)])
+def test_a_crash_at_any_step_loses_no_container_and_repeats_no_restart(crash_at: int) -> None:
+    async def main() -> None:
+        site = Farm(simulated_farm(1, 1, None))
+        async with site.sim.running():
+            await site.up(2)
+        before, verbs = containers(site), tuple[Verb, ...](("stop", "start", "restart"))
+        for verb in verbs:
+            async with site.sim.running():
+                await ask(site, verb, WEB)
+            life = site.sim.begin(crash_at)
+            await site.clock.sleep(30)
+            await life.kill()
+            async with site.sim.running():
+                [line] = await wait(site, Goal(WEB, 1, stopped=verb == "stop"))
+                await site.clock.sleep(30)
+            now = containers(site)
+            assert line.done
+            assert now == {"stop": {}, "start": before}[verb] if verb != "restart" else not now.keys() & before.keys()
+        assert (len(now), len(site.made_s())) == (2, 4)
+
+    run(main)
 
 
 def test_a_stop_is_not_done_while_an_engine_is_unreachable() -> None:
@@ -54,6 +81,24 @@ def test_only_an_unfinished_job_runs_after_a_start(exits_after_s: float, exit_co
         await ask(farm, "start", SHOP)
         await farm.clock.sleep(120)
         assert (len(farm.made_s()), len(farm.attempts("start"))) == (1, 1 + (exits_after_s > 1))
+
+    farmed(body)
+
+
+def test_a_start_follows_its_dependency_at_once_and_runs_only_the_newest_spec() -> None:
+    async def body(farm: Farm) -> None:
+        def file(release: int) -> str:
+            keys = (f"environment: [A={release}]", "depends_on: [db]", "deploy: {replicas: 2}")
+            return web(*keys) + "  db: {image: 'web:1'}\n"
+
+        farm.watch.asked("shop_db", 1, None)
+        await deploy(farm, file(1), replicas=2)
+        await do(farm, "stop", SHOP)
+        await deploy(farm, file(2), replicas=2)
+        await do(farm, "start", SHOP, "db")
+        starts, asked_s = len(farm.attempts("start")), farm.now_s
+        await do(farm, "start", SHOP)
+        assert [at_s - asked_s < 3 for at_s in farm.attempts("start")[starts:]] == [True, True]
 
     farmed(body)
 

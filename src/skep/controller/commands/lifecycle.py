@@ -67,10 +67,12 @@ class Lifecycle:
 
     async def available(self, document: SpecDocument) -> dict[str, bool]:
         """Whether each verb would change the object. Calls no engine."""
-        applies: dict[str, bool] = {}
-        for verb in () if document.key.kind is Kind.GROUP else DONE:
+        if document.key.kind is Kind.GROUP:
+            return {}
+        targets, applies = await self._targets(document, ()), dict[str, bool]()
+        for verb in DONE:
             try:
-                applies[verb] = (await self._decide(verb, document, ())).plans[0].change != "unchanged"
+                applies[verb] = self._decide(verb, document, targets, is_whole=True).plans[0].change != "unchanged"
             except RefusedError:
                 applies[verb] = False
         return applies
@@ -97,6 +99,8 @@ class Lifecycle:
             else:
                 step = partial(_stopped if verb == "stop" else _started, stop, waits=bool(target.after))
                 self._writer.announce(DONE[verb], await self._catalog.change_stop(target.document.key, step), author)
+        if owner := next((one.document.owner for one in decision.targets), None):
+            self._writer.changed(Key(Kind.STACK, owner.stack))  # a waiting service may have its turn already
         await self._writer.event_log.flush()
         return tuple(
             ChangeView(
@@ -124,55 +128,39 @@ class Lifecycle:
     ) -> _Decision:
         await self._catalog.require(key)
         await self._observations.refresh(key)
-        return await self._decide(verb, await self._writer.updatable(key, if_generation), services)
+        document = await self._writer.updatable(key, if_generation)
+        decision = self._decide(verb, document, await self._targets(document, services), is_whole=not services)
+        members = (
+            (await self._kinds[Kind.STACK].summary(document))[0].members if decision.stack and not services else ()
+        )
+        if others := ", ".join(one.id for one in members if one.life == "unmanaged"):
+            note = f"skep does not manage these services, and leaves them as they are: {others}"
+            return replace(decision, plans=[replace(decision.plans[0], notes=(note,)), *decision.plans[1:]])
+        return decision
 
-    async def _decide(self, verb: Verb, document: SpecDocument, services: Sequence[str]) -> _Decision:
+    async def _targets(self, document: SpecDocument, services: Sequence[str]) -> list[_Target]:
+        """The workload itself, or the selected services of a stack."""
+        workloads = [document]
+        if document.key.kind is Kind.STACK:
+            owned = {_service(one): one for one in await self._observations.owned_by(document.key) if not one.removed}
+            workloads = [owned[name] for name in {_short_name(document, owned, one) for one in services} or owned]
+        summary, record = self._kinds[Kind.WORKLOAD].summary, self._observations.record
+        return [_Target(one, await record(one.key), (await summary(one))[0]) for one in workloads]
+
+    def _decide(self, verb: Verb, document: SpecDocument, targets: Sequence[_Target], *, is_whole: bool) -> _Decision:
         stack = document if document.key.kind is Kind.STACK else None
-        targets = await self._services(verb, stack, services) if stack else [await self._target(document)]
-        is_named = stack is None or bool(services)
-        faults = [
-            f"cannot {verb} {one.document.key}: {why}" for one in targets if (why := _refusal(verb, one, is_named))
-        ]
         if stack and verb == "restart" and (why := _standstill(stack)):
-            faults = [f"cannot restart {stack.key}: {why}"]
-        if faults:
+            raise RefusedError(f"cannot restart {stack.key}: {why}")
+        targets = _ordered(verb, stack, targets) if stack else targets
+        refusals = ((one.document.key, _refusal(verb, one, not (stack and is_whole))) for one in targets)
+        if faults := [f"cannot {verb} {key}: {why}" for key, why in refusals if why]:
             raise RefusedError("\n".join(faults))
         plans = [replace(self._plan(verb, one), generation=one.document.generation) for one in targets]
-        return _Decision(
-            stack, targets, [await self._stack_plan(verb, stack, services, plans), *plans] if stack else plans
-        )
-
-    async def _target(self, document: SpecDocument, after: Sequence[str] = ()) -> _Target:
-        view, _ = await self._kinds[Kind.WORKLOAD].summary(document)
-        return _Target(document, await self._observations.record(document.key), view, tuple(after))
-
-    async def _services(self, verb: Verb, stack: SpecDocument, selected: Sequence[str]) -> list[_Target]:
-        """The selected services in the order of acting. A restart has none: all its services roll at once."""
-        name, declared = stack.key.name, stack_of(stack.spec).contents.services
-        owned = {
-            one.key.name.removeprefix(f"{name}_"): one
-            for one in await self._observations.owned_by(stack.key)
-            if not one.removed
-        }
-        chosen = {_short_name(stack, owned, one) for one in selected} or set(owned)
-        needs = {one.name: one.depends_on for one in declared}
-        order = start_order({service: needs.get(service, ()) for service in chosen})
-        after: dict[str, list[str]] = {service: [] for service in order}
-        for service in order if verb != "restart" else ():
-            for other in (one.service for one in needs.get(service, ()) if one.service in chosen):
-                later, earlier = (other, service) if verb == "stop" else (service, other)
-                after[later].append(earlier)
-        return [await self._target(owned[one], after[one]) for one in (order[::-1] if verb == "stop" else order)]
-
-    async def _stack_plan(
-        self, verb: Verb, stack: SpecDocument, services: Sequence[str], plans: Sequence[PlanView]
-    ) -> PlanView:
-        is_marked = (verb == "stop" and not services and not stack.stopped) or (verb == "start" and stack.stopped)
+        if stack is None:
+            return _Decision(None, targets, plans)
+        is_marked = (verb == "stop" and is_whole and not stack.stopped) or (verb == "start" and stack.stopped)
         change = DONE[verb] if is_marked or any(one.change != "unchanged" for one in plans) else "unchanged"
-        members = () if services else (await self._kinds[Kind.STACK].summary(stack))[0].members
-        others = ", ".join(one.id for one in members if one.life == "unmanaged")
-        notes = (f"skep does not manage these services, and leaves them as they are: {others}",) if others else ()
-        return PlanView(str(stack.key), change, notes=notes, generation=stack.generation)
+        return _Decision(stack, targets, [PlanView(str(stack.key), change, generation=stack.generation), *plans])
 
     def _plan(self, verb: Verb, target: _Target) -> PlanView:
         key, stop, spec = str(target.document.key), target.document.stopped, target.spec
@@ -214,6 +202,23 @@ class Lifecycle:
         is_exact = "@" in image or is_id(image) or unaliased(image) != image
         loose = f"image {spec.image} has no digest, so each node starts the build that it has under this tag"
         return tuple(filter(None, (pace(spec), "" if is_exact else loose)))
+
+
+def _ordered(verb: Verb, stack: SpecDocument, targets: Sequence[_Target]) -> list[_Target]:
+    """The services in the order of acting, each with those that it waits for. In a restart, none waits."""
+    chosen = {_service(one.document): one for one in targets}
+    needs = {one.name: one.depends_on for one in stack_of(stack.spec).contents.services}
+    order = start_order({service: needs.get(service, ()) for service in chosen})
+    after: dict[str, list[str]] = {service: [] for service in order}
+    for service in order if verb != "restart" else ():
+        for other in (one.service for one in needs.get(service, ()) if one.service in chosen):
+            later, earlier = (other, service) if verb == "stop" else (service, other)
+            after[later].append(earlier)
+    return [replace(chosen[one], after=tuple(after[one])) for one in (order[::-1] if verb == "stop" else order)]
+
+
+def _service(workload: SpecDocument) -> str:
+    return workload.key.name.removeprefix(f"{workload.owner.stack}_" if workload.owner else "")
 
 
 def _short_name(stack: SpecDocument, owned: Mapping[str, SpecDocument], given: str) -> str:

@@ -327,9 +327,9 @@ def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
 
 
 def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
-    """A failed deploy is a problem of the stack only if no failed workload explains it."""
+    """A failed deploy is a problem of the stack only if no failed workload explains it, and it is not stopped."""
     own = {"SpecUnreadable", "LookFailed", "DeployedElsewhere", "StackRemoved", "ObjectMissing", "Held"}
-    if not any(service.life == "failed" and service.health != "unknown" for service in view.members):
+    if not view.stopped and not any(one.life == "failed" and one.health != "unknown" for one in view.members):
         own |= {"DeployFailed", "ServiceFailed"}
     return next((reason for reason in RULES if reason in own and reason in stated), "")
 

@@ -134,8 +134,8 @@ class ContainerActuator:
         workload = self._workload
         ours = [*own, *orphans, *(one for one in left_over if workload.adopt and one[1].uid != workload.uid)]
         members = [self._member(f, marks) for f, marks in ours]
-        if half_started := {f.container.id for f, _ in ours if _is_marked_but_runs(f) and not desired.stopped}:
-            members = [_to_start(m, desired) if m.id in half_started else m for m in members]
+        if marked_ids := {f.container.id for f, _ in ours if f.container.name.endswith(STOPPED_SUFFIX)}:
+            members = [_after_stop(m, desired) if m.id in marked_ids else m for m in members]
         if workload.spec.restart.policy == "on-failure":
             members = await self._with_checked_completions(members)
         choice = Choice()
@@ -509,15 +509,15 @@ class ContainerActuator:
         return self._book.engine(self._workload.cluster, source)
 
 
-def _is_marked_but_runs(found: Found) -> bool:
-    """Whether a crash has interrupted the container's stop or start."""
-    return not found.stale and found.container.state == "running" and found.container.name.endswith(STOPPED_SUFFIX)
+def _after_stop(member: Member, desired: Desired) -> Member:
+    """A container that has the suffix of a stop. If it runs, a crash has interrupted its start, which is repeated.
 
-
-def _to_start(member: Member, desired: Desired) -> Member:
-    """An outdated container is replaced anyway, and must get its graceful stop."""
-    is_kept = member.fingerprint == desired.fingerprint
-    return replace(member, life=Life.STOPPED, health=Health.UNKNOWN) if is_kept else member
+    An outdated one never runs again, not even as a fallback: the data may have been migrated meanwhile.
+    """
+    if member.fingerprint != desired.fingerprint:
+        return replace(member, fingerprint="")
+    is_half_started = member.life is Life.RUNNING and not desired.stopped
+    return replace(member, life=Life.STOPPED, health=Health.UNKNOWN) if is_half_started else member
 
 
 async def _ensure_image(engine: Engine, image: str) -> None:

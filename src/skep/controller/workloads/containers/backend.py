@@ -229,15 +229,17 @@ class ContainerBackend:
         return service_spec.fingerprint({**asked, "Refused": refused} if refused else asked, self._secrets.keyed_hash)
 
     async def _with_running_build(self, asked: SpecDocument, record: Record, sight: ClusterSnapshot) -> Record:
-        """Before a restart, name a local image by its ID if its tag has moved to another build."""
-        is_new = asked.restarted is not None and asked.restarted.generation > record.begun
+        """During a restart, name a local image by its ID if its tag has moved to another build."""
+        is_new = asked.restarted is not None and asked.restarted.generation > record.settled
         if not is_new or record.image_id in ("", record.image) or "@" in record.image:
             return record
         sources = [e.source for e in sight.engines if e.answers]
-        tagged, _ = await self._ask_all(sight, sources, lambda engine: engine.image(record.image), LISTING_S)
+        tagged, _ = await self._ask_all(
+            sight, sources[:FEW_ENGINES], lambda engine: engine.image(record.image), LISTING_S
+        )
         if all(one and one.id == record.image_id for one in tagged.values()):
             return record
-        held, _ = await self._ask_all(sight, tagged, lambda engine: engine.image(record.image_id), LISTING_S)
+        held, _ = await self._ask_all(sight, sources, lambda engine: engine.image(record.image_id), LISTING_S)
         return replace(record, image=record.image_id) if held and all(held.values()) else record
 
     async def _fixed(

@@ -162,7 +162,9 @@ def needs_nodes(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> 
     if service.update_state in UNDONE or any(map(_is_stopping, tasks)):
         return True
     if spec.mode == "global" and (
-        not tasks or spec.restart.attempts_max or (spec.restart.may_complete and not spec.restart.once)
+        _awaits_tasks(spec, service, tasks)
+        or spec.restart.attempts_max
+        or (spec.restart.may_complete and not spec.restart.once)
     ):
         return True
     return spec.restart.once and any(map(_is_stopped, tasks))
@@ -181,7 +183,7 @@ def counted(
     completed, given_up = _not_replaced(spec, [t for t in over if _is_current(service, t)], len(live), nodes)
     was_stopped = any(t.state not in EXITED_STATES for t in given_up)
     stranded = was_stopped and spec.mode != "global" and spec.restart.policy != "none"
-    running, wanted = sum(t.runs for t in tasks), _wanted(spec, tasks, nodes, completed + len(given_up))
+    running, wanted = sum(t.runs for t in tasks), _wanted(spec, service, tasks, nodes, completed + len(given_up))
     has_older = any(t.runs and _is_outdated(service, t, last[place_of(t)]) for t in tasks)
     is_left = any(
         place_of(t) not in live or not _starts_first(service) for t in running_on(tasks, nodes) if _is_stopping(t)
@@ -277,13 +279,18 @@ def _is_updated(service: Service, task: Task) -> bool:
     return _is_current(service, task) and task.created_s >= service.update_began_s
 
 
-def _wanted(spec: WorkloadSpec, tasks: Sequence[Task], nodes: Sequence[Node], given_up: int) -> int:
+def _awaits_tasks(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> bool:
+    """Whether Swarm has yet to create the tasks of a new service, or of one that a user has started."""
+    return not any(spec.restart.once or t.desired_state in LIVE or _is_current(service, t) for t in tasks)
+
+
+def _wanted(spec: WorkloadSpec, service: Service, tasks: Sequence[Task], nodes: Sequence[Node], given_up: int) -> int:
     """The desired replica count. A global service wants one for each node with a live or `given_up` task.
 
     Before its first task exists, the eligible nodes are counted, so that 0 of 0 does not look ready. A global job wants
     at least one.
     """
-    if spec.mode == "global" and not tasks:
+    if spec.mode == "global" and _awaits_tasks(spec, service, tasks):
         return max(int(spec.restart.once), sum(may_run(spec, n) for n in nodes))
     if spec.mode == "global" and spec.restart.once:
         return max(1, len({t.node_id for t in tasks}))
