@@ -121,6 +121,7 @@ def test_a_drain_survives_a_crash_and_loses_no_request(swarm: World) -> None:
             skep.run("drain", node, "--why", "new disk", "--detach")
             skep.kill()
             skep.start()
+            eventually(lambda: skep.call("node", "ls").returncode, 0)  # the manager has responded to the new server
             eventually(lambda: {n["name"]: n["availability"] for n in skep.read("node", "ls")}[node], "drained")
         assert (web.least, client["lost"]) == (5, 0)
         assert node not in nodes_of(swarm, "web")
