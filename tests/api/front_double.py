@@ -11,6 +11,7 @@ from typing import Any
 from skep.controller.control_plane import Server
 from skep.controller.operations.logs.stream import LogStream
 from skep.controller.status.overview.feed import Feed
+from skep.model.alerts import ReceiverAnswer
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.images import ImageName
@@ -187,6 +188,7 @@ class FrontDouble:
         self.processes: list[EchoProcess] = []
         self.containers = LogCluster()
         self.volumes = VolumesDouble()
+        self.alerts = SimpleNamespace(test=self.test_receiver)
         self.node_lists = deque([NodeListView((NODE,))])
         self.drain_effects: tuple[DrainEffectView, ...] = ()
         self.drains: list[tuple[str, str, bool, bool]] = []
@@ -195,6 +197,10 @@ class FrontDouble:
         self.nodes = SimpleNamespace(list=self.list_nodes, drain=self.drain, activate=self.activate)
         self.clusters, self.lifecycle = _Clusters(self), SimpleNamespace(plan=self.of_verb, carry_out=self.carry_out)
         self.runs = self.run_logs = SimpleNamespace()
+
+    async def test_receiver(self, name: str) -> ReceiverAnswer:
+        self._ask()
+        return ReceiverAnswer(True, "HTTP 200")
 
     def is_ready(self) -> bool:
         return self.ready

@@ -28,6 +28,7 @@ from skep.api.routes.logs import logs_router
 from skep.api.routes.metrics import metrics_router
 from skep.api.routes.objects import changing_router, reading_router
 from skep.api.routes.overview import overview_router
+from skep.api.routes.receivers import receivers_router
 from skep.api.routes.revocations import revocations_router
 from skep.api.routes.runs import runs_router
 from skep.api.routes.service_changes import service_changes_router
@@ -104,6 +105,7 @@ def _routers(
     yield "/v1/clusters", clusters_router(plane.clusters, status)
     yield "/v1/nodes", nodes_router(plane.nodes)
     yield "/v1/volumes", volumes_router(plane.volumes)
+    yield "/v1/receivers", receivers_router(plane.alerts)
     yield "/v1/revocations", revocations_router(plane.event_log, revocations)
     yield "/v1/images", images_router(plane.server)
 

@@ -372,6 +372,7 @@ COMMANDS = (
         [FILES, STACK_FLAG, CASCADE, ORPHAN, DISSOLVE, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT],
     ),
     Command("status", "status:status", [OUTPUT_WIDE]),
+    Command("notify test", "notify:test", [argument("name", metavar="NAME"), OUTPUT]),
     Command("top", "top:top", [ONCE, OUTPUT]),
     Command(
         "open",
@@ -546,6 +547,7 @@ SECTIONS = {
     "cluster": "Show the clusters that workloads run on.",
     "plugin": "Manage external plugins, and find their leftovers.",
     "certs": "Create, renew, revoke and list TLS certificates.",
+    "notify": "Test the receivers of alerts.",
     "config": "Validate settings and specs.",
     "store": "Move skep's state between stores.",
 }

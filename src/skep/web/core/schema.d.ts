@@ -440,6 +440,12 @@ export interface ProblemView {
   nodes: Array<string>;
 }
 
+export interface ReceiverAnswer {
+  accepted: boolean;
+  status: string;
+  detail: string;
+}
+
 export interface RecoverBody {
   manager?: string;
   confirmed?: boolean;

@@ -1,0 +1,30 @@
+"""The command `notify test`."""
+
+from skep.cli.api_requests import quoted
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.output import emit, flush, plain
+
+SEND_S = 60.0
+"""The server waits up to 45 s for a receiver."""
+
+
+def test(client: Client, name: str, form: str) -> None:
+    """Send a test to a receiver of alerts, and show its answer.
+
+    NAME is that of a table [notify.NAME] in the server's settings. Exits 1 unless the receiver accepts the test.
+
+    \b
+    Example:
+      skep notify test ops
+    """
+    if not name.strip(".") or "/" in name:
+        raise Failure(f"{name!r} is not a receiver's name. List the receivers with `skep config check`")
+    answer = client.post(f"/v1/receivers/{quoted(name)}/test", None, SEND_S)
+    status, detail = plain(answer["status"]), [plain(answer["detail"])] if answer["detail"] else []
+    if answer["accepted"]:
+        emit(answer, form, lambda: [f"Receiver {name} accepted the test: {status}", *detail])
+        return
+    emit(answer, form, lambda: detail)
+    flush()
+    raise Failure(f"the test did not reach receiver {name}: {status}")
