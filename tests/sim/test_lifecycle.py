@@ -432,11 +432,12 @@ async def test_a_start_pins_a_volume_that_had_no_pin(shop: Database) -> None:
 
 
 @simulated
-async def test_a_stop_names_the_down_nodes_whose_containers_it_cannot_see(project: Project) -> None:
+async def test_the_wait_for_a_stop_fails_if_a_container_is_on_a_node_that_is_down(project: Project) -> None:
     await apply(project, GLOBAL)
     await project.core.commands.free(Key.parse("group/workers"), replace(ANN, why=""))
     [machine] = project.sim.world.group("workers")
     project.sim.world.stop(machine)
     await project.sim.clock.sleep(60)
-    await do(project, "stop", WEB)
-    assert f"may still run on nodes that are down: {machine.host.name}" in (await line_of(project, Goal(WEB, 1))).detail
+    await ask(project, "stop", WEB)
+    [line] = await wait(project, Goal(WEB, 1, stopped=True))
+    assert (line.failed, line.detail) == (True, f"containers may still run on nodes that are down: {machine.host.name}")

@@ -370,9 +370,8 @@ def judge(goal: Goal, view: View | None, waited_s: float = math.inf) -> Line:
     state, undone = state_of(view), _rollback_reason(goal, view)
     if undone and not (goal.gone or goal.stopped):
         return _rolled_back(view, undone)
-    if goal.stopped is not None and goal.stopped != bool(view["stopped"]):
-        word = "Started" if goal.stopped else "Stopped"
-        return Line(goal.key, f"{view['ready']}/{view['desired']}", word, plain(view["stopped"]), failed=True)
+    if failed_line := _stop_failure(goal, view):
+        return failed_line
     as_paused = state.word == "Paused" and goal.count
     done = (state.word in AT_REST or (as_paused and _is_counted(view))) and view["generation"] >= goal.generation
     done, ready = done and not goal.gone, f"{view['ready']}/{view['desired']}"
@@ -381,6 +380,17 @@ def judge(goal: Goal, view: View | None, waited_s: float = math.inf) -> Line:
     done = done and view["observedAgeSeconds"] <= waited_s
     failed = state.final and not (goal.gone or as_paused)
     return Line(goal.key, ready, state.word, state.detail, done=done, failed=failed)
+
+
+def _stop_failure(goal: Goal, view: View) -> Line | None:
+    """A failed line if someone has done the opposite, or if skep cannot see that all containers have exited."""
+    ready = f"{view['ready']}/{view['desired']}"
+    if goal.stopped is not None and goal.stopped != bool(view["stopped"]):
+        return Line(goal.key, ready, "Started" if goal.stopped else "Stopped", plain(view["stopped"]), failed=True)
+    unseen = next((one["message"] for one in view["conditions"] if one["reason"] == "Stopped"), "")
+    if goal.stopped and view["converged"] and unseen:
+        return Line(goal.key, ready, "Stopped", plain(unseen), failed=True)
+    return None
 
 
 def _rolled_back(view: View, reason: str) -> Line:
