@@ -1,6 +1,8 @@
 """Restart, stop and start on a simulated Swarm."""
 
+from contextlib import suppress
 from dataclasses import replace
+from random import Random
 from typing import Any
 
 import pytest
@@ -15,9 +17,12 @@ from skep.store.documents import spec_path
 from tests.api.bodies import as_json
 from tests.sim.controller import workload
 from tests.sim.database import VOLUME, Database, with_database
+from tests.sim.seeds import each
+from tests.sim.stack_files import request
 from tests.sim.stack_project import Project, simulated
 
 WEB, SHOP, ANN = "workload/web", "stack/shop", Caller("ann", "moving")
+VERBS: tuple[Verb, ...] = ("restart", "stop", "start")
 MIGRATE = {"image": "web:1", "command": ["exit 0"], "deploy": {"restart_policy": {"condition": "none"}}}
 GLOBAL = {"Name": "web", "Image": "web:1", "Mode": "global"}
 
@@ -364,6 +369,38 @@ async def test_the_stop_of_a_stack_reaches_the_services_that_a_crash_kept_from_i
     await project.restart()
     await project.sim.clock.sleep(120)
     assert running(project) == set()
+
+
+@pytest.mark.parametrize("seed", each(range(20), quick=1))
+def test_any_order_of_commands_and_crashes_ends_as_the_last_one_asks(seed: int) -> None:
+    async def body(project: Project) -> None:
+        rng = Random(seed)
+        with_dependencies(project)
+        project.db["deploy"] = {"mode": "global"}
+        await project.deploy()
+        runs = watched(project)
+        for release in range(14):
+            step, services = rng.randrange(7), rng.sample(["web", "db", "migrate"], rng.randrange(3))
+            with suppress(RefusedError):
+                if step < 3:
+                    await project.core.lifecycle.carry_out(VERBS[step], Key.parse(SHOP), services, ANN)
+                elif step == 3:
+                    project.web["environment"] = {"RELEASE": str(release)}
+                    await project.core.commands.apply(request(project.spec()), ANN)
+                elif step == 4:
+                    await project.core.commands.rollback(Key.parse(SHOP), None, ANN)
+                elif step == 5:
+                    await project.restart()
+            await project.sim.clock.sleep(rng.choice([0, 0.05, 0.5, 5]))
+        await do(project, "stop", SHOP)
+        await project.sim.clock.sleep(40)
+        assert running(project) == set()
+        await do(project, "start", SHOP)
+        await project.settle()
+        assert (len(running(project, "shop_web")), len(running(project, "shop_db"))) == (3, 2)
+        assert runs.count("shop_migrate") == 1
+
+    simulated(body, seed)()
 
 
 # --- Data and problems
