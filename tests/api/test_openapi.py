@@ -31,6 +31,7 @@ finite = finite.exclude(operation_id="exec")  # a WebSocket; see test_exec.py
 # Whether a text is a spec can't be told by a schema.
 OPAQUE = {"/v1/apply", "/v1/plan", "/v1/check", "/v1/delete", "/submit"}
 OPAQUE |= {"/v1/stacks/{name}/deploy", "/v1/stacks/{name}/plan"}
+OPAQUE |= {"/v1/workloads/{name}/runs", "/v1/workloads/{name}/runs/plan"}  # nor whether words are a command
 load_all_checks()
 (OPAQUE_CHECK,) = CHECKS.get_by_names(["positive_data_acceptance"])
 ANSWER_CHECKS = CHECKS.get_by_names(

@@ -1,5 +1,6 @@
 """Runs on a simulated Swarm."""
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
@@ -105,6 +106,7 @@ async def test_three_successes_and_one_failure_are_kept(shop):
     assert list((await shop.core.runs.history(JOB)).runs) == kept
     assert jobs(shop) == {run.name for run in kept}
     assert reasons(shop) == ["RunFailed"] * 2 + ["RunSucceeded"] * 5
+    assert [task for task in asyncio.all_tasks() if task.get_name().startswith("run ")] == []  # so no engine is called
 
 
 @with_database
@@ -285,13 +287,14 @@ async def test_a_run_opens_a_pinned_volume_beside_its_service_only_on_request(sh
 async def test_neither_a_service_nor_another_run_starts_on_the_volume_of_a_run(shop):
     await shop.deploy()
     db = Key(Kind.WORKLOAD, "shop_db")
-    await shop.core.commands.scale(db, 0, Caller("ann"))
+    await shop.core.lifecycle.carry_out("stop", db, (), Caller("ann"))
     await shop.settle()
     run = await running(shop, "shop_db", *FOREVER)
     with pytest.raises(RefusedError, match=f"while run {run.name} still does"):
         await start(shop.core, "shop_db", *FOREVER)
     await shop.restart()
-    await shop.core.commands.scale(db, 1, Caller("ann"))
+    assert "Held" not in await shop.problems()
+    await shop.core.lifecycle.carry_out("start", db, (), Caller("ann"))
     assert f"until run {run.name} has ended" in (await shop.problems())["Held"].error
     assert shop.runs_on() == []
     shop.swarm.services.end(run.name, 1, 0)

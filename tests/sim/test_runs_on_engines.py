@@ -54,7 +54,8 @@ def test_a_run_goes_to_the_engine_of_its_volume_once_that_is_free() -> None:
         await farm.clock.sleep(60)
         with pytest.raises(RefusedError, match="volume data while web still does"):
             await start(core(farm), "web", *FOREVER)
-        await farm.up(0, Mounts=DATA)
+        await core(farm).lifecycle.carry_out("stop", Key(Kind.WORKLOAD, "web"), (), Caller("ann"))
+        await farm.sim.converged(60)
         assert (await result(core(farm), await start(core(farm), "web", "exit 0"))).state is RunState.SUCCEEDED
         assert ["data" in host.volumes for host in farm.hosts] == [False, True]
 

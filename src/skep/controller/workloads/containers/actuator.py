@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.workloads.containers.adoption import Adopter, Adoptions, Choice, left_alone, place_of
 from skep.controller.workloads.containers.inventory import ContainerInventory, Found, Listing
+from skep.controller.workloads.containers.launch import connect_networks, with_data_files
 from skep.controller.workloads.ownership import OwnerProbe, keeper_of, kept_name
 from skep.model import placeholders
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container
@@ -20,13 +21,13 @@ from skep.model.errors import (
     UnavailableError,
 )
 from skep.model.images import is_of_tag
-from skep.model.json import Json, JsonObject, object_at
+from skep.model.json import Json, JsonObject
 from skep.model.phrases import CONTAINER_CREATED, CONTAINER_REMOVED, NAME_CONFLICT
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import WorkloadSpec
 from skep.model.spec_time import spec_ms_of
 from skep.model.state import Adopted, Desired, Entry, Health, Life, Member, Observed, Phase
-from skep.planner.render import anonymous_volumes, container_spec, data_mounts, service_spec
+from skep.planner.render import anonymous_volumes, container_spec, service_spec
 from skep.planner.render.container_spec import STOPPED_SUFFIX, image_asked_for, matches_body
 from skep.ports import Advance, Engine, InspectsContainers, can
 from skep.system.logs import log
@@ -233,7 +234,7 @@ class ContainerActuator:
         if written > service_spec.FIRST_FORMAT:
             rendered = await self._placed(engine, rendered, labels.get(container_spec.SLOT_LABEL, ""))
         try:
-            rendered = await _with_data_files(engine, rendered)
+            rendered = await with_data_files(engine, rendered)
         except RejectedError:
             return ""
         rendered = anonymous_volumes.as_created(rendered, made.container, made.image)
@@ -345,7 +346,7 @@ class ContainerActuator:
     async def _created(self, engine: Engine, desired: Desired, entry: Entry) -> Container:
         """Create the container, or return it if the engine has already created it."""
         body = await self._placed(engine, self._body(desired, entry), entry.slot or "")
-        body, _ = container_spec.split_networks(await _with_data_files(engine, body))
+        body, _ = container_spec.split_networks(await with_data_files(engine, body))
         try:
             id = await self._with_image(engine, self._name(entry), body, desired.size)
         except (ConflictError, UnavailableError) as error:
@@ -408,7 +409,7 @@ class ContainerActuator:
     async def _begin(self, engine: Engine, source: str, container: str, template: JsonObject) -> None:
         """Start a new container, and remove it if the start is rejected (F3)."""
         try:
-            await _connect(engine, container, template)
+            await connect_networks(engine, container, template)
             await self._start(engine, source, container)
         except (RejectedError, NotFoundError, ConflictError) as error:
             await engine.remove_container(container)
@@ -433,7 +434,7 @@ class ContainerActuator:
         """A stopped container is renamed last: without its suffix, its exit would count as a crash or completion."""
         engine, name = self._engine(member.source), self._name_of(member)
         if not name.endswith(STOPPED_SUFFIX):
-            await _connect(engine, member.id, self._template(desired, member)[0])
+            await connect_networks(engine, member.id, self._template(desired, member)[0])
         await self._start(engine, member.source, member.id)
         if name.endswith(STOPPED_SUFFIX) and can(engine, InspectsContainers):
             await engine.rename_container(member.id, name.removesuffix(STOPPED_SUFFIX))
@@ -524,23 +525,6 @@ async def _ensure_image(engine: Engine, image: str) -> None:
     """Pull before an outdated container stops, as Swarm does. A slow or failed pull then causes no outage."""
     if await engine.image(image) is None:
         await engine.fetch_image(image)
-
-
-async def _with_data_files(engine: Engine, body: dict[str, Json]) -> dict[str, Json]:
-    """Provide the files of the body's configs and secrets, and fill in their paths."""
-    paths = {}
-    for reference, file in data_mounts.references(body).items():
-        try:
-            paths[reference] = await engine.data_volumes.file(file.volume, file.uid, file.gid, file.mode)
-        except NotFoundError as error:
-            raise RejectedError(f"the content of volume {file.volume} is missing. Deploy the stack again") from error
-    return data_mounts.resolved(body, paths) if paths else body
-
-
-async def _connect(engine: Engine, container: str, template: JsonObject) -> None:
-    """Connect a new container to its further networks."""
-    for network, endpoint in container_spec.split_networks(template)[1].items():
-        await engine.connect_network(network, container, object_at(endpoint))
 
 
 def _marks_of(container: Container, adopted: Mapping[str, Adopted]) -> _Identity:
