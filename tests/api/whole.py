@@ -23,8 +23,9 @@ class WholeFront:
 
     server, observations = replace(SERVER, info=Info("skep", "0.1.0", "", "/var/lib/skep", 1)), FIRST_TERM
 
-    def __init__(self) -> None:
+    def __init__(self, *, overview: bool = False) -> None:
         self._life: Life | None = None
+        self._overview = overview
 
     async def start(self) -> None:
         """It runs, with a group of one manager and a workload on an engine of the settings."""
@@ -32,7 +33,7 @@ class WholeFront:
         world = World(clock, random)
         world.host_images.update({"web:1": "sha256:1"})
         world.add_engine("farm", "web:1")
-        self._life = Simulation(world, random, clock, static=(FARM,)).begin()
+        self._life = Simulation(world, random, clock, static=(FARM,), overview=self._overview).begin()
         await self._life.ready()
         documents = (managers(), {**workload("web", 2), "Cluster": "farm"})
         await self._life.core.commands.apply([SourceFile("start", texts(documents))], Caller("test"))

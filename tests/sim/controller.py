@@ -99,6 +99,7 @@ class Simulation:
     logins: MachineLogins | None = None
     node_endpoints: dict[str, str] = field(default_factory=dict)
     shared_volumes: frozenset[str] = frozenset()
+    resync_s: float = Options().resync_s
     receivers: tuple[Receiver, ...] = ()
     senders: FakeSenders = field(default_factory=FakeSenders)
 
@@ -136,7 +137,7 @@ class Simulation:
             logins=self.logins,
             mark_of_login=self._mark_of_login,
         )
-        return ControlPlane(ports, Options(overview=self.overview, receivers=self.receivers))
+        return ControlPlane(ports, Options(resync_s=self.resync_s, overview=self.overview, receivers=self.receivers))
 
     async def _mark_of_login(self, image: str) -> str:
         return "".join(swarm.services.host_login for swarm in self.world.swarms())

@@ -71,6 +71,7 @@ VIEWER_ROUTES = (
     "GET /v1/clusters",
     "GET /v1/clusters/{name}/export",
     "GET /v1/nodes",
+    "GET /v1/jobs",
     "GET /v1/volumes",
     "GET /v1/events",
     "GET /v1/events/stream",

@@ -22,6 +22,7 @@ from skep.api.routes.events import events_router
 from skep.api.routes.exec import exec_router
 from skep.api.routes.files import files_router
 from skep.api.routes.health import health_router
+from skep.api.routes.jobs import jobs_router
 from skep.api.routes.leader import leader_router
 from skep.api.routes.lifecycle import lifecycle_router
 from skep.api.routes.logs import logs_router
@@ -104,6 +105,7 @@ def _routers(
     yield "/v1/unmanaged-stacks", unmanaged_router(status)
     yield "/v1/clusters", clusters_router(plane.clusters, status)
     yield "/v1/nodes", nodes_router(plane.nodes)
+    yield "/v1/jobs", jobs_router(plane.schedules)
     yield "/v1/volumes", volumes_router(plane.volumes)
     yield "/v1/receivers", receivers_router(plane.alerts)
     yield "/v1/revocations", revocations_router(plane.event_log, revocations)

@@ -62,18 +62,32 @@ ENCODED_AT_ONCE = 250
 
 
 async def json_parts(items: Sequence[Any]) -> AsyncIterator[bytes]:
-    """A JSON array of flat dataclasses of one type, in pieces. The response schemas would take ten times as long."""
+    """A JSON array of dataclasses of one type, in pieces. The response schemas would take ten times as long."""
     if not items:
         yield b"[]"
         return
     names = [field.name for field in fields(items[0])]
     keys, values = list(map(json_name, names)), attrgetter(*names)
+    view: type = type(items[0])
+    nested = _optional_parts(view)
     for at in range(0, len(items), ENCODED_AT_ONCE):
         if at:
             await asyncio.sleep(0)
         objects = [dict(zip(keys, values(item), strict=True)) for item in items[at : at + ENCODED_AT_ONCE]]
+        for key, schema in nested:
+            for one in (one for one in objects if one[key] is not None):
+                one[key] = schema.model_validate(one[key]).model_dump(mode="json", by_alias=True)
         yield (b"," if at else b"[") + msgspec.json.encode(objects)[1:-1]
     yield b"]"
+
+
+@lru_cache(maxsize=64)
+def _optional_parts(view: type) -> list[tuple[str, type[BaseModel]]]:
+    """The JSON name and schema of each field that holds another dataclass or None."""
+    hints = {name: get_args(hint)[0] for name, hint in get_type_hints(view).items() if isinstance(hint, UnionType)}
+    return [
+        (json_name(name), answer(hint)) for name, hint in hints.items() if is_dataclass(hint) and isinstance(hint, type)
+    ]
 
 
 async def json_array(items: Sequence[Any]) -> bytes:

@@ -5,6 +5,7 @@ from typing import Any
 
 from skep.cli.client import Client
 from skep.cli.output import INDENT, Table, emit, flush, plain, show
+from skep.cli.schedule_tables import planned_run
 from skep.cli.stack_tables import name_lines, plan_lines
 from skep.cli.wait import goals, wait_for
 
@@ -81,7 +82,7 @@ def details(one: Change) -> list[str]:
     if one.get("stack"):
         return plan_lines(one["stack"])
     effects = [_effect(**effect) for effect in one.get("effects", ())] if one["change"] != "unchanged" else []
-    return [f"{INDENT}{plain(text)}" for text in (*one.get("changed", ()), *effects)]
+    return [f"{INDENT}{plain(text)}" for text in (*one.get("changed", ()), *effects, planned_run(one)) if text]
 
 
 def total(found: Sequence[Change]) -> str:

@@ -7,6 +7,7 @@ from typing import Any
 
 from skep.cli import tables
 from skep.cli.output import INDENT, Table, localised, moment, plain
+from skep.cli.schedule_tables import planned_run
 from skep.cli.tables import View, service_state
 
 # --- Plans
@@ -44,7 +45,7 @@ def _service_effect(one: View, plan: View) -> str:
         effect = "not in the files; --prune removes it"
     elif one["change"] == "removed" and one["replicas"]:
         effect = f"stops {_counted(one['replicas'], 'replica')}"
-    return "; ".join(filter(None, (effect, one["note"])))
+    return "; ".join(filter(None, (effect, one["note"], planned_run(one))))
 
 
 def _totals(plan: View) -> str:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from skep.cli.output import Table, age, localised, moment, plain, soon
+from skep.cli.schedule_tables import schedule_facts
 from skep.model.phrases import LEADER, LIVES_ELSEWHERE, WAITS, blamed_service, cause_of_wait, hides_count
 
 View = Mapping[str, Any]
@@ -383,6 +384,7 @@ def facts(view: View, advice: str) -> list[str]:
         ("Endpoints", ", ".join(view["endpoints"])),
         ("State", state.word + (f": {state.detail}" if state.detail else "")),
         ("Paused", view["paused"]),
+        *schedule_facts(view.get("schedule")),
         ("To do", advice),
         *(("Doing", one) for one in view["doing"]),
         *(("Waiting", cause_of_wait(one)) for one in view["waiting"] if not _is_in_conditions(one, view)),

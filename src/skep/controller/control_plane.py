@@ -23,6 +23,7 @@ from skep.controller.admission.volume_checks import VolumeChecks
 from skep.controller.alerts.alerts import Alerts
 from skep.controller.alerts.courier import CourierParts
 from skep.controller.alerts.results import Results
+from skep.controller.automation.scheduler import Scheduler
 from skep.controller.clusters.event_watch import EventWatch
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
@@ -73,6 +74,7 @@ from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
 from skep.controller.stacks.survey import Surveyor
 from skep.controller.status.overview.readers import Sources
+from skep.controller.status.schedule_views import ScheduleViews
 from skep.controller.status.status import Status
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.backend import WorkloadBackend
@@ -211,6 +213,7 @@ class ControlPlane:
             "drains": self._drain_queue,
             **({"alerts": self.alerts} if options.overview else {}),
             "runs": self.runs.runner,
+            "schedules": Scheduler(world.store, self.catalog, self.runs, self.status, self.observations, world.clock),
         }
         """They start in this order, on which the seeds of the simulation depend."""
 
@@ -255,8 +258,18 @@ class ControlPlane:
         copies = Copies(catalog, observations, clusters, static, self.pins, self.client_logins, clock, name)
         self.runs = Runs(self._run_records, copies, Jobs(clusters, static, name), event_log)
         sources = Sources(clusters, static, engines.of_node, clock, options.resync_s)
+        self.schedules = ScheduleViews(catalog, self.runs, clock)
         self.status = Status(
-            store, catalog, observations, self._kinds, event_log, sources, world.engines, world.secrets, world.wakeups
+            store,
+            catalog,
+            observations,
+            self._kinds,
+            event_log,
+            sources,
+            world.engines,
+            world.secrets,
+            world.wakeups,
+            self.schedules,
         )
         connections = LogConnections(engines.of_replica, clusters.manager)
         self.logs = WorkloadLogs(self.replicas, connections, clock)

@@ -7,6 +7,7 @@ OpenAPI descriptions, so they use the JSON field names.
 from dataclasses import dataclass
 from enum import StrEnum
 
+from skep.model.schedules import ScheduleView
 from skep.model.views import UnmanagedStackView
 
 
@@ -142,7 +143,7 @@ class ServiceSummary:
 
     `previousImage` is set while replicas of an earlier release with another image are running.
     `stack` names the stack that it belongs to, if any. `build` and `previousBuild` are as in KeyView.
-    `stopped` says who stopped it and why, or is empty.
+    `stopped` says who stopped it and why, or is empty. `schedule` is null unless it has one.
     """
 
     id: str
@@ -157,6 +158,7 @@ class ServiceSummary:
     stopped: str = ""
     build: str = ""
     previous_build: str = ""
+    schedule: ScheduleView | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
+from skep.model.schedules import ScheduleView
 from skep.model.spec import Kind
 from skep.model.state import Condition
 
@@ -67,6 +68,7 @@ class KeyView:
     `doing` describes the actions in progress. `waiting` describes postponed work, with reasons.
     `completed` counts a job's successful containers. They count as ready even after they are removed.
     `observedAgeSeconds` is the age of the last observation; negative before the first one.
+    `schedule` is null unless it is a workload with a schedule.
     `stack` names the stack that a workload belongs to, if any.
     `build` is the start of the digest or ID of the `image` that runs. `previousBuild` is that of an earlier release
     that still runs. Both are empty if no such replica runs, or if its build is unknown.
@@ -100,6 +102,7 @@ class KeyView:
     stopped: str = ""
     build: str = ""
     previous_build: str = ""
+    schedule: ScheduleView | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,6 +190,7 @@ class ServicePlanView:
 
     `change` is created, configured, adopted, unchanged, removed or orphaned (in no file, but kept without prune).
     `fields` compares the files with the running service. `restarts` of its current `replicas` are replaced.
+    `nextRunSeconds` is as in PlanView.
     """
 
     name: str
@@ -195,6 +199,7 @@ class ServicePlanView:
     replicas: int = 0
     restarts: int = 0
     note: str = ""
+    next_run_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -272,6 +277,7 @@ class PlanView:
 
     `generation` is the generation that the plan starts from, or 0 for a new object. Send it as `ifGeneration` to
     confirm the plan. `restores` is the generation that a rollback returns to, or 0. `positions` are the changed lines.
+    `nextRunSeconds` is the wall time of a workload's next scheduled run, or 0.
     """
 
     key: str
@@ -285,6 +291,7 @@ class PlanView:
     generation: int = 0
     restores: int = 0
     positions: tuple[PositionView, ...] = ()
+    next_run_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -292,7 +299,8 @@ class ChangeView:
     """The result of an apply or delete for one object. `changed` summarises the differences, `fields` gives their
     values, and `effects` says how members are affected. `stack` is set for the deploy or rollback of a stack.
     `rotated` lists the configs and secrets of a freed stack that are deployed under another name than in its files.
-    `notes` say on which server a group lives, and warn about its hosts and pinned data."""
+    `notes` say on which server a group lives, and warn about its hosts and pinned data.
+    `nextRunSeconds` is as in PlanView."""
 
     key: str
     change: str
@@ -303,6 +311,7 @@ class ChangeView:
     stack: StackPlanView | None = None
     rotated: tuple[ObjectPlanView, ...] = ()
     notes: tuple[str, ...] = ()
+    next_run_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

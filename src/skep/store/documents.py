@@ -19,6 +19,7 @@ from skep.model.leadership import Home, Host
 from skep.model.lifecycle import Restarted, Stop
 from skep.model.overview import ProblemView
 from skep.model.runs import StoredRuns
+from skep.model.schedules import ScheduleStart
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
 from skep.model.text_cache import while_kept
@@ -224,6 +225,9 @@ def host_path(cluster: str | None = None, address: str = "") -> str:
     return "host/" if cluster is None else f"host/{cluster}/{address}"
 
 
+SCHEDULES_PATH = "schedule/"
+"""Followed by the name of a workload. The document is its `ScheduleStart`."""
+
 SERVERS_PATH = "servers/settings"
 
 
@@ -297,6 +301,7 @@ def encode(
     | Home
     | HostRecord
     | Pin
+    | ScheduleStart
     | StoredRuns
     | Closed,
 ) -> bytes:

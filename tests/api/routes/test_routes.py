@@ -71,6 +71,7 @@ def test_apply_stores_all_files_and_says_what_changed(server: Running, front: Fr
                 "stack": None,
                 "rotated": [],
                 "notes": [],
+                "nextRunSeconds": 0,
             },
             {
                 "key": "workload/new",
@@ -82,6 +83,7 @@ def test_apply_stores_all_files_and_says_what_changed(server: Running, front: Fr
                 "stack": None,
                 "rotated": [],
                 "notes": [],
+                "nextRunSeconds": 0,
             },
         ],
     )
@@ -128,6 +130,7 @@ def test_plan_tells_actions_and_changes_nothing(server: Running) -> None:
             "generation": 0,
             "restores": 0,
             "positions": [],
+            "nextRunSeconds": 0,
         }
     ]
     assert server.request("GET", "/v1/workloads/new")[0] == 404
@@ -448,6 +451,7 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/nodes",
         "/v1/nodes/{name}/drain",
         "/v1/nodes/{name}/activate",
+        "/v1/jobs",
         "/v1/volumes",
         "/v1/volumes/{name}/pin",
         "/v1/volumes/{name}/remove",

@@ -18,8 +18,9 @@ from skep.controller.kinds.handler import Update
 from skep.controller.operations.volumes import Volumes
 from skep.controller.repository.revisions import begin, is_paused_by_user, stopped_by
 from skep.controller.repository.specs import OtherGenerationError
+from skep.controller.status.schedule_views import planned_run_s
 from skep.model.errors import ConflictError, Fault, InvalidError, NotFoundError, RefusedError
-from skep.model.spec import GroupSpec, Key, Kind
+from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Record, Role
 from skep.model.views import PLAIN, ApplyOptions, Caller, ChangeView
 from skep.planner.stacks.objects import makers_first
@@ -50,8 +51,8 @@ class Commands:
         await self._require_generations([spec.key for spec in specs], by, options.if_generations)
         apply = partial(self._apply_one, admitted, by, options)
         async with self._intake.hosts.applying if warnings else nullcontext():
-            changes = {spec.key: await apply(spec.key) for spec in specs if spec.key.kind is Kind.GROUP}
-        changes |= {spec.key: await apply(spec.key) for spec in makers_first(specs) if spec.key not in changes}
+            changes = {spec.key: await apply(spec) for spec in specs if spec.key.kind is Kind.GROUP}
+        changes |= {spec.key: await apply(spec) for spec in makers_first(specs) if spec.key not in changes}
         return await self._finished([with_notes(with_notes(changes[spec.key], warnings), of_data) for spec in specs])
 
     async def _require_generations(self, keys: Sequence[Key], by: Caller, generations: Mapping[str, int]) -> None:
@@ -61,14 +62,16 @@ class Commands:
         for key in keys:
             await self._writer.require_generation(key, generations.get(str(key)))
 
-    async def _apply_one(self, admitted: Admitted, by: Caller, options: ApplyOptions, key: Key) -> ChangeView:
+    async def _apply_one(self, admitted: Admitted, by: Caller, options: ApplyOptions, spec: Spec) -> ChangeView:
+        key = spec.key
         if by.if_generation is None:
             by = replace(by, if_generation=options.if_generations.get(str(key)))
         write = partial(self._writer.store, by=by, adopt=options.adopt, request=admitted.specs)
         try:
-            return await admitted.candidates[key].store(write, by.if_generation)
+            change = await admitted.candidates[key].store(write, by.if_generation)
         except OtherGenerationError as error:
             raise ConflictError(str(error)) from None
+        return replace(change, next_run_s=await planned_run_s(self._catalog, spec, self._writer.clock.wall_s()))
 
     async def commit(self, spec: GroupSpec, by: Caller, *, pretend: bool) -> None:
         """InfraKit's commit: store a group that its plugins have validated. With `pretend`, only check it.

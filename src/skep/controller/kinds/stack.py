@@ -76,7 +76,7 @@ class StackKind(KindHandler):
         self, parts: KindParts, surveyor: Surveyor, images: StackImages, status: Status, logs: WorkloadLogs
     ) -> None:
         self._parts, self._catalog, self._status, self._logs = parts, parts.catalog, status, logs
-        services = ServicePreview(parts.catalog, parts.predictor, parts.observations, images)
+        services = ServicePreview(parts.catalog, parts.predictor, parts.observations, images, parts.clock)
         self.requests = StackRequests(
             parts.catalog, surveyor, surveyor.objects, services, parts.checks.volumes, self._redeploy_reasons
         )

@@ -74,6 +74,8 @@ class SpecCatalog:
         self._locks: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
         self._index, self._is_only_writer = WorkloadIndex(), False
         self._seen_ms = 0
+        self.listeners: list[Callable[[Key, SpecDocument | None], None]] = []
+        """Called with each version of a spec when it is first read or written, and with None when it is gone."""
 
     async def get(self, key: Key) -> SpecDocument | None:
         stored = await self._store.get(spec_path(key))
@@ -153,6 +155,7 @@ class SpecCatalog:
             known = self._decoded[stored.key] = (stored.version, decode_spec(key, stored.value))
             self._kept[stored.key] = tuple(map(keep, _texts_of(known[1])))
             self._index.put(known[1])
+            self._tell(key, known[1])
         return known[1]
 
     def hidden_values(self, key: Key) -> HiddenValues:
@@ -167,6 +170,11 @@ class SpecCatalog:
         self._decoded.pop(spec_path(key), None)
         self._kept.pop(spec_path(key), None)
         self._index.remove(key)
+        self._tell(key, None)
+
+    def _tell(self, key: Key, document: SpecDocument | None) -> None:
+        for listener in self.listeners:
+            listener(key, document)
 
     async def write(
         self,

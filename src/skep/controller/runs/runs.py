@@ -68,7 +68,7 @@ class Runs:
 
     async def rewind(self, workload: str, to_s: float) -> None:
         """Accept due times after `to_s` again, as is needed after a clock was far ahead."""
-        await self._records.change(workload, lambda runs: replace(runs, last_due_s=min(runs.last_due_s, to_s)))
+        await self._records.change(workload, lambda runs: history.rewound(runs, to_s))
 
     async def _add(self, spec: WorkloadSpec, make: Callable[[StoredRuns], StoredRun]) -> Run | None:
         names: list[str] = []

@@ -13,6 +13,7 @@ from skep.controller.repository.specs import SpecCatalog, next_document
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
+from skep.controller.status.schedule_views import planned_run_s
 from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task, is_global
 from skep.model.errors import NotFoundError
 from skep.model.service_stop import without_stop
@@ -36,7 +37,7 @@ from skep.planner.render.stack_service import (
     service_change,
 )
 from skep.planner.stacks.objects import data_change, data_of, leftovers, network_change, owned, references
-from skep.ports import Engine
+from skep.ports import Clock, Engine
 from skep.specs.canonical import to_json
 from skep.specs.hidden_values import HiddenValues, values_of_service
 from skep.specs.stack_keys import file_key
@@ -66,6 +67,7 @@ class ServicePreview:
     predictor: EffectPredictor
     observations: Observations
     images: StackImages
+    clock: Clock
 
     async def plan(self, survey: Survey, *, resolve: bool) -> tuple[ServicePlanView, ...]:
         """The services in the files, and then the others. `resolve`: find out whether image tags have moved."""
@@ -80,7 +82,12 @@ class ServicePreview:
         waiting, done = chain(plans, (_orphan(survey, name) for name in survey.orphans())), list[ServicePlanView]()
         while batch := [*islice(waiting, AT_ONCE)]:
             done += await asyncio.gather(*batch)
-        return tuple(_unless_stopped(survey, one) for one in done)
+        is_stopped = survey.before is not None and survey.before.stopped is not None
+        scheduled = {one.name: one for one in survey.workloads if one.schedule and not is_stopped}
+        return tuple([await self._with_next_run(_unless_stopped(survey, one), scheduled.get(one.name)) for one in done])
+
+    async def _with_next_run(self, plan: ServicePlanView, spec: WorkloadSpec | None) -> ServicePlanView:
+        return replace(plan, next_run_s=await planned_run_s(self.catalog, spec, self.clock.wall_s())) if spec else plan
 
     async def _on_swarm(
         self, survey: Survey, swarm: _Swarm, spec: WorkloadSpec, resolve: bool, hidden: HiddenValues
@@ -119,10 +126,11 @@ class ServicePreview:
         is_managed = own is not None and (live.labels.get(UID_LABEL) == own.uid or is_job(live.spec))
         note = _note(live, spec, change, is_taken_back=own is not None and not is_managed, is_pinned=bool(pin))
         hidden |= HiddenValues.of(spec) | HiddenValues(lambda: [values_of_service(live.spec)])
+        changed = [*(_redacted(one, hidden) for one in change.fields), *_changes_of_runs(earlier, spec)]
         return ServicePlanView(
             spec.name,
-            "adopted" if not is_managed else "configured" if change.fields else "unchanged",
-            _with_file_keys(_redacted(one, hidden) for one in change.fields),
+            "adopted" if not is_managed else "configured" if changed else "unchanged",
+            _with_file_keys(changed),
             replicas,
             restarts=min(dirty, replicas, spec.count if is_scaled else replicas),
             note="; ".join(filter(None, (note, warning))),
@@ -183,6 +191,8 @@ def _unless_stopped(survey: Survey, plan: ServicePlanView) -> ServicePlanView:
     return replace(plan, replicas=0, restarts=0, note=f"stays stopped (stopped {by})")
 
 
+_RUN_SETTINGS = ("schedule", "timezone", "overlap", "timeout_s", "replicas_per_run")
+
 _TAG_MOVED = "the tag points to a new image"
 _COMPLETED = "removed outside skep after it had completed; it runs again only with a new spec or image"
 
@@ -192,6 +202,21 @@ def _is_same_job(stored: Spec, spec: WorkloadSpec) -> bool:
         spec.count,
         origin_of(spec).body,
     )
+
+
+def _changes_of_runs(earlier: Sequence[WorkloadSpec], spec: WorkloadSpec) -> tuple[FieldView, ...]:
+    """The changed settings of runs, which the live service does not have."""
+
+    def settings(one: WorkloadSpec) -> WorkloadSpec:
+        return WorkloadSpec("a", "a", 0, **{name: getattr(one, name) for name in _RUN_SETTINGS})
+
+    old, new = settings(earlier[0]) if earlier else WorkloadSpec("a", "a", 0), settings(spec)
+    return () if old == new else fields(to_json(old), to_json(new))
+
+
+def _updates_service(plan: ServicePlanView) -> bool:
+    is_only_of_runs = bool(plan.fields) and all(one.file_key.startswith("x-skep.") for one in plan.fields)
+    return plan.change in ("adopted", "removed") or (plan.change == "configured" and not is_only_of_runs)
 
 
 def _containers_of(survey: Survey, spec: WorkloadSpec) -> list[Container]:
@@ -306,7 +331,7 @@ def object_plans(
 
 def _users_after(survey: Survey, services: Sequence[ServicePlanView]) -> dict[ObjectRef, set[str]]:
     """The services that still need each object afterwards. An update turns the live spec into the previous one."""
-    changed = {one.name for one in services if one.change in ("configured", "adopted", "removed")}
+    changed = {one.name for one in services if _updates_service(one)}
     users = {ref: set(names) - changed for ref, names in survey.inventory.users.items()}
     for name in changed & survey.services.keys() & {one.name for one in survey.workloads}:
         for ref in references(survey.services[name].spec):

@@ -16,6 +16,7 @@ from skep.controller.status.overview.monitor import Monitor
 from skep.controller.status.overview.readers import Sources
 from skep.controller.status.overview.replicas import ObjectState
 from skep.controller.status.overview.unmanaged import UnmanagedStacks
+from skep.controller.status.schedule_views import ScheduleViews
 from skep.controller.status.views import ViewCache, after_losses, formed_view, static_view
 from skep.model.errors import NotReadyError
 from skep.model.overview import Overview, ProblemView
@@ -23,7 +24,7 @@ from skep.model.spec import Key, Kind
 from skep.model.state import ClusterState, Event
 from skep.model.views import ClusterView, KeyView, Listed, RevisionView, UnmanagedStackView
 from skep.ports import Engines, Secrets, Store
-from skep.store.documents import SpecDocument
+from skep.store.documents import SpecDocument, runs_path
 
 
 class Describer(Protocol):
@@ -47,12 +48,14 @@ class Status:
         engines: Engines,
         secrets: Secrets,
         wakeups: Wakeups,
+        schedules: ScheduleViews,
     ) -> None:
+        self._schedules = schedules
         self._store, self._catalog, self._observations, self._kinds = store, catalog, observations, kinds
         self._event_log, self._engines, self._secrets, self._wakeups = event_log, engines, secrets, wakeups
         self._clusters, self._static, self._clock = sources.clusters, sources.static, sources.clock
         self._known_versions: set[tuple[str, int]] = set()
-        self.cache = ViewCache(lambda document: kinds[document.key.kind].summary(document), wakeups.wake)
+        self.cache = ViewCache(self._summary, wakeups.wake)
         self._unmanaged = UnmanagedStacks(catalog, observations, sources.clusters, sources.clock)
         self.monitor = Monitor(
             sources,
@@ -71,12 +74,21 @@ class Status:
         self.cache.changes.add(key)
         self._wakeups.wake(key)
 
+    async def _summary(self, document: SpecDocument) -> tuple[KeyView, float | None]:
+        view, at_s = await self._kinds[document.key.kind].summary(document)
+        return await self._with_schedule(view, document), at_s
+
+    async def _with_schedule(self, view: KeyView, document: SpecDocument) -> KeyView:
+        return replace(view, schedule=schedule) if (schedule := await self._schedules.of(document)) else view
+
     async def _catch_up(self) -> None:
         """On a follower, invalidate the views and summaries of the objects that the leader has written since."""
         if not self._observations.is_standing_by:
             return
         await self._clusters.begin(0)
         versions = {(one.key, one.version) for prefix in ("spec/", "record/") for one in await self._store.list(prefix)}
+        for one in await self._store.list(runs := runs_path("")):
+            versions.add((f"{runs}{Key(Kind.WORKLOAD, one.key.removeprefix(runs))}", one.version))
         changed = {Key.parse(path.partition("/")[2]) for path, _ in versions ^ self._known_versions}
         for document in await self._catalog.list() if changed else ():  # stacks and their workloads show each other
             if document.key.kind is Kind.STACK or (document.owner and Key(Kind.STACK, document.owner.stack) in changed):
@@ -112,11 +124,12 @@ class Status:
     async def view(self, key: Key) -> KeyView:
         """The fresh, detailed status of one object."""
         await self._catch_up()
-        return await self._kinds[key.kind].describe(await self._refreshed(key))
+        document = await self._refreshed(key)
+        return await self._with_schedule(await self._kinds[key.kind].describe(document), document)
 
     async def summary(self, key: Key) -> KeyView:
         """The fresh status, without the details that `view` adds."""
-        view, _ = await self._kinds[key.kind].summary(await self._refreshed(key))
+        view, _ = await self._summary(await self._refreshed(key))
         return view
 
     async def _refreshed(self, key: Key) -> SpecDocument:

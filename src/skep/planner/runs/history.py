@@ -76,6 +76,12 @@ def with_run(runs: StoredRuns, new: StoredRun) -> StoredRuns:
     return replace(runs, runs=(new, *runs.runs), last_due_s=max(runs.last_due_s, new.run.due_s))
 
 
+def rewound(runs: StoredRuns, to_s: float) -> StoredRuns:
+    """Move the times after `to_s` back to it. Runs that have ended in the future would outlast all later ones."""
+    moved = (replace(one, run=replace(one.run, ended_s=min(one.run.ended_s, to_s))) for one in runs.runs)
+    return replace(runs, runs=tuple(moved), last_due_s=min(runs.last_due_s, to_s))
+
+
 def crowding(runs: StoredRuns) -> str:
     """Why the workload can have no further run, or ""."""
     is_full = sum(one.run.state.is_active for one in runs.runs) >= ACTIVE_MAX

@@ -47,6 +47,7 @@ export interface ChangeView {
   stack: StackPlanView | null;
   rotated: Array<ObjectPlanView>;
   notes: Array<string>;
+  nextRunSeconds: number;
 }
 
 export interface CheckBody {
@@ -120,6 +121,7 @@ export interface DescriptionView {
   stopped: string;
   build: string;
   previousBuild: string;
+  schedule: ScheduleView | null;
   volumes: Array<VolumeView>;
 }
 
@@ -248,6 +250,7 @@ export interface KeyView {
   stopped: string;
   build: string;
   previousBuild: string;
+  schedule: ScheduleView | null;
 }
 
 export interface LeaderView {
@@ -405,6 +408,7 @@ export interface PlanView {
   generation: number;
   restores: number;
   positions: Array<PositionView>;
+  nextRunSeconds: number;
 }
 
 export interface PositionView {
@@ -559,6 +563,18 @@ export interface ScaleBody {
   ifGeneration?: number | null;
 }
 
+export interface ScheduleView {
+  workload: string;
+  schedule: string;
+  timezone: string;
+  overlap: string;
+  timeoutSeconds: number;
+  nextSeconds: number;
+  suspended: string;
+  active: number;
+  last: Run | null;
+}
+
 export interface ServiceChangeBody {
   name: string;
   tag?: string | null;
@@ -578,6 +594,7 @@ export interface ServicePlanView {
   replicas: number;
   restarts: number;
   note: string;
+  nextRunSeconds: number;
 }
 
 export interface ServiceSummary {
@@ -593,6 +610,7 @@ export interface ServiceSummary {
   stopped: string;
   build: string;
   previousBuild: string;
+  schedule: ScheduleView | null;
 }
 
 export interface Session {

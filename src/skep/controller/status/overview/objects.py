@@ -106,6 +106,7 @@ def _service(state: ObjectState, spec: WorkloadSpec, replicas: Sequence[ReplicaS
         stopped=view.stopped,
         build=view.build,
         previous_build=view.previous_build,
+        schedule=view.schedule,
     )
 
 

@@ -1,0 +1,1 @@
+"""Leader tasks that act by themselves, such as the scheduler of jobs."""

@@ -1,0 +1,88 @@
+"""Shows the schedules of workloads, from the store alone."""
+
+import math
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from skep.controller.repository.revisions import is_paused_by_user
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.runs.runs import Runs
+from skep.model.schedules import ScheduleView
+from skep.model.spec import Key, Kind, Spec, WorkloadSpec
+from skep.model.timetable import next_due_s, timetable, zone_name
+from skep.planner.schedules import next_run_s
+from skep.ports import Clock
+from skep.store.documents import Pause, SpecDocument, spec_of
+
+
+class Suspension(NamedTuple):
+    """`state` is paused or stopped, and `why` says so in a sentence. Both are empty if the schedule is in force."""
+
+    state: str = ""
+    why: str = ""
+
+
+def scheduled_spec(document: SpecDocument | None) -> WorkloadSpec | None:
+    """The spec of a workload that has a schedule, unless it is unreadable or being deleted."""
+    if document is None or document.key.kind is not Kind.WORKLOAD or document.removed or document.fault:
+        return None
+    spec = spec_of(document.spec)
+    return spec if isinstance(spec, WorkloadSpec) and spec.schedule else None
+
+
+async def suspension(catalog: SpecCatalog, document: SpecDocument) -> Suspension:
+    """Whether the workload is stopped or paused, or a user has paused its stack."""
+    if document.stopped:
+        return Suspension("stopped", f"the workload was stopped by {document.stopped.who}")
+    if document.paused:
+        return Suspension("paused", f"the workload was paused by {document.paused.who}")
+    stack = await catalog.get(Key(Kind.STACK, document.owner.stack)) if document.owner else None
+    if stack and stack.paused and is_paused_by_user(stack):
+        return Suspension("paused", f"the stack was paused by {stack.paused.who}")
+    return Suspension()
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduleViews:
+    """Calls no engine, and works on followers."""
+
+    catalog: SpecCatalog
+    runs: Runs
+    clock: Clock
+
+    async def list(self) -> list[ScheduleView]:
+        """All schedules, sorted by workload."""
+        return [view for one in await self.catalog.list(Kind.WORKLOAD) if (view := await self.of(one))]
+
+    async def of(self, document: SpecDocument) -> ScheduleView | None:
+        """The workload's schedule, if it has one."""
+        if (spec := scheduled_spec(document)) is None:
+            return None
+        history, suspended = await self.runs.history(spec.name), (await suspension(self.catalog, document)).state
+        next_s = next_run_s(timetable(spec.schedule, spec.timezone), history.last_due_s, self.clock.wall_s())
+        return ScheduleView(
+            spec.name,
+            spec.schedule,
+            zone_name(spec.schedule, spec.timezone),
+            spec.overlap,
+            spec.timeout_s,
+            0.0 if suspended or next_s == math.inf else float(next_s),
+            suspended,
+            len(history.active),
+            max((run for run in history.of_job if not run.state.is_active), key=lambda run: run.ended_s, default=None),
+        )
+
+
+async def planned_run_s(catalog: SpecCatalog, spec: Spec, now_s: float) -> float:
+    """The next run if `spec` is stored now. 0 if it has no schedule, or the schedule is suspended."""
+    if not isinstance(spec, WorkloadSpec) or not spec.schedule:
+        return 0.0
+    stored = await catalog.get(spec.key)
+    if stored and not stored.removed and (await suspension(catalog, replace(stored, paused=_by_user(stored)))).state:
+        return 0.0
+    return float(next_due_s(spec.schedule, spec.timezone, now_s) or 0)
+
+
+def _by_user(document: SpecDocument) -> Pause | None:
+    """A new spec ends an automatic pause."""
+    return document.paused if is_paused_by_user(document) else None
