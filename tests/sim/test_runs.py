@@ -15,6 +15,7 @@ from skep.model.views import Caller
 from skep.model.volumes import pins_of
 from tests.fakes.swarm import SimNode
 from tests.fakes.tasks import SimTask
+from tests.sim.controller import workers
 from tests.sim.database import VOLUME, Database, with_database
 from tests.sim.seeds import each
 from tests.sim.stack_files import request
@@ -235,6 +236,19 @@ async def test_removing_the_stack_stops_and_removes_its_runs(shop):
         await shop.core.runs.listed(JOB)
 
 
+@with_database
+async def test_freeing_the_stack_lets_a_run_end_and_then_removes_it(shop):
+    await with_job(shop, "serve")
+    await result(shop.core, await start(shop.core, JOB, "exit 0"))
+    active = await running(shop)
+    await shop.core.commands.free(Key(Kind.STACK, "shop"), Caller("ann"))
+    await shop.sim.clock.sleep(90)
+    assert (jobs(shop), [task.state for task in started(shop, active)]) == ({active.name}, ["running"])
+    shop.swarm.services.end(active.name, 1, 0)
+    await shop.sim.clock.sleep(10)
+    assert (jobs(shop), list(await shop.sim.store.list("runs/"))) == (set(), [])
+
+
 # --- Problems
 
 NEVER_SOON = {"x-skep": {"schedule": "0 0 29 2 *"}}
@@ -303,6 +317,23 @@ async def test_neither_a_service_nor_another_run_starts_on_the_volume_of_a_run(s
 
 
 @with_database
+async def test_jobs_share_a_volume_but_wait_for_a_command_on_it(shop):
+    shop.file["services"] = {"dump": {"image": "web:1", "volumes": ["data:/data"], "deploy": IDLE}}
+    await with_job(shop, volumes=["data:/data"])
+    dump = await running(shop, "shop_dump")
+    assert (await result(shop.core, await start(shop.core))).state is RunState.SUCCEEDED
+    with pytest.raises(RefusedError, match=f"while run {dump.name} still does"):
+        await start(shop.core, JOB, *FOREVER)
+    shop.swarm.services.end(dump.name, 1, 0)
+    await shop.sim.clock.sleep(5)
+    command = await running(shop, "shop_dump", *FOREVER)
+    due = await result(shop.core, await start(shop.core, due_s=shop.sim.clock.wall_s()), 30)
+    assert (due.state, f"until run {command.name} has ended" in due.message) == (RunState.STARTING, True)
+    shop.swarm.services.end(command.name, 1, 0)
+    assert (await result(shop.core, due)).state is RunState.SUCCEEDED
+
+
+@with_database
 async def test_a_run_pins_a_volume_that_its_deploy_could_not(shop):
     shop.file = {"services": {}, "volumes": {"out": {}}}
     for node in shop.workers:
@@ -314,6 +345,18 @@ async def test_a_run_pins_a_volume_that_its_deploy_could_not(shop):
     for _ in range(3):
         run = await result(shop.core, await start(shop.core))
         assert (run.state, shop.copies("shop_out"), shop.labelled("shop_out")) == ("succeeded", [run.node], [run.node])
+
+
+@with_database
+async def test_a_group_lets_a_run_end_before_it_removes_the_machine(shop):
+    shop.file = {"services": {}}
+    await with_job(shop, "serve")
+    run = await running(shop)
+    await shop.sim.apply(workers(0))
+    await shop.sim.clock.sleep(100)
+    shop.swarm.services.end(run.name, 1, 0)
+    assert (await result(shop.core, run)).state is RunState.SUCCEEDED
+    await shop.sim.converged(300)
 
 
 @with_database

@@ -59,10 +59,15 @@ class Copies:
             raise NotFoundError(f"{document.key} is being deleted")
         return document, spec
 
-    def swarm_of(self, name: str) -> str:
-        """The workload's cluster if that is known to be a Swarm, or ""."""
+    def cluster_of(self, name: str) -> str:
+        """The workload's cluster, or "" before its first reconcile."""
         seen = self.observations.seen(Key(Kind.WORKLOAD, name))
-        return seen.cluster if seen and isinstance(seen.actuator, ServiceActuator) else ""
+        return seen.cluster if seen else ""
+
+    def is_on_swarm(self, name: str) -> bool:
+        """False also if that is not known yet."""
+        seen = self.observations.seen(Key(Kind.WORKLOAD, name))
+        return seen is not None and isinstance(seen.actuator, ServiceActuator)
 
     async def job(self, stored: StoredRun) -> Job:
         """Also pins the volumes that have no pin yet."""

@@ -42,7 +42,7 @@ CLEANUP_MAX_S = 30.0
 STOP_S = 120.0
 """A run that is being stopped ends after this time, even if its container has not."""
 
-RESYNC_S = 300.0
+RESYNC_S = 60.0
 """Interval of a look at the store for runs whose workload was freed."""
 
 MESSAGE_MAX = 1000
@@ -232,7 +232,7 @@ class Runner:
         if stored.verdict is None and stored.run.state.is_active:
             if fate is _Fate.DELETED:
                 return await self._decide(stored, Verdict(RunState.CANCELLED, message="its workload was deleted"))
-            return await (self._launch(stored, runs, work) if stored.stage is Stage.NEW else self._watch(stored, work))
+            return await (self._launch(stored, work) if stored.stage is Stage.NEW else self._watch(stored, work))
         removal_s = surplus(runs).get(name) if fate is _Fate.EXISTS else 0.0
         if removal_s is not None and removal_s <= self._clock.wall_s() and not stored.run.state.is_active:
             await (await self._jobs.of(stored)).remove()
@@ -245,12 +245,12 @@ class Runner:
 
     # --- Steps
 
-    async def _launch(self, stored: StoredRun, runs: StoredRuns, work: _Work) -> float:
+    async def _launch(self, stored: StoredRun, work: _Work) -> float:
         run = stored.run
         if work.is_fresh or await (await self._jobs.of(stored)).observe() is None:
             if late := progress.too_late(stored, self._clock.wall_s() - (self._clock.monotonic_s() - work.since_s)):
                 return await self._decide(stored, late)
-            if writer := next(earlier_writers(stored, runs), ""):
+            if writer := next(earlier_writers(stored, self._records.claims()), ""):
                 raise NotReadyError(f"waiting until {writer} has ended, because it writes to the same volume")
             try:
                 if not await self._create(stored, work):

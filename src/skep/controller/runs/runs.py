@@ -42,11 +42,11 @@ class Runs:
         A due time gets no second run: the result is then its first one, or None if that is no longer kept.
         """
         _, spec = await self._copies.workload(request.workload)
-        now_s, swarm = self._clock.wall_s(), self._copies.swarm_of(spec.name)
+        now_s, cluster = self._clock.wall_s(), self._copies.cluster_of(spec.name)
         if not request.due_s:
             runs = await self._records.get(spec.name)
             new = history.new_run(request, spec, runs, now_s)
-            if refusal := history.overlap_refusal(new, spec, runs) or await self._sharing_refusal(new, runs):
+            if refusal := history.overlap_refusal(new, spec, runs) or await self._sharing_refusal(new):
                 raise RefusedError(refusal)
 
         def make(runs: StoredRuns) -> StoredRun:
@@ -55,7 +55,7 @@ class Runs:
                 raise RefusedError(refusal)
             if crowding:
                 return history.passed_over(spec.name, RunState.SKIPPED, request.due_s, crowding, 1, now_s)
-            return replace(new, run=replace(new.run, cluster=swarm), on_swarm=bool(swarm))
+            return replace(new, run=replace(new.run, cluster=cluster), on_swarm=self._copies.is_on_swarm(spec.name))
 
         return await self._add(spec, make)
 
@@ -100,11 +100,13 @@ class Runs:
         runs = await self._records.get(spec.name)
         new = history.new_run(request, spec, runs, self._clock.wall_s())
         refusal = history.crowding(runs) or history.overlap_refusal(new, spec, runs)
-        sharing = "" if refusal else await self._sharing_refusal(new, runs)
+        sharing = "" if refusal else await self._sharing_refusal(new)
         return replace(await self._copies.plan(new), refusal=refusal or sharing, needs_sharing=bool(sharing))
 
-    async def _sharing_refusal(self, new: StoredRun, runs: StoredRuns) -> str:
-        return history.sharing_refusal(new, [*await self._copies.writers(new), *history.earlier_writers(new, runs)])
+    async def _sharing_refusal(self, new: StoredRun) -> str:
+        new = replace(new, run=replace(new.run, cluster=self._copies.cluster_of(new.run.workload)))
+        services = await self._copies.writers(new)
+        return history.sharing_refusal(new, [*services, *history.earlier_writers(new, self._records.claims())])
 
     async def cancel(self, workload: str, name: str, who: str, why: str = "") -> Run:
         """Stop a run. It stays active until its containers have stopped. A run that has ended keeps its result."""

@@ -125,13 +125,21 @@ def claimed_volumes(stored: StoredRun) -> tuple[str, ...]:
     return () if stored.stage is Stage.CLOSED else stored.volumes
 
 
-def earlier_writers(new: StoredRun, runs: StoredRuns) -> Iterator[str]:
-    """The workload's earlier runs that keep this one from its volumes. A schedule decides about its own overlaps."""
-    older = runs.runs[next((at + 1 for at, one in enumerate(runs.runs) if one.run.name == new.run.name), 0) :]
-    for one in older:
-        is_overlap = bool(new.run.due_s) and not one.run.program and one.verdict is None
-        if not is_overlap and set(new.volumes).intersection(claimed_volumes(one)):
+def earlier_writers(new: StoredRun, others: Iterable[StoredRun]) -> Iterator[str]:
+    """The runs that keep this one from its volumes."""
+    run = new.run
+    for one in (one for one in others if one.run.name != run.name and _are_rivals(new, one)):
+        is_earlier = one.stage is not Stage.NEW or (one.run.created_s, one.run.name) < (run.created_s, run.name)
+        is_near = not (run.cluster and one.run.cluster) or run.cluster == one.run.cluster
+        if is_earlier and is_near and set(new.volumes).intersection(claimed_volumes(one)):
             yield f"run {one.run.name}"
+
+
+def _are_rivals(new: StoredRun, other: StoredRun) -> bool:
+    """A file may give a volume to several jobs, and a schedule decides about its own overlaps."""
+    if new.run.program or other.run.program:
+        return True
+    return new.run.workload == other.run.workload and (not new.run.due_s or other.verdict is not None)
 
 
 def sharing_refusal(new: StoredRun, writers: Collection[str]) -> str:

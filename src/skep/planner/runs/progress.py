@@ -118,6 +118,8 @@ def observed(stored: StoredRun, parts: Sequence[JobPart] | None, now_s: float) -
         return stored
     verdict = _verdict(stored, parts, now_s)
     stored = replace(stored, run=_updated(stored.run, parts or (), now_s), verdict=verdict)
+    if parts and all(part.end and not part.may_run for part in parts) and verdict:
+        stored = replace(stored, volumes=())  # so that the next command may follow at once
     return ended(stored, now_s, parts or ()) if verdict and not is_stopping(parts or ()) else stored
 
 
