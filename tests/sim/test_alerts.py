@@ -10,6 +10,7 @@ import pytest
 from skep.model.alerts import Receiver, ReceiverKind, Topic
 from skep.model.engine import StaticCluster
 from skep.model.errors import NotFoundError, UnavailableError
+from skep.model.runs import RunRequest
 from skep.model.views import Caller
 from skep.planner.alerts.text import text_of, title_of
 from skep.store.documents import OUTBOXES_PATH
@@ -331,3 +332,23 @@ def test_a_full_outbox_says_what_it_dropped() -> None:
             ]
 
     simulated(body, replace(OPS, on=(Topic.JOBS,)))
+
+
+def test_a_failed_run_is_a_result_and_a_problem_until_one_succeeds() -> None:
+    job = workload("report", 0) | {"Schedule": "0 0 29 2 *"}
+
+    async def body(site: Site) -> None:
+        for code in (3, 0):
+            async with site.sim.running() as core:
+                await site.sim.apply(job | {"Command": ["sh", "-c", f"exit {code}"]})
+                await asyncio.sleep(5)
+                await core.runs.start(RunRequest("report", "ann"))
+                await asyncio.sleep(150)
+        assert sorted(site.titles()) == [
+            "Needs you: workload report in prod",
+            "Resolved: workload report in prod",
+            "Run failed: workload report",
+            "Run succeeded: workload report",
+        ]
+
+    simulated(body, replace(OPS, on=(Topic.NEEDS_YOU, Topic.RESOLVED, Topic.JOBS), update_s=10))
