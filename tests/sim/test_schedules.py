@@ -11,7 +11,7 @@ import pytest
 from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views import Caller, DryRun
 from skep.specs.parse import SourceFile
 from tests.sim.controller import simulation, texts
 from tests.sim.processes import run_processes
@@ -145,6 +145,16 @@ def test_suspended_workload_runs_nothing_and_does_not_catch_up(state: str) -> No
     on_site(body)
 
 
+def test_change_of_a_schedule_replaces_no_container() -> None:
+    async def body(site: Site) -> None:
+        for settings in ({"Schedule": "@yearly"}, {"Schedule": "@monthly", "Timezone": "Asia/Tokyo", "Timeout": "1m"}):
+            await site.sim.apply(job("", Image=SLOW, Count=1, Restart="none") | settings)
+            await site.sleep(30)
+        assert site.account.starts.total() == 1
+
+    on_site(body)
+
+
 def test_scheduled_workload_cannot_be_scaled_into_a_server() -> None:
     async def body(site: Site) -> None:
         await site.sim.apply(job("@hourly"))
@@ -210,6 +220,19 @@ def test_change_of_a_schedule_is_in_the_plan_and_touches_no_service() -> None:
     simulated(body)()
 
 
+def test_change_of_a_schedule_does_not_run_a_completed_job_again() -> None:
+    async def body(project: Project) -> None:
+        seen = []
+        for schedule in ("@yearly", "@monthly"):
+            project.file = {"services": {"report": report(schedule=schedule)}}
+            project.file["services"]["report"]["deploy"]["replicas"] = 1
+            await project.deploy()
+            seen.append([(task.id, task.state) for task in project.swarm.services.tasks()])
+        assert (seen[1], [state for _, state in seen[0]]) == (seen[0], ["complete"])
+
+    simulated(body)()
+
+
 def test_overview_follows_runs_and_the_pause_of_a_stack() -> None:
     async def shown(project: Project) -> Any:
         await project.sim.clock.sleep(2)
@@ -228,7 +251,9 @@ def test_overview_follows_runs_and_the_pause_of_a_stack() -> None:
         second = await shown(project)
         assert (second.last.state, second.last.due_s, second.next_s) == ("succeeded", first.next_s, first.next_s + 600)
         assert await project.core.status.problems() == ()
-        await project.core.commands.pause(SHOP, ANN)
+        [plan] = await project.core.dry_runs.of_command(SHOP, DryRun("pause"))
+        [note] = (await project.core.commands.pause(SHOP, ANN)).notes
+        assert (note, note in plan.notes) == ("no scheduled run of shop_report starts until you resume", True)
         assert (await shown(project)).suspended == "paused"
         await project.sim.clock.sleep(600)
         assert (await shown(project)).last.message == "the stack was paused by ann"

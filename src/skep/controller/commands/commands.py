@@ -18,7 +18,7 @@ from skep.controller.kinds.handler import Update
 from skep.controller.operations.volumes import Volumes
 from skep.controller.repository.revisions import begin, is_paused_by_user, stopped_by
 from skep.controller.repository.specs import OtherGenerationError
-from skep.controller.status.schedule_views import planned_run_s
+from skep.controller.status.schedule_views import pause_notes, planned_run_s
 from skep.model.errors import ConflictError, Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Record, Role
@@ -196,12 +196,13 @@ class Commands:
     async def pause(self, key: Key, by: Caller) -> ChangeView:
         """Pause rollouts, also those under way in a stack's workloads. Healing and scaling continue (W49)."""
         change = await self._pause(key, await self._observations.record(key), by)
-        for one in await self._observations.owned_by(key):
+        document, owned = await self._catalog.require(key), await self._observations.owned_by(key)
+        for one in owned:
             record = await self._observations.record(one.key)
             if not one.removed and record.settled != one.generation:
                 await self._pause(one.key, record, Caller(by.who, by.why))
         await self._event_log.flush()
-        return change
+        return replace(change, notes=pause_notes([document, *owned]))
 
     async def _pause(self, key: Key, record: Record, by: Caller) -> ChangeView:
         """An automatic pause becomes a manual one, which a new spec does not end."""

@@ -14,7 +14,7 @@ from skep.controller.commands.lifecycle import Lifecycle
 from skep.controller.commands.writer import SpecWriter
 from skep.controller.groups.homes import GroupHomes
 from skep.controller.repository.revisions import as_begun, fields, is_paused_by_user
-from skep.controller.status.schedule_views import planned_run_s
+from skep.controller.status.schedule_views import pause_notes, planned_run_s
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
 from skep.model.views import PLAIN, ApplyOptions, DryRun, PlanView
@@ -110,7 +110,8 @@ class DryRuns:
                 plan = await kind.plan_again(document, is_retry=True)
                 return plan if TRIED_AGAIN in plan.notes else _noted(plan, TRIED_AGAIN)
             case "pause" if not is_paused_by_user(document):
-                return PlanView(str(document.key), "paused", notes=(PAUSED, *kind.pause_notes))
+                of_schedules = pause_notes([document, *await self._observations.owned_by(document.key)])
+                return PlanView(str(document.key), "paused", notes=(PAUSED, *of_schedules, *kind.pause_notes))
             case "resume" if document.paused:
                 # The next generation ends an automatic pause, so its plan is the plan of resuming.
                 ending = replace(document, paused=replace(document.paused, automatic=True))

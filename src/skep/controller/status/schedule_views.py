@@ -1,6 +1,7 @@
 """Shows the schedules of workloads, from the store alone."""
 
 import math
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -10,6 +11,7 @@ from skep.controller.runs.runs import Runs
 from skep.model.schedules import ScheduleView
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.timetable import next_due_s, timetable, zone_name
+from skep.planner.explain.object_problems import listing
 from skep.planner.schedules import next_run_s
 from skep.ports import Clock
 from skep.store.documents import Pause, SpecDocument, spec_of
@@ -71,6 +73,12 @@ class ScheduleViews:
             len(history.active),
             max((run for run in history.of_job if not run.state.is_active), key=lambda run: run.ended_s, default=None),
         )
+
+
+def pause_notes(documents: Iterable[SpecDocument]) -> tuple[str, ...]:
+    """A warning for the pause of these objects, if any has a schedule. Otherwise a pause holds only rollouts."""
+    names = [spec.name for spec in map(scheduled_spec, documents) if spec]
+    return (f"no scheduled run of {listing(names)} starts until you resume",) if names else ()
 
 
 async def planned_run_s(catalog: SpecCatalog, spec: Spec, now_s: float) -> float:
