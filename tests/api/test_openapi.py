@@ -29,7 +29,7 @@ finite = finite.exclude(operation_id="exec")  # a WebSocket; see test_exec.py
 
 
 # Whether a text is a spec can't be told by a schema.
-OPAQUE = {"/v1/apply", "/v1/plan", "/v1/check", "/v1/delete", "/submit"}
+OPAQUE = {"/v1/apply", "/v1/plan", "/v1/check", "/v1/delete", "/v1/delete/plan", "/submit"}
 OPAQUE |= {"/v1/stacks/{name}/deploy", "/v1/stacks/{name}/plan"}
 OPAQUE |= {"/v1/workloads/{name}/runs", "/v1/workloads/{name}/runs/plan"}  # nor whether words are a command
 load_all_checks()

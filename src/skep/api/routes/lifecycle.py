@@ -5,7 +5,7 @@ from typing import Annotated
 from fastapi import APIRouter, Request
 from pydantic import Field
 
-from skep.api.bodies import FILE_NAME_MAX, IfGeneration, StrictRoute, Why
+from skep.api.bodies import IfGeneration, StrictRoute, Why
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
 from skep.api.schemas import Body, answers
@@ -14,7 +14,7 @@ from skep.model.lifecycle import Verb
 from skep.model.spec import Key, Kind
 from skep.model.views import Caller, ChangeView, PlanView
 
-SERVICES_MAX = 10_000
+SERVICES_MAX, NAME_MAX = 1000, 255
 
 _DESCRIPTIONS: dict[Verb, str] = {
     "restart": "Replace all replicas at their usual pace, with the same spec and build.",
@@ -34,7 +34,7 @@ class StackLifecycleBody(LifecycleBody):
     """services: their short or full names; defaults to the whole stack. why and ifGeneration work as in apply."""
 
     services: Annotated[
-        list[Annotated[str, Field(max_length=FILE_NAME_MAX)]], Field(max_length=SERVICES_MAX, fail_fast=True)
+        list[Annotated[str, Field(max_length=NAME_MAX)]], Field(max_length=SERVICES_MAX, fail_fast=True)
     ] = Field(default_factory=list)
 
 
