@@ -110,6 +110,8 @@ def site(host_engine: HostEngine, node_image: str, tmp_path: Path) -> Iterator[S
 def test_a_stack_is_deployed_rotated_and_removed(site: Site) -> None:
     site.deploy()
     assert site.skep.run("stack", "ps", "shop", "web").splitlines()[1].split()[2] == IMAGE
+    build = site.docker("inspect", "--format={{.Image}}", site.container("web")).removeprefix("sha256:")[:12]
+    assert site.skep.run("stack", "services", "shop", "web").split()[-2] == build
     for name in ("db", "postgres", "shop_db", "tasks.db"):
         assert site.run("web", f"wget -qO- http://{name}:8080").startswith("hello from")
     assert site.run("web", "wget -qO- http://www:8080") == "welcome"

@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import replace
 
 from skep.controller.operations.node_engines import Replica
-from skep.model.engine import Compute, Node
+from skep.model.engine import Compute, Node, Task
 from skep.model.exec import ExecRequest
 from skep.model.logs import SECOND_NS, LogLine, LogOptions
 from tests.fakes.engine_calls import Filters
@@ -14,6 +14,7 @@ from tests.sim.container_hosts import AloneEngine
 from tests.sim.world import World
 
 FIRST_LINE = "listening on :8080"
+_STARTED = ("running", "complete", "failed")
 NODE_CAPACITY, CONTAINER_USE = Compute(2 * 10**9, 2 << 30), Compute(2 * 10**8, 200 << 20)
 
 
@@ -46,6 +47,11 @@ class ConsoleEngine(AloneEngine):
 
     async def nodes(self, filters: Filters | None = None) -> Sequence[Node]:
         return [replace(node, capacity=NODE_CAPACITY) for node in await super().nodes(filters)]
+
+    async def tasks(self, filters: Filters) -> Sequence[Task]:
+        """An exited run keeps its container and log, as on a real Swarm."""
+        tasks = await super().tasks(filters)
+        return [replace(one, container_id=one.id) if one.run and one.state in _STARTED else one for one in tasks]
 
     async def container_use(self, container: str) -> Compute:
         return CONTAINER_USE

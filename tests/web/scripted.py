@@ -5,7 +5,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 from playwright.sync_api import Page
 
@@ -32,6 +34,7 @@ class _Front(FrontDouble):
     def __init__(self) -> None:
         super().__init__()
         self.log, self._offset_s = list(EVENTS), NOW_S - time.monotonic()
+        self.runs = SimpleNamespace(listed=AsyncMock(return_value=()))
 
     async def overview(self, since: str = "", wait_s: float = 0.0) -> Overview:
         return replace(await super().overview(since, wait_s), at_s=time.monotonic() + self._offset_s)

@@ -65,6 +65,41 @@ def test_a_service_is_scaled_paused_resumed_and_removed(page: Page, site: Site, 
     assert site.world.running("web") == 0
 
 
+def test_a_stack_is_stopped_and_its_service_started_and_restarted(page: Page, site: Site) -> None:
+    site.open(page, "#/stack/shop")
+    dialog = plan_of(page, "Stop…", "shop_api stopped2 replicas to stop", "shop_db stopped")
+    dialog.get_by_label("Reason").fill("winter")
+    assert_usable_in_all_looks(page)
+    confirm(dialog, "Stop shop")
+    site.settle()
+    expect(page.get_by_role("region", name="Status")).to_contain_text(re.compile("Stopped by .*: winter On purpose"))
+    expect(page.locator("h1")).to_have_text("shop stopped")
+    expect(button(page, "Start…")).to_be_focused()
+    assert site.world.running("shop_api") == 0
+    assert_usable_in_all_looks(page)
+
+    page.evaluate("location.hash = '#/'")
+    expect(button(page.locator("section.on-purpose"), "Start…")).to_be_visible()
+    expect(page.locator("h1")).to_have_text("web is at its count; 2 are stopped")
+    assert_usable_in_all_looks(page)
+    page.evaluate("location.hash = '#/service/shop_api'")
+    expect(page.locator("h1")).to_have_text("shop_api stopped")
+    expect(page.get_by_role("region", name="Status")).to_contain_text("winter On purpose")
+    confirm(plan_of(page, "Start…", "2 replicas to start"), "Start shop_api")
+    site.settle()
+    expect(page.locator("h1")).to_have_text("shop_api 2/2")
+    assert site.world.running("shop_db") == 0
+
+    before = {one.id for one in site.view("workload/shop_api").members}
+    dialog = plan_of(page, "Restart…", "2 replicas to replace")
+    with site.repairs_held():
+        confirm(dialog, "Restart shop_api")
+        expect(page.get_by_role("region", name="Status")).to_contain_text("Under way")
+        assert_usable_in_all_looks(page)
+    site.settle()
+    assert before.isdisjoint(one.id for one in site.view("workload/shop_api").members)
+
+
 def test_a_failed_release_is_retried_and_rolled_back(page: Page, site: Site) -> None:
     site.fail_release()
     site.open(page, "#/service/web")
@@ -151,7 +186,7 @@ def test_an_unreachable_server_and_a_viewer_get_no_actions(
         expect(button(dialog, "Pause web")).to_be_disabled()
         expect(actions).to_have_count(0)
     expect(button(dialog, "Pause web")).to_be_enabled()
-    expect(actions).to_have_count(9)
+    expect(actions).to_have_count(12)
 
     page.goto("about:blank")
     site.open(page, "#/service/web", Role.VIEWER)

@@ -24,6 +24,7 @@ const SCREENS = {
   stack: () => import("./screens/stack.js"),
   group: () => import("./screens/group.js"),
   machine: () => import("./screens/machine.js"),
+  run: () => import("./screens/run.js"),
   change: () => import("./screens/change.js"),
   apply: () => import("./screens/apply.js"),
 };

@@ -17,6 +17,8 @@ from skep.model.overview import (
     ReplicaSummary,
     ServiceSummary,
 )
+from skep.model.runs import Run, RunState
+from skep.model.schedules import ScheduleView
 from skep.model.state import Event
 from skep.model.views import UnmanagedStackView
 
@@ -163,3 +165,22 @@ def troubled(workers: int = 5, more_services: int = 0, replicas_each: int = 25) 
         for name in ("groups", "nodes", "services", "replicas")
     }
     return replace(base, problems=PROBLEMS, **lists)
+
+
+def _job(name: str, result: RunState | None, **more: Any) -> ServiceSummary:
+    last = result and Run(f"{name}-1", name, result, ended_s=NOW_S - 10800)
+    schedule = ScheduleView(name, "30 2 * * *", "Europe/Berlin", "skip", 3600, last=last, **more)
+    return replace(service(name, 0), mode="job", schedule=schedule)
+
+
+IDLE = replace(
+    healthy(workers=1),
+    services=(
+        *healthy().services,
+        _job("backup", RunState.FAILED, next_s=NOW_S + 75600, active=1),
+        _job("cleanup", None, suspended="stopped"),
+        _job("report", RunState.SUCCEEDED, next_s=NOW_S + 90),
+        replace(service("wiki", 0), stopped="by ann: moving the database"),
+    ),
+)
+"""A shop with three scheduled jobs and a stopped service."""

@@ -17,6 +17,7 @@ from tests.cli.shell import check_golden
 from tests.cli.top.overviews import (
     EMPTY,
     EVENTS,
+    IDLE,
     NOW_S,
     PROBLEMS,
     UNMANAGED,
@@ -71,6 +72,7 @@ class User:
         ("healthy", healthy(), (80, 24), ""),
         ("empty", EMPTY, (80, 10), ""),
         ("unmanaged", replace(healthy(workers=0), services=(), replicas=(), unmanaged=UNMANAGED), (80, 20), ""),
+        ("idle", IDLE, (100, 24), ""),
         ("troubled", troubled(), (80, 24), ""),
         ("wide", troubled(), (200, 30), ""),
         ("tiny", troubled(), (36, 10), ""),
@@ -88,7 +90,7 @@ def test_screens(name: str, overview: Overview, size: tuple[int, int], keys: str
     check_golden(f"top-{name}", user.text)
 
 
-SAMPLES = [state.Overview().updated(as_json(one)) for one in (WIDE_TEXT, FLEET, troubled(), TWO_CLUSTERS, EMPTY)]
+SAMPLES = [state.Overview().updated(as_json(one)) for one in (WIDE_TEXT, FLEET, troubled(), TWO_CLUSTERS, EMPTY, IDLE)]
 KEYS = [*"jkgGdlse?/w界", "enter", "escape", "tab", "s-tab", "left", "right", "pagedown", "pageup", "backspace"]
 STEPS = st.sampled_from(KEYS + SAMPLES) | st.tuples(st.integers(1, 160), st.integers(1, 40))
 
@@ -151,6 +153,15 @@ def test_unmanaged_stacks_can_be_reached_and_found_on_a_full_screen() -> None:
     assert (user.selection, UNMANAGED[1].command in user.text) == ("blog", True)
     user.press(*"/blog")
     assert (UNMANAGED[0].command in user.text, "old shop" in user.text) == (True, False)
+
+
+def test_a_job_shows_its_schedule_and_leads_to_its_last_run() -> None:
+    user = User(IDLE, 100)
+    assert user.press(*"/report", "enter", "l") == Action("output", "report")
+    assert "next in 1:30" in user.text
+    user.look(now_s=NOW_S + 30)
+    assert ("next in 1:00" in user.text, user.screen.shows_time) == (True, True)
+    assert "succeeded" in User(replace(IDLE, nodes=healthy(workers=40).nodes), 120, 60).text
 
 
 def test_a_long_error_can_be_read_to_its_end() -> None:

@@ -24,6 +24,11 @@ DESCRIBE_S = 5.0
 EVENTS_KEPT = 1000
 
 
+def _is_routine(condition: Item) -> bool:
+    """Whether a condition only repeats the state and the count above it."""
+    return bool(condition["status"]) and condition["type"] in ("Available", "Progressing")
+
+
 class Feed:
     """Follows the overview and the events until the process ends. Calls `notify` after each change."""
 
@@ -162,5 +167,6 @@ class Feed:
         output = failure_output(self._client, view)[1:]
         if kind == "workload":
             view["members"] = []  # the page has a live list of replicas
+        view["conditions"] = [one for one in view["conditions"] if not _is_routine(one)]
         lines = description(view, lambda table: table.folded(width))
         return [*output, "", *lines] if output else lines

@@ -8,7 +8,7 @@ from operator import itemgetter
 from skep.cli.output import cells
 from skep.cli.top.pane import Row
 from skep.cli.top.state import Item, Search
-from skep.cli.top.symbols import RESOURCES, Resource, glyphs, node_status, ready_count, sign
+from skep.cli.top.symbols import RESOURCES, Resource, glyphs, idle_note, node_status, ready_count, sign
 from skep.cli.top.text import BOLD, GREY, SELECTED, Line, beside, fit, spread, wrap
 
 MATRIX_NODES_MAX = 24
@@ -88,9 +88,12 @@ class Matrix(Grid):
     def _row(self, label: list[Line], columns: list[list[Line]]) -> list[Line]:
         return beside([(label, self.label_width + 1), *((one, self._column) for one in columns)])
 
-    def draw_service(self, row: int, selected: str) -> list[Line]:
+    def draw_service(self, row: int, selected: str, now_s: float) -> list[Line]:
         service = self._services[row]
         replicas = self.search.replicas_of(("workload", service["id"]))
+        if not replicas and (note := idle_note(service, now_s)):
+            left, right = self.label_width + 1, max(1, self.width - self.label_width - 2)
+            return self._heading(row) + beside([(self._label(service, selected), left), (wrap(note, right), right)])
         by_node = defaultdict(list)
         for replica in replicas:
             by_node[replica["node"]].append(replica)
@@ -142,10 +145,11 @@ class Fleet(Grid):
             self._titles[len(self.node_rows)] = [(BOLD, title), (GREY, f" {len(ids)}   figures: reserved, used")]
             self.node_rows += [ids[start : start + across] for start in range(0, len(ids), across)]
 
-    def draw_service(self, row: int, selected: str) -> list[Line]:
-        service = self._services[row]
+    def draw_service(self, row: int, selected: str, now_s: float) -> list[Line]:
+        service, note = self._services[row], idle_note(self._services[row], now_s)
+        below = [[("", "    "), *line] for line in wrap(note, max(1, self.label_width - 4))] if note else []
         unplaced = self._unplaced(self.search.replicas_of(("workload", service["id"])), self.label_width)
-        return self._heading(row) + self._label(service, selected) + unplaced
+        return self._heading(row) + self._label(service, selected) + below + unplaced
 
     def draw_nodes(self, row: int, selected: str, highlight: str = "") -> list[Line]:
         """A row of tiles, in which the replicas of the service `highlight` stand out."""

@@ -139,7 +139,7 @@ class OverviewPage(Page):
         self._problems.fill(
             [(one["id"],) for one in problems], ProblemList(state, problems, width, self._complete).draw
         )
-        self._services.fill(grid.service_rows, grid.draw_service)
+        self._services.fill(grid.service_rows, partial(grid.draw_service, now_s=state.now_s))
         if isinstance(grid, Fleet):
             self._nodes.fill(grid.node_rows, partial(grid.draw_nodes, highlight=self._highlight(state.overview)))
         else:
@@ -329,7 +329,7 @@ KEYS = {
     "Tab": "Go to the next part of the screen",
     "/": "Find by name, image or node. All words must match.",
     "Enter d": "Describe the selection",
-    "l": "Follow the logs",
+    "l": "Follow the logs, or those of a job's latest run",
     "s": "Open a shell in a replica",
     "e": "List recent events",
     "Esc": "Clear the search, or go back",
@@ -338,7 +338,7 @@ KEYS = {
 MEANINGS = {
     "needs-you": "Waiting will not help, or has not helped for a long time",
     "under-way": "skep or the Swarm is working on it",
-    "on-purpose": "A user drained or paused it",
+    "on-purpose": "A user drained, paused or stopped it",
 }
 FIGURES = {
     "1.5/4 22%": "1.5 of 4 cores are reserved, and containers use 22%",

@@ -14,7 +14,7 @@ ALIASES = {"j": "down", "k": "up", "g": "home", "G": "end", " ": "pagedown", "c-
 
 @dataclass(frozen=True)
 class Action:
-    """A request to leave the screen: quit, or the logs or shell of `target`."""
+    """A request to leave the screen: quit, or the logs, the output of a job's latest run, or the shell of `target`."""
 
     name: str
     target: str = ""
@@ -39,7 +39,7 @@ class Screen:
     def shows_time(self) -> bool:
         """Whether the frame changes as time passes."""
         state = self._state
-        return bool(state.outage or self.page.subject or self._pages[0].panes[0].rows)
+        return bool(state.outage or self.page.subject or self._pages[0].panes[0].rows or state.overview.scheduled)
 
     def frame(self, state: State, width: int, height: int) -> list[Line]:
         """Exactly `height` lines of `width` columns."""
@@ -161,7 +161,8 @@ class Screen:
         if kind == "replica" or (kind, action) == ("workload", "logs"):
             if isinstance(self.page, ChoicePage):
                 self._pages.pop()
-            return Action(action, id)
+            is_job = kind == "workload" and id in self._state.overview.scheduled
+            return Action("output" if is_job else action, id)
         replicas = candidates(self._state.overview, (kind, id), action)
         if len(replicas) == 1 and kind == "workload":
             return Action(action, replicas[0]["id"])

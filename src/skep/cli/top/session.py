@@ -46,8 +46,8 @@ class Session:
                 return
             if action.name == "suspend":
                 _suspend()
-            elif action.name == "logs":
-                self._follow_logs(action.target)
+            elif action.name in ("logs", "output"):
+                self._follow_logs("workload" if action.name == "logs" else "job", action.target)
             else:
                 self._open_shell(action.target)
 
@@ -68,9 +68,9 @@ class Session:
                 elif action := screen.press(key):
                     return action
 
-    def _follow_logs(self, target: str) -> None:
+    def _follow_logs(self, group: str, target: str) -> None:
         """Logs go to the normal screen, where the terminal can scroll and search them."""
-        arguments = ["workload", "logs", target, "--follow", "--tail", str(LOG_LINES)]
+        arguments = [group, "logs", target, "--follow", "--tail", str(LOG_LINES)]
         with self._command(arguments, "Esc returns", subprocess.DEVNULL) as process:
             while key := self._await_interruption(process):
                 if key != "c-z":

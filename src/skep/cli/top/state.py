@@ -59,6 +59,7 @@ class Overview:
         self.services: Items = {}
         self.replicas: Items = {}
         self.unmanaged: Items = {}
+        self.scheduled: frozenset[str] = frozenset()
         self.by_service: dict[str, Items] = {}
         self.by_node: dict[str, Items] = {}
         self.nodes_of: dict[str, frozenset[str]] = {}
@@ -84,6 +85,7 @@ class Overview:
                 items = _merged(getattr(new, name), message[name], removed.get(name, ()))
                 setattr(new, name, {one["id"]: one for one in sorted(map(checkpoint, items.values()), key=order)})
         if new.services is not self.services:
+            new.scheduled = frozenset(id for id, one in new.services.items() if one.get("schedule"))
             new.service_texts = _search_texts(new.services, "id", "image", "previousImage", "cluster")
         if new.nodes is not self.nodes:
             new.node_texts = _search_texts(new.nodes, "name", "group", "address", "cluster")

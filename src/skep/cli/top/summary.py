@@ -34,12 +34,21 @@ SINCE_WIDTH = len("for 119 min")
 @lru_cache(maxsize=1)
 def verdict(overview: Overview) -> str:
     """One sentence about all services."""
-    services = overview.services.values()
+    services = [*overview.services.values()]
+    others = [one for one in services if not one.get("stopped") or one["ready"] or overview.is_stale(one)]
+    if not (stopped := len(services) - len(others)):
+        return _verdict(overview, services)
+    if others:
+        return f"{_verdict(overview, others)}; {stopped} {'is' if stopped == 1 else 'are'} stopped"
+    return f"{services[0]['id']} is stopped" if stopped == 1 else f"All {stopped} services are stopped"
+
+
+def _verdict(overview: Overview, services: Sequence[Item]) -> str:
     stale = {id for id, cluster in overview.clusters.items() if cluster["stale"]}
     unknown = sum(one["cluster"] in stale for one in services)
     short = sum(one["ready"] < one["desired"] and one["cluster"] not in stale for one in services)
     if len(services) == 1:
-        (name,) = overview.services
+        name = services[0]["id"]
         text = f"The state of {name} is unknown" if unknown else f"{name} is {'not ' if short else ''}at its count"
     elif short:
         text = f"{short} of {len(services)} services {'is not at its' if short == 1 else 'are not at their'} count"

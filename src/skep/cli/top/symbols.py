@@ -7,8 +7,24 @@ from functools import cache, lru_cache
 from itertools import groupby
 from operator import itemgetter
 
+from skep.cli.output import plain
 from skep.cli.top.state import Item, Overview, Subject
-from skep.cli.top.text import AMBER, BLUE, BOLD, GREEN, GREY, RED, Line, Span, amount, counted, flow, join
+from skep.cli.top.text import (
+    AMBER,
+    BLUE,
+    BOLD,
+    GREEN,
+    GREY,
+    RED,
+    Line,
+    Span,
+    amount,
+    countdown,
+    counted,
+    elapsed,
+    flow,
+    join,
+)
 
 GLYPHS = {
     "dead": (RED, "✖"),
@@ -74,6 +90,23 @@ def ready_count(overview: Overview, subject: Subject) -> Span:
     colour, _ = sign(overview, subject)
     ready = "?" if overview.is_stale(item) else item["ready"]
     return f"{colour} {BOLD}" if subject in overview.attention else colour, f"{ready}/{item['desired']}"
+
+
+RESULT_STYLES = {"succeeded": GREEN, "failed": f"{RED} {BOLD}"}
+
+
+def idle_note(service: Item, now_s: float) -> Line:
+    """Why a service has no replicas: its schedule with the last result and the next run, or its stop."""
+    if not (schedule := service.get("schedule")):  # an older server knows neither
+        return [(GREY, f"stopped {service['stopped']}")] if service.get("stopped") else []
+    last, next_s = schedule["last"], schedule["nextSeconds"]
+    result: Line = [(GREY, "no runs yet")]
+    if last:
+        age = elapsed(now_s - (last["endedSeconds"] or last["dueSeconds"]))
+        result = [(RESULT_STYLES.get(last["state"], ""), last["state"]), (GREY, f" {age} ago")]
+    coming = [(GREY, "next "), ("", countdown(next_s, now_s))] if next_s else [(GREY, schedule["suspended"])]
+    running = [[(BOLD, "running")]] if schedule["active"] else []
+    return join([[("", plain(f"{schedule['schedule']} {schedule['timezone']}"))], result, *running, coming], ", ")
 
 
 def node_status(overview: Overview, node: Item) -> Span:

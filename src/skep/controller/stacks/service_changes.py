@@ -94,9 +94,9 @@ def _as_scaled(service: StackService, workload: SpecDocument | None, generation:
 
 
 def _count(service: StackService) -> int | None:
-    """None unless the service is replicated. Swarm's default is one replica."""
+    """None unless the service is replicated, and has no schedule. Swarm's default is one replica."""
     mode = object_at(service.body, "Mode")
-    if any(value is not None for name, value in mode.items() if name != "Replicated"):
+    if service.options.schedule or any(value is not None for name, value in mode.items() if name != "Replicated"):
         return None
     count = value_at(mode, "Replicated", "Replicas")
     return count if isinstance(count, int) else 1
@@ -112,7 +112,7 @@ def _faults(change: ServiceChange, services: Mapping[str, StackService]) -> Iter
     elif change.tag is not None and not _TAG.fullmatch(change.tag):
         yield Fault("must be a tag such as 1.27: up to 128 letters, digits and _ . -", f"{path}.tag")
     if change.count is not None and _count(service) is None:
-        yield Fault("only a replicated service has a count", f"{path}.count")
+        yield Fault("a global service or a job has no count to change", f"{path}.count")
 
 
 def _changed(service: StackService, change: ServiceChange) -> StackService:

@@ -13,18 +13,26 @@ import { mayChange, pathOf, targetOf } from "./target.js";
 /** @typedef {keyof typeof LABELS} Action */
 
 const LABELS = {
+  start: "Start…",
   resume: "Resume…",
   rollback: "Roll back…",
   retry: "Retry…",
+  run: "Run now…",
+  restart: "Restart…",
+  stop: "Stop…",
   scale: "Scale…",
   change: "Change…",
+  command: "Run a command…",
+  cancel: "Cancel the run…",
   pause: "Pause…",
   activate: "Activate…",
   drain: "Drain…",
   remove: "Remove…",
 };
 /** @type {Partial<Record<Action, Action>>} A button that turns into its opposite keeps the focus. */
-const OPPOSITES = { resume: "pause", activate: "drain" };
+const OPPOSITES = { start: "stop", resume: "pause", activate: "drain" };
+/** @type {Partial<Record<Action, string>>} The words before the name in a title, unless they are the label. */
+const TITLES = { run: "Run", command: "Run a command in a copy of", cancel: "Cancel a run of" };
 const ACTIONS = /** @type {Action[]} */ (Object.keys(LABELS));
 
 /** @type {Record<string, Action>} The server's commands whose buttons have another name. */
@@ -34,7 +42,8 @@ const ACTION_OF_COMMAND = { apply: "change", delete: "remove" };
  * One button, or null for a viewer and while the server is unreachable.
  * @param {Action} action
  * @param {Target} subject
- * @param {{to?: number, label?: string, class?: string}} [options] `to` is the generation to roll back to.
+ * @param {{to?: number, run?: string, label?: string, class?: string, key?: string}} [options] `to` is the generation to
+ * roll back to, and `run` the run to cancel.
  * @returns {HTMLElement | null}
  */
 export function actionButton(action, subject, options = {}) {
@@ -45,8 +54,8 @@ export function actionButton(action, subject, options = {}) {
     return h("a", { key: action, class: `button ${options.class ?? ""}`, href: changeAddress(target) }, label);
   }
   const onclick = async () =>
-    (await import("./dialog.js")).openDialog(action, target, titleOf(action, target), options.to);
-  const props = { key: OPPOSITES[action] ?? action, type: "button", class: options.class, "aria-haspopup": "dialog" };
+    (await import("./dialog.js")).openDialog(action, target, titleOf(action, target), options);
+  const props = { key: options.key ?? action, type: "button", class: options.class, "aria-haspopup": "dialog" };
   return h("button", { ...props, onclick, onkeydown: ignoreHeldEnter }, label);
 }
 
@@ -93,7 +102,8 @@ function mainProblem({ kind, name }) {
 
 /** `Roll back web`. @param {Action} action @param {Target} target */
 function titleOf(action, { kind, name }) {
-  return `${LABELS[action].replace("…", "")} ${(kind === "node" && store.nodes.get(name)?.name) || name}`;
+  const verb = TITLES[action] ?? LABELS[action].replace("…", "");
+  return `${verb} ${(kind === "node" && store.nodes.get(name)?.name) || name}`;
 }
 
 /** @param {Target | undefined} one @param {Target} other */
@@ -109,7 +119,7 @@ export function remedyOf(problem) {
   if (problem.command.startsWith("skep activate ")) {
     return { action: "activate", target: { kind: "node", name: problem.subject } };
   }
-  const match = /^skep (workload|stack|group) (rollback|retry|resume) (\S+)$/.exec(problem.command);
+  const match = /^skep (workload|stack|group) (rollback|retry|resume|start) (\S+)$/.exec(problem.command);
   return match && { action: /** @type {Action} */ (match[2]), target: { kind: match[1], name: match[3] } };
 }
 
@@ -139,8 +149,13 @@ export function actionButtons(subject, signal) {
     if (hasChanged && target.kind !== "node" && mayChange()) reload();
     draw();
   };
-  const key = `${target.kind}/${target.name}`;
-  store.subscribe((change) => update(change.all || change.events.some((event) => event.key === key)), signal);
+  /** A stack can be started or stopped as long as one of its services can. @param {string} key */
+  const isOwn = (key) =>
+    key === `${target.kind}/${target.name}` || (target.kind === "stack" && key.startsWith(`workload/${target.name}_`));
+  store.subscribe((change) => {
+    const keys = [...change.events.map(({ key }) => key), ...change.problems];
+    update(change.all || keys.some(isOwn));
+  }, signal);
   update(true);
   return keep(element);
 }
@@ -159,14 +174,24 @@ function nodeCommands(id) {
 function buttons(target, commands) {
   const problems = store.problemsOf(target.kind, target.name);
   const available = new Set(commands.map((command) => ACTION_OF_COMMAND[command] ?? command));
-  if (available.has("retry") && target.kind === "workload") available.add("change"); // Also for a stack's service.
-  if (problems.every(({ attention, reason }) => attention === "on-purpose" || isRoutine(reason)))
+  // `retry` applies to every workload that is not being deleted. So do these, also to a stack's service.
+  if (available.has("retry") && target.kind === "workload") {
+    available.add("change").add("command");
+    const { schedule, desired } = store.services.get(target.name) ?? {};
+    if (schedule) available.add("run");
+    if (schedule && !desired) available.delete("scale");
+  }
+  if (
+    problems.every(({ attention, reason }) => attention === "on-purpose" || isRoutine(reason) || reason === "RunFailed")
+  )
     available.delete("retry");
   const problem = mainProblem(target);
   const remedy = problem && remedyOf(problem);
   const primary = isSame(remedy?.target, target) && remedy?.action;
   return ACTIONS.filter((action) => available.has(action)).map((action) => {
     const isQuiet = action === "pause" || action === "remove";
-    return actionButton(action, target, { class: action === primary ? "primary" : isQuiet ? "quiet" : "" });
+    const opposite = OPPOSITES[action];
+    const key = opposite && !available.has(opposite) ? opposite : action;
+    return actionButton(action, target, { key, class: action === primary ? "primary" : isQuiet ? "quiet" : "" });
   });
 }

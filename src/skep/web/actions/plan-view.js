@@ -18,6 +18,11 @@ const ICONS = {
   move: "replace",
   unchanged: "ok",
   paused: "on-purpose",
+  stopped: "on-purpose",
+  restarted: "replace",
+  started: "create",
+  "runs once": "create",
+  cancelled: "remove",
   orphaned: "on-purpose",
 };
 const TIME_UNITS = { h: 3600e9, m: 60e9, s: 1e9, ms: 1e6 };
@@ -50,8 +55,10 @@ export function totalsView(plan) {
 }
 
 /** @param {PlanItem} item */
-function itemView({ name, change, fields, effects }) {
-  const caption = h("caption", { class: "sr-only" }, `Changed fields of ${name}`);
+function itemView({ name, change, fields, effects, facts = {} }) {
+  const given = Object.entries(facts).filter(([, value]) => value);
+  const rows = [...fields.map(fieldRow), ...given.map(([label, value]) => row(label, value))];
+  const caption = h("caption", { class: "sr-only" }, `Fields of ${name}`);
   return h(
     "li",
     { "data-change": change },
@@ -60,7 +67,7 @@ function itemView({ name, change, fields, effects }) {
       "div",
       null,
       h("p", null, h("strong", null, name), " ", h("span", { class: "dim" }, change)),
-      fields.length > 0 && h("table", { class: "plan-fields" }, caption, h("tbody", null, fields.map(fieldRow))),
+      rows.length > 0 && h("table", { class: "plan-fields" }, caption, h("tbody", null, rows)),
       effects.map((text) => text && h("p", null, capitalized(text))),
     ),
   );
@@ -71,7 +78,12 @@ function fieldRow(field) {
   const values = field.secret
     ? [field.change, h("span", { class: "dim" }, " (value hidden)")]
     : comparison(withUnit(field.field, field.old), withUnit(field.field, field.new));
-  return h("tr", null, h("th", { scope: "row" }, field.fileKey || field.field), h("td", null, values));
+  return row(field.fileKey || field.field, values);
+}
+
+/** @param {string} label @param {import("../core/dom.js").Child} value */
+function row(label, value) {
+  return h("tr", null, h("th", { scope: "row" }, label), h("td", null, value));
 }
 
 /**

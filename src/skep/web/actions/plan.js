@@ -2,10 +2,18 @@
 
 import { counted } from "../core/format.js";
 import { store } from "../core/store.js";
+import { timestamp } from "../core/time.js";
 
 /** @import { DrainEffectView, EffectView, FieldView, NodeChangeView, PlanView } from "../core/schema.js" */
 /** @import { ServicePlanView, StackPlanView } from "../core/schema.js" */
-/** @typedef {{name: string, change: string, fields: FieldView[], effects: string[]}} PlanItem */
+/**
+ * @typedef {object} PlanItem
+ * @property {string} name
+ * @property {string} change
+ * @property {FieldView[]} fields
+ * @property {string[]} effects
+ * @property {Record<string, string>} [facts] Values that do not change. Empty ones are left out.
+ */
 /** @typedef {Record<string, Record<string, number>>} Totals By noun and verb: `{replica: {create: 2}}`. */
 /** @typedef {{items: PlanItem[], cautions: string[], notes: string[], totals: Totals}} Plan */
 
@@ -13,7 +21,7 @@ const COUNTED_EFFECTS = ["create", "replace", "remove"];
 const NAMES_MAX = 10;
 
 /** @returns {Plan} */
-const emptyPlan = () => ({ items: [], cautions: [], notes: [], totals: {} });
+export const emptyPlan = () => ({ items: [], cautions: [], notes: [], totals: {} });
 
 /**
  * @param {Plan} plan
@@ -46,11 +54,31 @@ function addObject(plan, view) {
   if (!view.fields.length && view.effects.every(({ effect }) => effect === "keep")) {
     effects.unshift(...abbreviated(view.actions.map((action) => action.text)));
   }
-  plan.items.push({ name: view.key, change: view.change, fields: view.fields, effects });
+  plan.items.push({ name: view.key, change: view.change, fields: view.fields, effects: [...effects, firstRun(view)] });
   for (const { effect, what, count, disks } of view.effects) {
     for (const verb of COUNTED_EFFECTS) addTotal(plan, nounOf(what), verb, verb === effect ? count : 0);
     if (disks) plan.cautions.push(`This deletes the disks of ${counted(count, "machine")} of ${view.key}`);
   }
+}
+
+/** @param {{nextRunSeconds: number}} view */
+function firstRun({ nextRunSeconds }) {
+  return nextRunSeconds ? `Next run: ${timestamp(nextRunSeconds)}` : "";
+}
+
+/**
+ * The plan of a restart, stop or start.
+ * @param {PlanView[]} views The plan of a stack is followed by those of its services, in the order of acting.
+ */
+export function lifecyclePlan(views) {
+  const plan = emptyPlan();
+  if (views.length > 1) plan.notes.push(...views[0].notes);
+  for (const { key, change, effects, notes } of views.length > 1 ? views.slice(1) : views) {
+    const name = key.slice(key.indexOf("/") + 1);
+    plan.items.push({ name, change, fields: [], effects: [...effects.map(describeEffect), ...notes] });
+    for (const { effect, what, count } of effects) addTotal(plan, nounOf(what), effect, count);
+  }
+  return plan;
 }
 
 /** @param {string[]} texts */
@@ -89,7 +117,10 @@ function addStack(plan, view, stack) {
     plan.items.push({ name: view.key, change: view.change, fields: view.fields, effects: [] });
   }
   for (const service of services) {
-    plan.items.push({ ...service, effects: [serviceEffect(service, stack.unreachable), service.note] });
+    plan.items.push({
+      ...service,
+      effects: [serviceEffect(service, stack.unreachable), service.note, firstRun(service)],
+    });
   }
   for (const { kind, name, change, fields, note } of stack.objects) {
     if (change !== "unchanged") plan.items.push({ name: `${kind} ${name}`, change, fields, effects: [note] });

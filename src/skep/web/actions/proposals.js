@@ -3,7 +3,8 @@
 import { send } from "../core/api.js";
 import { capitalized } from "../core/format.js";
 import { store } from "../core/store.js";
-import { activationPlan, drainPlan, objectPlan } from "./plan.js";
+import { activationPlan, drainPlan, lifecyclePlan, objectPlan } from "./plan.js";
+import { proposeCancel, proposeRun } from "./runs.js";
 import { pathOf } from "./target.js";
 
 /** @import { NodeChangeView, PlanView } from "../core/schema.js" */
@@ -13,12 +14,15 @@ import { pathOf } from "./target.js";
 /**
  * @param {string} action
  * @param {Target} target
- * @param {{count: number, to?: number}} input
+ * @param {{count: number, command: string[], to?: number, run?: string}} input
  * @returns {Promise<Proposal>}
  */
-export async function propose(action, target, { count, to }) {
+export async function propose(action, target, { count, command, to, run = "" }) {
   if (target.kind === "node") return proposeForNode(action, target.name);
   if (action === "remove") return proposeRemoval(target);
+  if (action === "run" || action === "command") return proposeRun(target.name, command);
+  if (action === "cancel") return proposeCancel(target.name, run);
+  if (["restart", "stop", "start"].includes(action)) return proposeLifecycle(action, target);
   const path = `${pathOf(target)}/${action}`;
   const body = { scale: { count }, rollback: { to } }[action];
   const view = /** @type {PlanView} */ (await send("POST", `${path}/plan`, body));
@@ -45,6 +49,24 @@ export function replacesMachines(view) {
  */
 function queryOf(view, why) {
   return new URLSearchParams({ why, if_generation: `${view.generation}` });
+}
+
+/**
+ * A stop or start makes no new generation, so only a second plan shows that somebody else was faster.
+ * @param {string} action
+ * @param {Target} target
+ * @returns {Promise<Proposal>}
+ */
+async function proposeLifecycle(action, target) {
+  const path = `${pathOf(target)}/${action}`;
+  const views = /** @type {PlanView[]} */ (await send("POST", `${path}/plan`, {}));
+  return {
+    plan: lifecyclePlan(views),
+    label: `${capitalized(action)} ${target.name}`,
+    hasChanges: views[0].change !== "unchanged",
+    dependsOnCluster: true,
+    run: (why) => send("POST", path, { why, ifGeneration: views[0].generation }),
+  };
 }
 
 /**

@@ -24,7 +24,7 @@ import { mayChange } from "./target.js";
  * @property {string} label The button's text while there is no plan.
  * @property {(isConfirming?: boolean) => Promise<P | null>} propose Resolves to null if the input is incomplete.
  * @property {(result: P | ApiError | null) => import("../core/dom.js").Child} view
- * @property {(proposal: P) => void} onDone
+ * @property {(proposal: P, response: unknown) => void} onDone
  * @property {HTMLElement} [cancel]
  */
 
@@ -138,9 +138,9 @@ export class Review {
     try {
       const current = proposal.dependsOnCluster ? await this.#options.propose(true) : proposal;
       if (current && outline(current.plan) === outline(proposal.plan)) {
-        await proposal.run(this.#why.value.trim());
+        const response = await proposal.run(this.#why.value.trim());
         announce(`${proposal.label}: accepted`);
-        if (!this.#signal.aborted) this.#options.onDone(proposal);
+        if (!this.#signal.aborted) this.#options.onDone(proposal, response);
         return;
       }
       this.#failure = "The plan was out of date, so nothing was changed. Review the new plan.";
@@ -173,7 +173,7 @@ function reportFailure(label, failure) {
  * @param {Plan} plan
  */
 function outline({ items, cautions }) {
-  return JSON.stringify([items.map(({ name, change, fields }) => [name, change, fields]), cautions]);
+  return JSON.stringify([items.map(({ name, change, fields, facts }) => [name, change, fields, facts]), cautions]);
 }
 
 /** @param {ApiError} error */

@@ -70,8 +70,15 @@ export function readyCount(kind, id) {
   const item = kind === "workload" ? store.services.get(id) : kind === "group" && store.groups.get(id);
   const items = kind === "stack" ? store.servicesOf(id) : item ? [item] : [];
   if (!items.length) return null;
+  if (items.every((each) => "stopped" in each && each.stopped && !each.ready)) return idleCount("stopped");
+  if (kind === "workload" && store.services.get(id)?.schedule) return idleCount("job");
   const ready = items.some((each) => store.isStale(each)) ? "?" : sum(items, (each) => each.ready);
   return h("span", { class: `count ${store.attentionOf(kind, id)}` }, `${ready}/${sum(items, (each) => each.desired)}`);
+}
+
+/** A word in place of the count `0/0`. @param {string} word */
+function idleCount(word) {
+  return h("span", { class: "count dim" }, word);
 }
 
 /** `5d41402abc4b`, or `5d41402abc4b → 7d793037a076` in a rollout. @param {ServiceSummary} service */

@@ -2,8 +2,10 @@
 
 import { h, icon } from "./dom.js";
 import { capitalized, counted } from "./format.js";
+import { message } from "./messages.js";
 import { ATTENTION_LABELS, hasScreen, link, readyCount } from "./parts.js";
 import { href } from "./router.js";
+import { runAddress } from "./runs.js";
 import { store } from "./store.js";
 import { countdown, localTimes, since } from "./time.js";
 
@@ -68,6 +70,7 @@ function subject({ kind, subject: id, name }) {
 function cause(problem) {
   const services = problem.services.filter((id) => problem.kind !== "workload" || id !== problem.subject);
   const nodes = problem.nodes.filter((id) => id !== problem.subject && store.nodes.has(id));
+  const progress = rolloutProgress(problem);
   const places = nameList(" · on ", nodes, (id) => link("node", id));
   const affected = nameList("Affects ", services, (id) => [
     link("workload", id),
@@ -80,15 +83,15 @@ function cause(problem) {
     h("p", null, capitalized(localTimes(problem.cause)), places),
     problem.error && h("code", { title: problem.error }, problem.error),
     affected && h("p", null, affected),
-    problem.kind === "workload" && problem.reason === "Updating" && rolloutProgress(problem.subject),
+    progress && h("p", { class: "dim" }, progress),
   );
 }
 
-/** @param {string} service */
-function rolloutProgress(service) {
-  const replicas = store.replicasByService.get(service);
+/** How far a release or a restart has come. @param {ProblemView} problem */
+export function rolloutProgress({ kind, subject: service, reason }) {
+  const replicas = kind === "workload" && reason === "Updating" ? store.replicasByService.get(service) : [];
   const old = replicas.filter(({ state }) => state === "old").length;
-  return old > 0 && h("p", { class: "dim" }, `${old} of ${counted(replicas.length, "replica")} still to replace`);
+  return old > 0 && `${old} of ${counted(replicas.length, "replica")} still to replace`;
 }
 
 /** @param {string} label @param {string[]} ids @param {(id: string) => Child} draw */
@@ -101,17 +104,19 @@ function nameList(label, ids, draw) {
 /** @param {ProblemView} problem @param {boolean} hasButton */
 function advice(problem, hasButton) {
   return [
-    problem.advice && h("p", null, capitalized(problem.advice)),
+    problem.advice && h("p", null, message(capitalized(problem.advice))),
     !hasButton && problem.command && !READS_ONLY.test(problem.command) && h("code", null, problem.command),
   ];
 }
 
 /** @param {ProblemView} problem */
-function logsLink({ kind, subject: id, attention }) {
+function logsLink({ kind, subject: id, attention, reason }) {
   if (kind !== "workload" || attention !== "needs-you") return null;
+  const props = { class: "problem-logs", "aria-label": `Logs of ${id}` };
+  const last = store.services.get(id)?.schedule?.last;
+  if (reason === "RunFailed") return last?.state === "failed" && h("a", { ...props, href: runAddress(last) }, "Logs");
   const placed = store.replicasByService.get(id).filter(({ node }) => node);
   if (!placed.length) return null;
   const failed = placed.find(({ state }) => state === "dead" || state === "unhealthy");
-  const address = href(kind, id, { logs: failed?.id ?? "" });
-  return h("a", { class: "problem-logs", href: address, "aria-label": `Logs of ${id}` }, "Logs");
+  return h("a", { ...props, href: href(kind, id, { logs: failed?.id ?? "" }) }, "Logs");
 }

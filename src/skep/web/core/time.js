@@ -20,6 +20,14 @@ export function elapsed(seconds) {
   return seconds < 48 * 3600 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86400)} d`;
 }
 
+/** A length of time in up to two units: `0.4 s`, `1 min 30 s`, `6 h`. @param {number} seconds */
+export function duration(seconds) {
+  if (seconds < 59.5) return `${seconds < 10 ? Number(seconds.toFixed(1)) : Math.round(seconds)} s`;
+  const [units, small] =
+    seconds < 3599.5 ? [["min", "s"], Math.round(seconds)] : [["h", "min"], Math.round(seconds / 60)];
+  return `${Math.floor(small / 60)} ${units[0]}${small % 60 ? ` ${small % 60} ${units[1]}` : ""}`;
+}
+
 /** @param {number} value */
 function twoDigits(value) {
   return String(value).padStart(2, "0");

@@ -1,4 +1,4 @@
-// The screen of a service: its status, replicas, ports and releases.
+// The screen of a service: its status, replicas, runs, ports and releases.
 
 import { h } from "../core/dom.js";
 import { counted } from "../core/format.js";
@@ -9,6 +9,7 @@ import { Description } from "./details/description.js";
 import { Pager, portList } from "./details/lists.js";
 import { replicaTable } from "./details/replicas.js";
 import { revisionList } from "./details/revisions.js";
+import { RunList, scheduleSection, scheduleSummary } from "./details/runs.js";
 import { DetailScreen } from "./details/screen.js";
 import { objectPanel, readiness } from "./details/status.js";
 import { volumeList } from "./details/volumes.js";
@@ -23,6 +24,7 @@ export function render(name, signal) {
   const screen = new DetailScreen("service", name, signal);
   const description = new Description("workload", name, screen.redraw, signal);
   const table = replicaTable(screen);
+  const runs = new RunList(name, screen.redraw, signal);
   const pagers = {
     volumes: new Pager(screen.redraw),
     ports: new Pager(screen.redraw),
@@ -35,23 +37,28 @@ export function render(name, signal) {
     content(events) {
       const service = store.services.get(name);
       if (!service) return description.mayAppear ? "loading" : null;
-      const { stack, cluster, mode } = service;
+      const { stack, cluster, mode, schedule } = service;
       const build = builds(service);
       const replicas = store.replicasOf(name);
       const ports = [...new Set(description.status.value?.endpoints)].map((address) => ({ address }));
-      const summary = readiness(service, "replica", mode === "job" ? "complete" : "ready");
+      const state = mode === "job" ? "complete" : "ready";
+      const summary = schedule ? scheduleSummary(schedule) : readiness(service, "replica", state);
+      const hidesConsole = Boolean(schedule) && replicas.length === 0;
+      const states = replicas.length > 0 && !store.isStale(service) && describeReplicas(replicas);
       return {
         breadcrumbs: [...(stack ? [{ label: stack, href: href("stack", stack) }] : []), { label: name }],
         badge: readyCount("workload", name),
         facts: [
           h("code", null, service.image),
           build && ["build ", h("code", null, build)],
-          mode,
+          schedule ? "on a schedule" : mode,
           cluster && `cluster ${cluster}`,
         ],
         status: objectPanel(description, { ...summary, cluster, events }),
-        main: table.draw(replicas, replicas.length > 0 && !store.isStale(service) && describeReplicas(replicas)),
+        main: [!hidesConsole && table.draw(replicas, states), runs.draw(Boolean(schedule))],
+        hidesConsole,
         side: [
+          schedule && scheduleSection(schedule),
           volumeList(description.status.value?.volumes, pagers.volumes),
           portList(ports, pagers.ports),
           revisionList(description, pagers.releases, progress(service, replicas)),

@@ -5,6 +5,7 @@ import { byName, counted } from "../core/format.js";
 import { message } from "../core/messages.js";
 import { builds, readyCount } from "../core/parts.js";
 import { href } from "../core/router.js";
+import { scheduleLine } from "../core/runs.js";
 import { store } from "../core/store.js";
 import { Description, Resource } from "./details/description.js";
 import { Pager, portList, Table } from "./details/lists.js";
@@ -26,7 +27,7 @@ const SERVICES = {
   title: "Services",
   columns: [
     { title: "Service", cell: nameLink },
-    { title: "Ready", class: "num", cell: (row) => row.service && readyCount("workload", row.id) },
+    { title: "Ready", class: "num", cell: readyCell },
     { title: "State", class: "state", cell: (row) => row.member?.life },
     { title: "Image", class: "name dim", cell: (row) => row.service && h("code", null, row.service.image) },
     { title: "Build", class: "dim labelled", optional: true, cell: ({ service }) => service && buildCell(service) },
@@ -110,13 +111,19 @@ function nameLink({ id, name, service }) {
   return service ? h("a", { class: "row", href: href("service", id) }, name) : name;
 }
 
+/** The next column says that a service is stopped. @param {Row} row */
+function readyCell({ id, service, member }) {
+  return service && member?.life !== "stopped" && readyCount("workload", id);
+}
+
 /** @param {ServiceSummary} service */
 function buildCell(service) {
   return builds(service) && h("code", null, builds(service));
 }
 
 /** @param {Row} row */
-function notes({ id, member }) {
+function notes({ id, member, service }) {
   const [problem] = store.problemsOf("workload", id);
-  return problem ? problemNotes(problem, { kind: "workload", id }) : member && message(member.detail);
+  const text = problem ? problemNotes(problem, { kind: "workload", id }) : member && message(member.detail);
+  return [text, service?.schedule && scheduleLine(service.schedule)];
 }

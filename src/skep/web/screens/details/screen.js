@@ -22,6 +22,7 @@ import { removedPanel } from "./status.js";
  * @property {Child} status
  * @property {Child} main
  * @property {Child} side
+ * @property {boolean} [hidesConsole] The object has no replicas to show.
  */
 
 /**
@@ -117,6 +118,7 @@ export class DetailScreen {
     patch(this.#status, content.status);
     patch(this.#main, content.main);
     patch(this.#side, content.side);
+    this.#consoleSlot.hidden = Boolean(content.hidesConsole);
     if (this.#console) return;
     const subject = { kind: this.kind, name: this.name };
     this.#placeholder.replaceWith(this.#frame);

@@ -6,6 +6,7 @@ import { h, icon } from "../../core/dom.js";
 import { capitalized, counted } from "../../core/format.js";
 import { message } from "../../core/messages.js";
 import { ATTENTION_LABELS, hasScreen, link } from "../../core/parts.js";
+import { rolloutProgress } from "../../core/problem.js";
 import { store } from "../../core/store.js";
 import { countdown, since } from "../../core/time.js";
 import { timeline } from "./events.js";
@@ -21,7 +22,7 @@ import { timeline } from "./events.js";
  * @property {string} id
  * @property {string} cluster
  * @property {readonly ProblemView[]} problems Most urgent first.
- * @property {string} summary The headline if there is no problem.
+ * @property {Child} summary The headline if there is no problem.
  * @property {boolean} isReady
  * @property {Event[]} events
  * @property {Child} [details]
@@ -30,7 +31,7 @@ import { timeline } from "./events.js";
 
 /** Further problems are collapsed. */
 const PROBLEMS_SHOWN = 3;
-const SHOWN_BY_PAGE = /^skep (wait|(workload|stack|group) (describe|history|logs)) /;
+const SHOWN_BY_PAGE = /^skep (wait|(workload|stack|group|job) (describe|history|logs)) /;
 
 /** @param {Status} status */
 export function statusPanel(status) {
@@ -58,13 +59,21 @@ function isHandled({ attention, advice, error }) {
  * @param {Omit<Status, "kind" | "id" | "problems">} status
  */
 export function objectPanel({ kind, name, status: { value: view, error } }, status) {
-  const problems = store.problemsOf(kind, name);
+  const problems = [...new Set([...store.problemsOf(kind, name), ...(kind === "workload" ? stackStop(name) : [])])];
   const details = [
     view && [remarks(view.conditions, problems), pendingWork(view, problems), conditions(view.conditions)],
     error && store.online && note("error", `Cannot load the current conditions: ${error}`),
   ];
   const deletion = view?.removed ? { summary: "Being deleted", isReady: false } : {};
   return statusPanel({ ...status, ...deletion, kind, id: name, problems, details });
+}
+
+/** A stack that is stopped as a whole has one problem for all its services. @param {string} service */
+function stackStop(service) {
+  const { stack = "", stopped } = store.services.get(service) ?? {};
+  return stopped
+    ? store.problemsOf("stack", stack).filter((one) => one.kind === "stack" && one.reason === "Stopped")
+    : [];
 }
 
 /**
@@ -169,12 +178,14 @@ function cause(problem, status) {
   const { attention, sinceSeconds, error, advice } = problem;
   const age = h("small", null, ATTENTION_LABELS[attention], sinceSeconds > 0 && [" · ", since(sinceSeconds)]);
   const affected = problem.kind !== "workload" && isOwn(problem, status) ? problem.services : [];
+  const progress = rolloutProgress(problem);
   const links = affected.map((service, index) => [index > 0 && ", ", link("workload", service)]);
   return h(
     "div",
     { key: problem.id, class: `cause ${attention}` },
     headline(icon(attention), [causeText(problem, status), " ", age]),
     error && h("code", { key: "error", class: "cause-error" }, error),
+    progress && note("progress", progress),
     advice && note("advice", message(capitalized(advice))),
     links.length > 0 && note("services", "Affects ", links),
     remedy(problem, status),

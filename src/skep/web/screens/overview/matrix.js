@@ -4,6 +4,7 @@ import { h, keep, patch } from "../../core/dom.js";
 import { imageTag } from "../../core/format.js";
 import { builds, link, nameInStack, readyCount } from "../../core/parts.js";
 import { href } from "../../core/router.js";
+import { scheduleLine } from "../../core/runs.js";
 import { store } from "../../core/store.js";
 import { Excerpt } from "./list-controls.js";
 import { columnClass, emptyGroups, matrixHead } from "./matrix-head.js";
@@ -110,10 +111,7 @@ export class Matrix {
 
   /** @param {string} stack @param {ServiceSummary[]} services */
   #stackRow(stack, services) {
-    const ready = services.filter((service) => service.ready >= service.desired).length;
-    const remark = services.some((service) => store.isStale(service))
-      ? "state unknown"
-      : [`${ready} of ${services.length}`, h("span", { class: "wide-label" }, " at their count")];
+    const remark = stackRemark(services);
     const name = stack ? link("stack", stack, { class: this.#search.isActive ? null : "row" }) : "Workloads";
     const title = h("th", { scope: "rowgroup", colspan: 3 }, name, " ", h("span", { class: "dim" }, remark));
     const cells = this.#nodes.map((node) => h("td", { class: columnClass(node) }));
@@ -139,13 +137,29 @@ export class Matrix {
         h("span", null, name, tags, build && [" ", h("code", null, build)]),
       ),
       h("td", { class: "num" }, readyCount("workload", id)),
-      this.#nodes.map((node) => h("td", { class: columnClass(node) }, this.#cell(byNode.get(node.id)))),
-      h("td", null, this.#cell(byNode.get(""))),
+      service.schedule && !byNode.size
+        ? h("td", { colspan: this.#nodes.length + 1 }, scheduleLine(service.schedule))
+        : this.#cells(byNode),
     );
+  }
+
+  /** @param {Map<string, ReplicaSummary[]>} byNode */
+  #cells(byNode) {
+    const cells = this.#nodes.map((node) => h("td", { class: columnClass(node) }, this.#cell(byNode.get(node.id))));
+    return [cells, h("td", null, this.#cell(byNode.get("")))];
   }
 
   /** @param {ReplicaSummary[] | undefined} replicas */
   #cell(replicas) {
     return replicas && squares(replicas, SQUARES_IN_CELL, (replica) => this.#search.hasReplica(replica));
   }
+}
+
+/** @param {ServiceSummary[]} services */
+function stackRemark(services) {
+  if (services.some((service) => store.isStale(service))) return "state unknown";
+  const others = services.filter((service) => !service.stopped || service.ready > 0);
+  const ready = others.filter((service) => service.ready >= service.desired).length;
+  if (!others.length) return "stopped";
+  return [`${ready} of ${others.length}`, h("span", { class: "wide-label" }, " at their count")];
 }

@@ -10,10 +10,19 @@ import { store } from "../../core/store.js";
 export function summary() {
   const services = [...store.services.values()];
   const totals = [replicaTotal(services), nodeTotal(), raftTotal()].filter(Boolean);
-  return [h("h1", null, verdict(services)), totals.length > 0 && h("dl", { class: "totals" }, totals)];
+  return [h("h1", null, verdictWithStops(services)), totals.length > 0 && h("dl", { class: "totals" }, totals)];
 }
 
-/** The same sentence as in `skep top`. @param {ServiceSummary[]} services */
+/** The same sentence as in `skep top`. @param {ServiceSummary[]} all */
+function verdictWithStops(all) {
+  const others = all.filter((service) => !service.stopped || service.ready > 0 || store.isStale(service));
+  const stopped = all.length - others.length;
+  if (!stopped) return verdict(all);
+  if (others.length) return `${verdict(others)}; ${stopped} ${stopped === 1 ? "is" : "are"} stopped`;
+  return stopped === 1 ? `${all[0].id} is stopped` : `All ${stopped} services are stopped`;
+}
+
+/** @param {ServiceSummary[]} services */
 function verdict(services) {
   const known = services.filter((service) => !store.isStale(service));
   const unknown = services.length - known.length;
