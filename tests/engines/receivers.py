@@ -1,7 +1,6 @@
 """Real receivers of alerts on loopback ports: ntfy, an SMTP server and a webhook."""
 
 import json
-import shutil
 import subprocess
 import tempfile
 import threading
@@ -19,9 +18,8 @@ from aiosmtpd.controller import Controller
 
 from tests.e2e.waiting import WITHIN_S, eventually
 from tests.engines.cache import cached
+from tests.engines.newer import BUILD_WITHIN_S, RELEASE
 from tests.engines.ports import reserved_port
-
-NTFY_VERSION = "2.21.0"
 
 TOKEN = "Zq7Xtoken"
 """Part of every receiver's URL."""
@@ -148,19 +146,22 @@ class Ntfy:
             return None
 
 
-def _install_ntfy(folder: Path) -> None:
-    assert shutil.which("micromamba"), f"The tests install ntfy {NTFY_VERSION} from conda-forge. Install micromamba."
-    command = ["micromamba", "create", "-qy", "-p", str(folder / "env"), "-c", "conda-forge", f"ntfy={NTFY_VERSION}"]
-    subprocess.run(command, check=True)
+def _extract_ntfy(folder: Path) -> None:
+    """Debian 12 has no ntfy, so unpack that of Debian 13 with its libraries."""
+    command = ["mmdebstrap", "--variant=extract", "--include=ntfy", RELEASE, str(folder / "root")]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=BUILD_WITHIN_S)
+    assert not done.returncode, f"mmdebstrap failed:\n{done.stderr[-3000:]}"
 
 
 @contextmanager
 def ntfy_server() -> Iterator[Ntfy]:
-    program = cached("ntfy", NTFY_VERSION, _install_ntfy) / "env/bin/ntfy"
+    root = cached("ntfy", RELEASE, _extract_ntfy) / "root"
+    [loader] = root.glob("usr/lib/*-linux-gnu/ld-linux*")
+    program = [loader, "--library-path", loader.parent, root / "usr/bin/ntfy"]
     with reserved_port() as port, tempfile.NamedTemporaryFile("w", suffix=".yml") as config:
         config.write(f"listen-http: 127.0.0.1:{port}\nlog-level: error\nvisitor-request-limit-burst: 100000\n")
         config.flush()
-        with subprocess.Popen([program, "serve", "--config", config.name]) as process:
+        with subprocess.Popen([*program, "serve", "--config", config.name]) as process:
             try:
                 eventually(Ntfy(port).messages, [])
                 yield Ntfy(port)

@@ -132,7 +132,7 @@ def test_every_part_of_a_url_is_hidden(url: str, text: str, shown: str) -> None:
 
 
 async def test_ntfy_shows_title_and_text_with_and_without_apprise() -> None:
-    sent = message(NODE_DOWN, HOSTILE)
+    sent = message(HOSTILE)
     (query,) = re.findall(r"https://ntfy\.sh/TOPIC(\?[^`\"]+)", PAGE.read_text())
     with ntfy_server() as ntfy:
         for url in (ntfy.url, f"http://127.0.0.1:{ntfy.port}/{TOKEN}{query}"):
