@@ -12,10 +12,14 @@ import pytest
 
 from skep.docker.node_image import build_example_image
 from skep.model.runs import RUN_LABEL
+from tests.e2e.conftest import MakeSkep
+from tests.e2e.machine import docker
 from tests.e2e.proxied import IMAGE, ProxiedSkep
 from tests.e2e.skep import SKEP
+from tests.e2e.specs import document, quickstart
 from tests.e2e.test_stacks_on_engine import Site
 from tests.e2e.waiting import WITHIN_S, eventually
+from tests.e2e.world import World
 from tests.engines.host import HostEngine
 from tests.engines.machines import open_machines, spec
 
@@ -121,3 +125,37 @@ def test_runs_survive_restarts_and_end_at_their_deadline(site: Site) -> None:
     skep.run("exec", "shop_db", "--", "touch", "/data/go")
     assert skep.run("job", "logs", "shop_db", name, "--follow", "--no-prefix") == "ran\n"
     assert history(site, "shop_db")[0]["state"] == "succeeded"
+
+
+@pytest.mark.slow
+def test_a_run_fails_on_a_paused_or_dead_node_and_never_starts_again(make_skep: MakeSkep) -> None:
+    skep = make_skep()
+    world = World(skep)
+    skep.apply("---\n".join(document(quickstart(skep), f"ID: {name}") for name in ("managers", "workers")))
+    skep.apply(f"{{Name: job, Image: {IMAGE}, Count: 0, Constraints: [node.role==worker], StopGrace: 1s}}")
+    workers = [node["ID"] for node in world.nodes() if not node["ManagerStatus"]]
+
+    def make_workers(availability: str) -> None:
+        for node in workers:
+            docker(world.manager(), "node", "update", "--availability", availability, node)
+
+    def containers(*flags: str) -> list[str]:
+        listed = (docker(world.socket(one), "ps", "-q", *flags) for one in world.machines("workers"))
+        return [container for text in listed for container in text.split()]
+
+    make_workers("pause")
+    waited = skep.call("run", "--timeout", "5s", "job", "true")
+    assert (waited.returncode, "no node took it within 5s: no suitable node" in waited.stderr) == (125, True), waited
+    make_workers("active")
+
+    skep.run("run", "--detach", "job", "sleep", "3600")
+    eventually(lambda: skep.read("job", "history", "job")[0]["state"], "running")
+    [machine] = [one for one in world.machines("workers") if docker(world.socket(one), "ps", "-q")]
+    skep.run("group", "free", "workers", "--wait")  # or skep would start the machine before Swarm misses it
+    skep.engine.docker("kill", machine.id)
+    eventually(lambda: skep.read("job", "history", "job")[0]["failure"], "node-down")
+
+    skep.engine.docker("start", machine.id)
+    eventually(lambda: [node["Status"] for node in world.nodes()], ["Ready"] * 3)
+    assert skep.run("run", "job", "echo", "again") == "again\n"
+    assert (containers(), len(containers("--all"))) == ([], 2)

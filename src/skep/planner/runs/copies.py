@@ -19,7 +19,7 @@ _NO_CHECK: Json = {"Test": ["NONE"]}
 def service_job(service: JsonObject, spec: WorkloadSpec, stored: StoredRun, controller: str) -> JsonObject:
     """The job's service, from the workload's live one.
 
-    It has no job mode, because Swarm deletes the tasks of such a service, and their output, when it is updated.
+    It has no job mode, because Engine 20.10 lets the task of such a service run on after the service is removed.
     """
     template, name = object_at(service, "TaskTemplate"), stored.run.name
     container = dict(object_at(template, "ContainerSpec"))
