@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from skep.controller.stacks.service_changes import ServiceChange
 from skep.model.errors import InvalidError
 from skep.model.spec import StackSpec
 from skep.model.views import Caller, KeyView, StackPlanView
@@ -184,3 +185,23 @@ def test_a_stack_is_refused_on_several_engines() -> None:
             await deploy(farm, web())
 
     farmed(body, engines=2)
+
+
+def test_a_new_count_without_the_files_touches_no_other_container() -> None:
+    def running(farm: Farm) -> set[str]:
+        return {one.shown.id for name in ("shop_web", "shop_db") for _, one in farm.containers(name)}
+
+    async def body(farm: Farm) -> None:
+        farm.watch.asked("shop_db", 1, None)
+        await deploy(farm, web() + "  db: {image: 'web:1'}\n")
+        core, before = farm.sim.core, running(farm)
+        assert core is not None
+        file, _ = await core.stacks.changed_file("shop", [ServiceChange("web", count=2)])
+        farm.watch.asked("shop_web", 2, None)
+        [change] = await core.commands.apply([file], Caller("ann"))
+        await farm.clock.sleep(120)
+        assert change.stack is not None
+        assert [(one.change, one.restarts) for one in change.stack.services] == [("unchanged", 0), ("configured", 0)]
+        assert (before < running(farm), len(running(farm))) == (True, 3)
+
+    farmed(body)

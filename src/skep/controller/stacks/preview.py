@@ -154,7 +154,8 @@ class ServicePreview:
             await self.images.check_new(survey, spec)
             replicas, restarts = _counts(() if stored else await self._effects_on_found(survey, spec))
             return ServicePlanView(spec.name, "adopted" if replicas else "created", (), replicas, restarts)
-        changed, note = fields(stored.spec, to_json(spec), others=hidden), ""
+        changed = [one for one in fields(stored.spec, to_json(spec), others=hidden) if one.field != _DEPLOY_OPTION]
+        note = ""
         replicas, restarts = _counts(await self.predictor.of(stored, spec))
         kept = min(replicas, spec.count) if spec.mode == "replicated" else replicas
         if pin := survey.restored_image(spec.name):
@@ -192,6 +193,9 @@ def _unless_stopped(survey: Survey, plan: ServicePlanView) -> ServicePlanView:
 
 
 _RUN_SETTINGS = ("schedule", "timezone", "overlap", "timeout_s", "replicas_per_run")
+
+_DEPLOY_OPTION = "Stack.ResolveImage"
+"""Each workload stores it, but it changes no service. The stack's own plan shows it."""
 
 _TAG_MOVED = "the tag points to a new image"
 _COMPLETED = "removed outside skep after it had completed; it runs again only with a new spec or image"

@@ -130,7 +130,7 @@ function output(run, path, onProgress, signal) {
   /** @param {LogLine[]} lines */
   function add(lines) {
     count += lines.length;
-    list.add(lines.map((line) => ({ ...line, replica: line.replica.replace(run.name, "").slice(1) })));
+    list.add(lines.map((line) => ({ ...line, replica: line.replica.replace(`${run.name}.`, "#") })));
     if (count >= TAIL_LINES)
       list.setNotes({ start: "Earlier lines may be missing. The command skep job logs prints all." });
   }
