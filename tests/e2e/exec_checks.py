@@ -110,6 +110,8 @@ def a_shell_ends_with_its_client(skep: Skep, name: str) -> None:
         with Terminal([SKEP, "exec", "-T", name, "sleep", "704"], skep.environment, 100, 30):
             eventually(sleeping, {"701", "702", "704"})
         eventually(lambda: last_outcome(skep), f"the client disconnected{LEFT_RUNNING}")
+    left = re.findall(r"(\d+) root +sleep 70[24]$", skep.run("exec", name, "ps", text=""), re.MULTILINE)
+    skep.run("exec", name, "--", "sh", "-c", f"kill {' '.join(left)}", text="")  # other tests use this container too
 
 
 def a_shell_ends_with_the_server(skep: Skep, name: str) -> None:

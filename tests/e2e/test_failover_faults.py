@@ -2,7 +2,6 @@
 release rolls out on both, and observers count containers at the engines."""
 
 import json
-import os
 import random
 import re
 import shutil
@@ -11,7 +10,7 @@ from base64 import b64encode
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
-from itertools import count
+from itertools import count, repeat
 from pathlib import Path
 from time import monotonic, sleep, time
 
@@ -236,8 +235,8 @@ def test_etcds_disk_is_full(site: Site) -> None:
     with site.rolling_out(), ExitStack() as repair:
         repair.callback(site.etcd.start)
         repair.callback(ballast.unlink)
-        with ballast.open("wb") as file:
-            os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(site.disk).free)
+        with ballast.open("wb", buffering=0) as file, pytest.raises(OSError, match="No space"):
+            file.writelines(repeat(bytes(2**20), shutil.disk_usage(site.disk).total // 2**20))
         fill(site.etcd)
         site.await_no_leader()
 
