@@ -4,12 +4,14 @@ import io
 import os
 import subprocess
 import sys
-from collections.abc import Mapping
-from contextlib import redirect_stderr, redirect_stdout
+import threading
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from dataclasses import dataclass
 from pathlib import Path
 
 from skep.cli.main import main
+from skep.system.logs import log
 
 GOLDEN = Path(__file__).parent / "golden"
 PROGRAM = (sys.executable, "-c", "from skep.cli.main import main; main()")
@@ -47,10 +49,21 @@ class Shell:
         return {**os.environ, "SKEP_SOCKET": str(self.socket), "TZ": "UTC", **(more or {})}
 
 
+@contextmanager
+def _without_the_servers_log() -> Iterator[None]:
+    """A server on another thread shares this process's stderr with the command."""
+    write, own = log.write, threading.current_thread()
+    log.write = lambda line: write(line) if threading.current_thread() is own else None
+    try:
+        yield
+    finally:
+        log.write = write
+
+
 def run_skep(*arguments: str) -> Result:
     """In this process: quick, without a terminal or standard input."""
     out, err = io.StringIO(), io.StringIO()
-    with redirect_stdout(out), redirect_stderr(err):
+    with redirect_stdout(out), redirect_stderr(err), _without_the_servers_log():
         code = exit_code(list(arguments))
     return Result(code, out.getvalue(), err.getvalue())
 
