@@ -50,6 +50,7 @@ def test_a_key_is_forgotten_as_by_free(server: Running, front: FrontDouble, plur
                 "stack": None,
                 "rotated": [],
                 "notes": [],
+                "nextRunSeconds": 0.0,
             }
         ],
     )
