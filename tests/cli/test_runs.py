@@ -48,6 +48,21 @@ def test_the_exit_code_is_returned_even_if_the_output_is_missing(shell: Shell) -
     assert (row.split()[1], row.endswith("command sh; exited with code 7; why: a test")) == ("failed", True)
 
 
+def test_the_history_keeps_only_the_program_of_a_command_in_one_word(shell: Shell) -> None:
+    run = json.loads(skep(shell, "run", "--detach", "-o", "json", "web", "--", "TOKEN=hunter2 app")[1])
+    assert run["program"] == "TOKEN"
+
+
+def test_the_wait_for_a_stop_includes_active_runs(shell: Shell) -> None:
+    name = json.loads(skep(shell, "job run", "web", "-o", "json")[1])["name"]
+    assert f"run {name} goes on" in skep(shell, "workload stop", "web")[1]
+    assert skep(shell, "wait", "workload/web")[0] == 0
+    code, _, err = skep(shell, "workload stop", "web", "--wait", "--timeout", "1s")
+    assert (code, f"skep: run {name} has not ended" in err) == (1, True)
+    skep(shell, "job cancel", "web")
+    assert skep(shell, "workload stop", "web", "--wait")[0] == 0
+
+
 def test_a_job_is_started_once_and_cancelled(shell: Shell) -> None:
     name = json.loads(skep(shell, "job run", "web", "-o", "json")[1])["name"]
     refusal = f"skep: run {name} has not ended. Wait for it, or run `skep job cancel web`\n"

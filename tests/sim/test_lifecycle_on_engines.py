@@ -3,6 +3,7 @@
 import pytest
 
 from skep.cli.wait import Goal
+from skep.model.errors import RefusedError
 from skep.model.lifecycle import Verb
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import Behaviour
@@ -23,6 +24,8 @@ def test_a_start_brings_back_the_same_containers_with_their_anonymous_volumes() 
             host.image_volumes = {"web:1": ("/data",)}
         await farm.up(3)
         before = containers(farm)
+        with pytest.raises(RefusedError, match="would lose its anonymous volumes"):
+            await ask(farm, "restart", WEB)
         await do(farm, "stop", WEB)
         assert containers(farm) == {}
         await farm.clock.sleep(900)

@@ -297,7 +297,7 @@ class ControlPlane:
         intake = Intake(self._kinds, checks, self._hosts)
         writer = SpecWriter(catalog, event_log, observations, predictor, clock, world.rng, self.status.spec_changed)
         self.commands = Commands(intake, writer, self._homes, self.volumes)
-        self.lifecycle = Lifecycle(self._kinds, writer)
+        self.lifecycle = Lifecycle(self._kinds, writer, self.runs)
         self.dry_runs = DryRuns(intake, writer, self._homes, preview, self.lifecycle)
         self.clusters = ClusterCommands(
             catalog,

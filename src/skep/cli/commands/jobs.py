@@ -142,6 +142,17 @@ def _follow(client: Client, run: View, form: str) -> View:
     return run
 
 
+def wait_for_runs(client: Client, workload: str, deadline_s: float) -> None:
+    """Return once the workload has no active run. Raises Failure at the deadline, which is monotonic."""
+    told = ""
+    while active := [one["name"] for one in client.get(_runs_path(workload)) if one["state"] in ACTIVE]:
+        if time.monotonic() >= deadline_s:
+            raise Failure(f"run {active[0]} has not ended. To end it, run `skep job cancel {workload} {active[0]}`")
+        if active[0] != told:
+            _notify(f"waiting for run {(told := active[0])}")
+        time.sleep(POLL_MAX_S)
+
+
 def _has_ended(run: View) -> bool:
     return run["state"] not in ACTIVE
 

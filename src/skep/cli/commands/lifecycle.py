@@ -1,10 +1,12 @@
 """Restarts, stops and starts workloads and stacks."""
 
+import time
 from typing import Any
 
 from skep.cli.api_requests import path_of, with_reason
 from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
+from skep.cli.commands.jobs import wait_for_runs
 from skep.cli.output import flush
 from skep.cli.wait import Goal, wait_for
 
@@ -109,4 +111,7 @@ def _send(
     ]
     if wait and wanted:
         flush()
+        deadline_s = time.monotonic() + timeout_s
         wait_for(client, wanted, timeout_s)
+        for goal in wanted if verb == "stop" else ():
+            wait_for_runs(client, goal.key.removeprefix("workload/"), deadline_s)

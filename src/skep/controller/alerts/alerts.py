@@ -52,7 +52,7 @@ class Alerts:
         courier = self._couriers.get(name)
         if courier is None:
             hint = did_you_mean(name, self._couriers) or f"; receivers: {', '.join(self._couriers) or 'none'}"
-            raise NotFoundError(f"the server's settings have no [notify.{name}]{hint}")
+            raise NotFoundError(f"the server was started without [notify.{name}]{hint}")
         return await courier.test()
 
 

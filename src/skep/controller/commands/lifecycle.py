@@ -13,6 +13,7 @@ from skep.controller.kinds.handler import KindHandler, Update
 from skep.controller.repository.revisions import attribution, paused_by
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import workload_key
+from skep.controller.runs.runs import Runs
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.group_readiness import is_newer
 from skep.controller.workloads.swarm.stack_services import is_taken_over
@@ -35,11 +36,15 @@ DONE: Mapping[Verb, str] = {"restart": "restarted", "stop": "stopped", "start": 
 
 @dataclass(frozen=True, slots=True)
 class _Target:
-    """A workload that a command acts on. `after` are the services of the same command that go before it."""
+    """A workload that a command acts on. `after` are the services of the same command that go before it.
+
+    runs: the names of its active runs.
+    """
 
     document: SpecDocument
     record: Record
     view: KeyView
+    runs: Sequence[str]
     after: tuple[str, ...] = ()
 
     @property
@@ -61,8 +66,8 @@ class _Decision:
 class Lifecycle:
     """`services` selects among the services of a stack, by their short or full names. Empty means the whole stack."""
 
-    def __init__(self, kinds: Mapping[Kind, KindHandler], writer: SpecWriter) -> None:
-        self._kinds, self._writer = kinds, writer
+    def __init__(self, kinds: Mapping[Kind, KindHandler], writer: SpecWriter, runs: Runs) -> None:
+        self._kinds, self._writer, self._runs = kinds, writer, runs
         self._catalog, self._observations = writer.catalog, writer.observations
 
     async def available(self, document: SpecDocument) -> dict[str, bool]:
@@ -144,15 +149,23 @@ class Lifecycle:
         if document.key.kind is Kind.STACK:
             owned = {_service(one): one for one in await self._observations.owned_by(document.key) if not one.removed}
             workloads = [owned[name] for name in {_short_name(document, owned, one) for one in services} or owned]
-        summary, record = self._kinds[Kind.WORKLOAD].summary, self._observations.record
-        return [_Target(one, await record(one.key), (await summary(one))[0]) for one in workloads]
+        return [await self._target(one) for one in workloads]
+
+    async def _target(self, workload: SpecDocument) -> _Target:
+        record, (view, _) = (
+            await self._observations.record(workload.key),
+            await self._kinds[Kind.WORKLOAD].summary(workload),
+        )
+        runs = (await self._runs.history(workload.key.name)).runs
+        return _Target(workload, record, view, [one.name for one in runs if one.state.is_active])
 
     def _decide(self, verb: Verb, document: SpecDocument, targets: Sequence[_Target], *, is_whole: bool) -> _Decision:
         stack = document if document.key.kind is Kind.STACK else None
         if stack and verb == "restart" and (why := _standstill(stack)):
             raise RefusedError(f"cannot restart {stack.key}: {why}")
         targets = _ordered(verb, stack, targets) if stack else targets
-        refusals = ((one.document.key, _refusal(verb, one, not (stack and is_whole))) for one in targets)
+        is_named = not (stack and is_whole)
+        refusals = ((one.document.key, _refusal(verb, one, is_named) or self._loss(verb, one)) for one in targets)
         if faults := [f"cannot {verb} {key}: {why}" for key, why in refusals if why]:
             raise RefusedError("\n".join(faults))
         plans = [replace(self._plan(verb, one), generation=one.document.generation) for one in targets]
@@ -161,6 +174,15 @@ class Lifecycle:
         is_marked = (verb == "stop" and is_whole and not stack.stopped) or (verb == "start" and stack.stopped)
         change = DONE[verb] if is_marked or any(one.change != "unchanged" for one in plans) else "unchanged"
         return _Decision(stack, targets, [PlanView(str(stack.key), change, generation=stack.generation), *plans])
+
+    def _loss(self, verb: Verb, target: _Target) -> str:
+        """`docker restart` keeps anonymous volumes, so nobody expects a restart to delete them."""
+        seen, name = self._observations.seen(target.document.key), target.spec.name
+        if verb != "restart" or target.spec.stack or not (seen and isinstance(seen.actuator, ContainerActuator)):
+            return ""
+        if not are_used(one.container for one in seen.actuator.found):
+            return ""
+        return f"new containers would lose its anonymous volumes. Run `skep workload stop {name} --wait`, and start it"
 
     def _plan(self, verb: Verb, target: _Target) -> PlanView:
         key, stop, spec = str(target.document.key), target.document.stopped, target.spec
@@ -175,7 +197,8 @@ class Lifecycle:
             return PlanView(key, "unchanged", notes=told)
         order = (f"{verb}s after {', '.join(target.after)}",) if target.after else ()
         if verb == "stop":
-            notes = (*order, *_stop_warnings(target))
+            runs = (f"run {run} goes on. To end it, run `skep job cancel {spec.name} {run}`" for run in target.runs)
+            notes = (*order, *_stop_warnings(target), *runs)
             return PlanView(key, DONE[verb], effects=_effects("stop", target.view.current), notes=notes)
         if self._has_finished(target):
             return PlanView(key, DONE[verb], notes=("it has finished, and does not run again",))
@@ -196,9 +219,7 @@ class Lifecycle:
         """The notes on a restart's downtime, and on anything that it cannot keep."""
         seen, spec, image = self._observations.seen(target.document.key), target.spec, target.record.image
         if seen and isinstance(seen.actuator, ContainerActuator):
-            loses = not spec.stack and are_used(one.container for one in seen.actuator.found)
-            lost = "warning: as in a release, the anonymous volumes are deleted. To keep them, stop and start it"
-            return tuple(filter(None, (pace_on_engines(spec), lost if loses else "")))
+            return tuple(filter(None, [pace_on_engines(spec)]))
         is_exact = "@" in image or is_id(image) or unaliased(image) != image
         loose = f"image {spec.image} has no digest, so each node starts the build that it has under this tag"
         return tuple(filter(None, (pace(spec), "" if is_exact else loose)))
@@ -270,6 +291,8 @@ def _needs_no_restart(target: _Target) -> str:
     document, view, restart = target.document, target.view, with_restart(target.spec).restart
     if document.stopped:
         return _standstill(document)
+    if target.spec.schedule:
+        return f"it is a job. To run it now, use `skep job run {document.key.name}`"
     if restart.once or view.completed or target.record.ledger.completed:
         return "it is a job" if restart.once else "it has completed, and would run again"
     return "it has exited, and would run again" if restart.is_one_shot and view.desired and not view.current else ""

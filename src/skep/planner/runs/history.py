@@ -49,7 +49,7 @@ def new_run(request: RunRequest, spec: WorkloadSpec, runs: StoredRuns, now_s: fl
         RunState.STARTING,
         who=request.who,
         why=request.why,
-        program=(request.command[0][:PROGRAM_MAX] or '""') if request.command else "",
+        program=_program(request.command[0]) if request.command else "",
         due_s=request.due_s,
         created_s=now_s,
     )
@@ -61,6 +61,11 @@ def new_run(request: RunRequest, spec: WorkloadSpec, runs: StoredRuns, now_s: fl
         replicas=1 if request.command else replicas,
         volumes=() if request.share_volumes else pinned_by(spec),
     )
+
+
+def _program(word: str) -> str:
+    """A user may have quoted the whole command as one word. Only its start is kept, since the rest may be secret."""
+    return re.split(r"[\s=]", word, maxsplit=1)[0][:PROGRAM_MAX] or '""'
 
 
 def passed_over(workload: str, state: RunState, due_s: float, message: str, times: int, now_s: float) -> StoredRun:
@@ -148,7 +153,8 @@ def sharing_refusal(new: StoredRun, writers: Collection[str]) -> str:
         return ""
     return (
         f"the run would write to volume {listing(list(new.volumes))} while {listing(sorted(writers))} still does, "
-        "which can destroy the data. Stop that first, or use --share-volumes if the programs can share it"
+        "which can destroy the data. Stop that first, as with `skep workload stop`, or use --share-volumes if the "
+        "programs can share it"
     )
 
 
