@@ -56,6 +56,7 @@ def test_the_history_keeps_only_the_program_of_a_command_in_one_word(shell: Shel
 def test_the_wait_for_a_stop_includes_active_runs(shell: Shell) -> None:
     name = json.loads(skep(shell, "job run", "web", "-o", "json")[1])["name"]
     assert f"run {name} goes on" in skep(shell, "workload stop", "web")[1]
+    assert f"cancels the active run {name}" in skep(shell, "workload rm", "web", "--dry-run")[1]
     assert skep(shell, "wait", "workload/web")[0] == 0
     code, _, err = skep(shell, "workload stop", "web", "--wait", "--timeout", "1s")
     assert (code, f"skep: run {name} has not ended" in err) == (1, True)

@@ -122,7 +122,9 @@ class DryRuns:
 
     async def _deletion(self, key: Key, leave: bool) -> PlanView:
         document = await self._catalog.require(key)
-        return replace(await self._kinds[key.kind].plan_deletion(document, leave=leave), generation=document.generation)
+        plan = await self._kinds[key.kind].plan_deletion(document, leave=leave)
+        runs = tuple(f"cancels the active run {name}" for name in await self._lifecycle.active_runs(document))
+        return replace(with_notes(plan, {key: runs}), generation=document.generation)
 
 
 def _noted(plan: PlanView, *notes: str) -> PlanView:

@@ -156,8 +156,13 @@ class Lifecycle:
             await self._observations.record(workload.key),
             await self._kinds[Kind.WORKLOAD].summary(workload),
         )
-        runs = (await self._runs.history(workload.key.name)).runs
-        return _Target(workload, record, view, [one.name for one in runs if one.state.is_active])
+        return _Target(workload, record, view, await self.active_runs(workload))
+
+    async def active_runs(self, document: SpecDocument) -> list[str]:
+        """The names of the active runs of a workload, or of a stack's services."""
+        owned = await self._observations.owned_by(document.key) if document.key.kind is Kind.STACK else [document]
+        histories = [await self._runs.history(one.key.name) for one in owned if one.key.kind is Kind.WORKLOAD]
+        return [run.name for history in histories for run in history.runs if run.state.is_active]
 
     def _decide(self, verb: Verb, document: SpecDocument, targets: Sequence[_Target], *, is_whole: bool) -> _Decision:
         stack = document if document.key.kind is Kind.STACK else None

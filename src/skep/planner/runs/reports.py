@@ -53,7 +53,7 @@ def run_problem(runs: Iterable[Run]) -> ProblemView | None:
         cluster=run.cluster,
         error=run.message,
         since_s=run.ended_s,
-        advice=f"Fix the cause. Then wait for the next run, or start one with `skep job run {name}`.",
+        advice=f"Fix the cause. The next success ends this problem. To run it now: `skep job run {name}`.",
         command=f"skep job logs {name} --failed" if run.started_s else f"skep job history {name}",
         services=(name,),
     )
