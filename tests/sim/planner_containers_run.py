@@ -32,6 +32,8 @@ def run_containers(seed: int, plan: Planner) -> ContainerSimulation:
     _calm(simulation)
     _arrive(simulation)
     _rest(simulation)
+    if not simulation.desired.removed:
+        _stop(simulation)
     return simulation
 
 
@@ -164,6 +166,18 @@ def _rest(simulation: ContainerSimulation) -> None:
     dead = [c.slot for c in simulation.engines.containers.values() if c.life is Life.DEAD]
     if len(dead) != len(set(dead)):
         raise BrokenPromiseError("waste", f"dead of {dead} are left")
+
+
+def _stop(simulation: ContainerSimulation) -> None:
+    """A user stops the workload: every container stops, and is kept."""
+    before = set(simulation.engines.containers)
+    simulation.desired = replace(simulation.desired, stopped=True)
+    start_s = simulation.now_s
+    while (plan := simulation.turn(1.0)).actions or _running(simulation) or simulation.ledger.entries:
+        if simulation.now_s > start_s + BOUND_S:
+            raise BrokenPromiseError("liveness", _stuck(simulation, plan))
+    if set(simulation.engines.containers) != before:
+        raise BrokenPromiseError("waste", "a stop created or removed a container")
 
 
 def has_arrived(simulation: ContainerSimulation) -> bool:

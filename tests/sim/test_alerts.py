@@ -276,7 +276,7 @@ def test_a_failing_heartbeat_is_a_problem_that_a_test_ends() -> None:
             assert (await core.alerts.test("alive")).accepted
             await asyncio.sleep(1)
             assert await core.status.problems() == ()
-            with pytest.raises(NotFoundError, match=r"no \[notify.opz\]; did you mean ops\?"):
+            with pytest.raises(NotFoundError, match=r"without \[notify.opz\]; did you mean ops\?"):
                 await core.alerts.test("opz")
 
     simulated(body, OPS, ALIVE)

@@ -15,6 +15,7 @@ SEEDS = 600
 BATCH = 50
 NUMBERED = {
     ActionKind.STOP,
+    Reason.STOPPING,
     NoteKind.CRASH_LOOPING,
     NoteKind.RETRIES_EXHAUSTED,
     NoteKind.UNPLACEABLE,
