@@ -17,6 +17,8 @@ def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterat
     monkeypatch.setenv("INFRAKIT_PLUGINS_DIR", str(tmp_path / "no-plugins"))
     monkeypatch.setattr("skep.cli.completion.ASK_S", DEADLINE_S)  # a busy host must not empty a completion
     monkeypatch.setattr("skep.cli.client.NOTICE_S", DEADLINE_S)  # nor add a line to stderr
+    monkeypatch.setattr("skep.cli.last_output.LAST_LINES_TIMEOUT_S", DEADLINE_S)
+    monkeypatch.setattr("skep.cli.wait.HISTORY_TIMEOUT_S", DEADLINE_S)
     monkeypatch.setenv("TZ", "UTC")
     time.tzset()
     yield

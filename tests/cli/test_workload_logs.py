@@ -228,11 +228,6 @@ def test_describe_does_not_wait_for_a_hanging_node(
     assert (result.code, result.err, "Last output" in result.out) == (0, "", False)
 
 
-@pytest.fixture(autouse=True)
-def slow_host(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("skep.cli.last_output.LAST_LINES_TIMEOUT_S", 60)
-
-
 def test_a_workload_without_started_containers_is_reported(shell: Shell, front: FrontDouble) -> None:
     container = front.containers.add("web.1")
     container.replica = replace(container.replica, container="", state="rejected")
