@@ -1,0 +1,249 @@
+"""Repositories, their snapshots, and the orders for restic jobs with their outcomes.
+
+Each pass of a backup saves a *draft*. Only `Confirm` makes it a backup, after skep has seen that the copy is whole.
+So the repository alone tells which snapshots are good, even after a crash or the loss of skep's state.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+HELPER_IMAGE = "restic/restic:0.18.1"
+"""The default image of the jobs."""
+
+
+@dataclass(frozen=True, slots=True)
+class Repository:
+    """A restic repository from the settings. `url` may hold a password.
+
+    secrets, files: by the name of a variable, a Swarm secret, or a path on the host of a plain Engine.
+    env: variables that are no secret.
+    network: the network on which the repository is reached, if it runs in the cluster.
+    """
+
+    name: str
+    url: str = field(repr=False)
+    secrets: Mapping[str, str] = field(default_factory=dict)
+    files: Mapping[str, str] = field(default_factory=dict)
+    env: Mapping[str, str] = field(default_factory=dict, repr=False)
+    network: str = ""
+
+
+class SnapshotKind(StrEnum):
+    """What a snapshot is good for."""
+
+    DRAFT = "draft"
+    """A pass that was not confirmed. It may be torn or incomplete."""
+    BACKUP = "backup"
+    REPLACED = "replaced"
+    """The content of a volume before a restore overwrote it. Retention neither counts nor removes it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """A snapshot of one volume. `time_s` is the start of its pass, on its node's clock.
+
+    cluster: the name of its cluster, which a rebuilt cluster has too.
+    origin: the ID of its Swarm or plain Engine, which a rebuilt cluster does not have.
+    added_bytes: what this pass added to the repository, after compression.
+    """
+
+    id: str
+    volume: str
+    kind: SnapshotKind
+    time_s: float
+    cluster: str = ""
+    origin: str = ""
+    size_bytes: int = 0
+    added_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Retention:
+    """How many backups to keep, as in restic's `--keep-*`. With all at 0, every backup is kept."""
+
+    last: int = 0
+    hourly: int = 0
+    daily: int = 0
+    weekly: int = 0
+    monthly: int = 0
+    yearly: int = 0
+
+
+# --- Actions. Those that say "exclusive" wait for all other jobs on the repository, and make them wait.
+
+
+@dataclass(frozen=True, slots=True)
+class Init:
+    """Create the repository, unless it exists. Two of these at once can damage it. Ends with `Done`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Backup:
+    """Save a draft. Ends with its `Snapshot`.
+
+    read_all: read every file, whatever its times say. Only such a draft may be confirmed.
+    """
+
+    volume: str
+    read_all: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Confirm:
+    """Turn a draft into a snapshot of `kind`. Exclusive. Ends with that `Snapshot`, which has a new ID."""
+
+    volume: str
+    draft: str
+    kind: SnapshotKind = SnapshotKind.BACKUP
+
+
+@dataclass(frozen=True, slots=True)
+class Discard:
+    """Forget all drafts that this cluster has saved of the volume. Exclusive. Ends with `Done`."""
+
+    volume: str
+
+
+@dataclass(frozen=True, slots=True)
+class Restore:
+    """Make `volume` equal to a snapshot of the volume `source`, and create it with `labels`. Ends with `Done`.
+
+    read_all: compare the content of every file, whatever its times say. Only then is the copy certain to be whole.
+    """
+
+    volume: str
+    snapshot: str
+    source: str
+    read_all: bool = False
+    labels: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class ListSnapshots:
+    """List what any cluster has saved of the volume, or of all volumes. Ends with `Listing`."""
+
+    volume: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Retain:
+    """Forget this cluster's backups of the volume beyond `keep`. Exclusive. Ends with the `Listing` of what is left."""
+
+    volume: str
+    keep: Retention
+
+
+@dataclass(frozen=True, slots=True)
+class Prune:
+    """Delete the data that no snapshot needs. Exclusive. Ends with `Done`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """Verify the repository's structure, and a random share of its data. Exclusive. Ends with `Done`."""
+
+    read_percent: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Measure:
+    """Measure a volume without creating it. Needs no repository. Ends with `Space`."""
+
+    volume: str
+
+
+Action = Init | Backup | Confirm | Discard | Restore | ListSnapshots | Retain | Prune | Check | Measure
+
+
+@dataclass(frozen=True, slots=True)
+class Order:
+    """One job. All of its steps need the same order.
+
+    name: of its service or container, never used before. At most 58 letters, digits, `-` and `_`.
+    node: the ID of a Swarm's node, or the source of a plain Engine. If empty, any one that is up.
+    lane: a name for jobs that never overlap on a node. Each removes the locks that killed ones have left behind.
+        Other locks count as stale after 30 minutes.
+    """
+
+    name: str
+    cluster: str
+    node: str
+    repository: str
+    action: Action
+    lane: str = ""
+
+
+# --- Outcomes
+
+
+@dataclass(frozen=True, slots=True)
+class Done:
+    """The success of an action that has no result."""
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """Snapshots of all kinds, oldest first. `origin` is that of the cluster which ran the job."""
+
+    snapshots: tuple[Snapshot, ...]
+    origin: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Space:
+    """A volume on one node. `free_bytes` is of its disk, or of the disk on which it would be created."""
+
+    exists: bool
+    is_empty: bool
+    size_bytes: int
+    free_bytes: int
+
+
+class Cause(StrEnum):
+    """Why a job has failed."""
+
+    WRONG_PASSWORD = "wrong-password"
+    NO_REPOSITORY = "no-repository"
+    """Its server responds, and has no repository there. `Init` creates it."""
+    UNREACHABLE = "unreachable"
+    LOCKED = "locked"
+    DISK_FULL = "disk-full"
+    INCOMPLETE = "incomplete"
+    """Some files could not be read."""
+    DAMAGED = "damaged"
+    """A check has found errors."""
+    NO_VOLUME = "no-volume"
+    NO_SNAPSHOT = "no-snapshot"
+    NODE_DOWN = "node-down"
+    NOT_STARTED = "not-started"
+    INTERRUPTED = "interrupted"
+    OTHER = "other"
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """The end of a job that has not succeeded. `message` is for users, and holds no secret."""
+
+    cause: Cause
+    message: str
+
+
+Outcome = Done | Snapshot | Listing | Space | Failure
+
+
+@dataclass(frozen=True, slots=True)
+class JobState:
+    """An observation of a job. It has ended if it has an `outcome`.
+
+    may_run: false only if its process has certainly ended. It stays true for a job on a node that is down.
+    total_bytes: 0 while unknown.
+    detail: why it has not started, or the error after which restic is trying again.
+    """
+
+    outcome: Outcome | None = None
+    may_run: bool = True
+    has_started: bool = False
+    done_bytes: int = 0
+    total_bytes: int = 0
+    detail: str = ""
