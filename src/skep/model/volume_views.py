@@ -2,13 +2,19 @@
 
 from dataclasses import dataclass
 
+from skep.model.transfers import OldCopy, Transfer
 from skep.model.views import KeyView
 from skep.model.volumes import VolumeSite, VolumeState
 
 
 @dataclass(frozen=True, slots=True)
 class VolumeView:
-    """A local volume of a Swarm. `node` is a host name, and is empty if unknown. `services` are those that mount it."""
+    """A local volume. `node` is a host name, and is empty if unknown. `services` are those that mount it.
+
+    `sizeBytes` is as of its last transfer, and null before the first. `backupSeconds` is the wall time of its last
+    good backup, or 0. `repository` is that of its backup policy, or empty without one. `transfer` is the running one.
+    `damage` says why a failed restore keeps its services stopped.
+    """
 
     name: str
     cluster: str
@@ -16,6 +22,12 @@ class VolumeView:
     node: str = ""
     node_id: str = ""
     services: tuple[str, ...] = ()
+    size_bytes: int | None = None
+    backup_s: float = 0.0
+    repository: str = ""
+    transfer: Transfer | None = None
+    old_copies: tuple[OldCopy, ...] = ()
+    damage: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -367,6 +367,13 @@ export interface ObjectPlanView {
   note: string;
 }
 
+export interface OldCopy {
+  node: string;
+  nodeId: string;
+  sinceSeconds: number;
+  isWhole: boolean;
+}
+
 export interface Overview {
   version: string;
   atSeconds: number;
@@ -736,6 +743,45 @@ export interface StatusBody {
   CurrentCount: number;
 }
 
+export type Step = "queued" | "measure" | "find" | "save" | "first-backup" | "first-restore" | "stop" | "backup" | "restore" | "undo" | "pin" | "start" | "tidy" | "done";
+
+export interface Transfer {
+  id: string;
+  kind: TransferKind;
+  volume: string;
+  cluster: string;
+  repository: string;
+  state: TransferState;
+  step: Step;
+  message: string;
+  volumes: Array<string>;
+  asName: string;
+  source: string;
+  sourceId: string;
+  target: string;
+  targetId: string;
+  services: Array<string>;
+  who: string;
+  why: string;
+  dueSeconds: number;
+  createdSeconds: number;
+  endedSeconds: number;
+  outageSeconds: number;
+  bytesDone: number;
+  bytesTotal: number;
+  sizeBytes: number | null;
+  snapshot: string;
+  snapshotSeconds: number;
+  savedSnapshot: string;
+  error: string;
+  failedStep: Step | null;
+  warning: string;
+}
+
+export type TransferKind = "backup" | "restore" | "move";
+
+export type TransferState = "running" | "succeeded" | "failed" | "cancelled" | "missed" | "skipped";
+
 export interface UnmanagedStackView {
   name: string;
   cluster: string;
@@ -775,4 +821,10 @@ export interface VolumeView {
   node: string;
   nodeId: string;
   services: Array<string>;
+  sizeBytes: number | null;
+  backupSeconds: number;
+  repository: string;
+  transfer: Transfer | null;
+  oldCopies: Array<OldCopy>;
+  damage: string;
 }

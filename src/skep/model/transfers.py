@@ -1,0 +1,218 @@
+"""Transfers: the backups, restores and moves of volumes.
+
+The docstrings of the views become OpenAPI descriptions, so they use the JSON field names.
+"""
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Literal
+
+While = Literal["stopped", "running"]
+
+
+class TransferKind(StrEnum):
+    """What a transfer does."""
+
+    BACKUP = "backup"
+    RESTORE = "restore"
+    MOVE = "move"
+
+
+class TransferState(StrEnum):
+    """The state of a transfer. Only `running` ever changes."""
+
+    RUNNING = "running"
+    SUCCEEDED = "succeeded"
+    FAILED = "failed"
+    CANCELLED = "cancelled"
+    MISSED = "missed"
+    """No server could start it in time."""
+    SKIPPED = "skipped"
+    """It was not started on purpose, for example because another transfer had not ended."""
+
+
+class Step(StrEnum):
+    """The steps of all kinds of transfers. `planner/backups/steps.py` gives their order."""
+
+    QUEUED = "queued"
+    """It is stored, and nothing has been done."""
+    MEASURE = "measure"
+    """Read the size of the volume, and the free space of the target."""
+    FIND = "find"
+    """Choose the snapshot to restore."""
+    SAVE = "save"
+    """Take a snapshot of the data that is about to be overwritten."""
+    FIRST_BACKUP = "first-backup"
+    """Copy to the repository while the services run."""
+    FIRST_RESTORE = "first-restore"
+    """Copy to the target while the services run."""
+    STOP = "stop"
+    BACKUP = "backup"
+    """Take the snapshot that counts."""
+    RESTORE = "restore"
+    UNDO = "undo"
+    """Return a half-restored copy to the snapshot of `save`."""
+    PIN = "pin"
+    START = "start"
+    TIDY = "tidy"
+    """Discard the snapshots that do not count."""
+    DONE = "done"
+
+
+@dataclass(frozen=True, slots=True)
+class TransferRequest:
+    """A request for a backup, restore or move. Empty fields select the default.
+
+    cluster: by default the only one that has the volume.
+    repository: by default that of the volume's policy, or else the only one.
+    node: the target of a move or restore, by name or ID. On plain Engines it names an engine.
+    during: overrules the policy's `while` for a backup.
+    at_s, snapshot: a restore takes the newest snapshot up to this wall time, or the one whose ID starts so.
+    as_name: a restore creates this volume, and touches no service.
+    force: a restore may replace data.
+    due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
+    id: chosen by the caller, so that a repeated request returns its first transfer.
+    """
+
+    kind: TransferKind
+    volume: str
+    who: str
+    why: str = ""
+    cluster: str = ""
+    repository: str = ""
+    node: str = ""
+    during: While | None = None
+    at_s: float = 0.0
+    snapshot: str = ""
+    as_name: str = ""
+    force: bool = False
+    due_s: float = 0.0
+    id: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Transfer:
+    """One backup, restore or move. Times are wall times, or 0 if they do not apply.
+
+    `volumes` starts with `volume`, and adds those that move with it. `source` and `target` are names of nodes.
+    `services` are stopped for it. `outageSeconds` lasts from their stop until they were seen running again.
+    `message` says what the step does or waits for. `bytesDone` and `bytesTotal` are the progress of the step.
+    `error` says why it failed or was cancelled, and is set while it still cleans up. `failedStep` is where that was.
+    `warning` names a fault that did not fail it, such as a snapshot that could not be discarded.
+    `snapshot` was taken by a backup, or read by a restore. `savedSnapshot` has the data that it overwrote.
+    """
+
+    id: str
+    kind: TransferKind
+    volume: str
+    cluster: str
+    repository: str
+    state: TransferState = TransferState.RUNNING
+    step: Step = Step.QUEUED
+    message: str = ""
+    volumes: tuple[str, ...] = ()
+    as_name: str = ""
+    source: str = ""
+    source_id: str = ""
+    target: str = ""
+    target_id: str = ""
+    services: tuple[str, ...] = ()
+    who: str = ""
+    why: str = ""
+    due_s: float = 0.0
+    created_s: float = 0.0
+    ended_s: float = 0.0
+    outage_s: float = 0.0
+    bytes_done: int = 0
+    bytes_total: int = 0
+    size_bytes: int | None = None
+    snapshot: str = ""
+    snapshot_s: float = 0.0
+    saved_snapshot: str = ""
+    error: str = ""
+    failed_step: Step | None = None
+    warning: str = ""
+
+    @property
+    def is_active(self) -> bool:
+        return self.state is TransferState.RUNNING
+
+
+@dataclass(frozen=True, slots=True)
+class TransferPlanView:
+    """What a request would do.
+
+    `steps` has a sentence for each. `stops` are the services that it stops, for at most `stopSeconds`; that is 0
+    for a restore, which has no such limit. `losses` are the consequences that need `force`, the worst first.
+    """
+
+    kind: TransferKind
+    volume: str
+    cluster: str
+    repository: str
+    volumes: tuple[str, ...] = ()
+    source: str = ""
+    target: str = ""
+    snapshot: str = ""
+    snapshot_s: float = 0.0
+    steps: tuple[str, ...] = ()
+    stops: tuple[str, ...] = ()
+    stop_s: float = 0.0
+    losses: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotView:
+    """A snapshot of a volume. A `saved` one has data that a restore or move overwrote, and is restored only by ID."""
+
+    id: str
+    time_s: float
+    repository: str
+    purpose: Literal["backup", "saved"] = "backup"
+    size_bytes: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeHistoryView:
+    """The kept transfers and the snapshots of a volume, newest first. `errors` has a line for each unread repository."""
+
+    volume: str
+    cluster: str
+    transfers: tuple[Transfer, ...] = ()
+    snapshots: tuple[SnapshotView, ...] = ()
+    errors: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class OldCopy:
+    """A copy of a volume that no service uses. `isWhole` is false if a transfer to it was interrupted."""
+
+    node: str
+    node_id: str
+    since_s: float = 0.0
+    is_whole: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class TransferRecord:
+    """What the store knows about a volume's transfers.
+
+    transfers: the active and the kept ones, newest first.
+    last_due_s: the latest due time that was ever started, or 0.
+    last_good: the newest backup that succeeded. It outlasts the list.
+    damage: why the pinned copy is half-restored, with the way out. Its services stay stopped while this is set.
+    """
+
+    cluster: str
+    volume: str
+    transfers: tuple[Transfer, ...] = ()
+    last_due_s: float = 0.0
+    last_good: Transfer | None = None
+    size_bytes: int | None = None
+    old_copies: tuple[OldCopy, ...] = ()
+    damage: str = ""
+
+    @property
+    def active(self) -> Transfer | None:
+        return next((one for one in self.transfers if one.is_active), None)
