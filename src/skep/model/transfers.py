@@ -175,7 +175,7 @@ class SnapshotView:
 
 @dataclass(frozen=True, slots=True)
 class VolumeHistoryView:
-    """The kept transfers and the snapshots of a volume, newest first. `errors` has a line for each unread repository."""
+    """The kept transfers and the snapshots of a volume, newest first. `errors` name the unread repositories."""
 
     volume: str
     cluster: str
