@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Literal
 
+from skep.model.backup_policy import BackupPolicy
 from skep.model.json import NULL, RawJson
 from skep.model.runs import TIMEOUT_S
 from skep.model.stack import LeftField, Overlap, ResolveImage, StackContents, StackOrigin
@@ -178,6 +179,7 @@ class Mount:
     size: int = 0
     mode: int = 0
     disposable: bool = False
+    backup: BackupPolicy | None = None
 
 
 @dataclass(frozen=True, slots=True)

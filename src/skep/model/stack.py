@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Literal
 
+from skep.model.backup_policy import BackupPolicy
 from skep.model.json import JsonObject
 from skep.model.runs import TIMEOUT_S
 
@@ -43,6 +44,7 @@ class ServiceOptions:
     leave: the fields that skep does not repair.
     rollback: with `keep`, a rollback of the stack leaves the service as it is.
     disposable: the full names of the volumes whose data may be lost.
+    backups: the policies of its volumes, by their full names.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -55,6 +57,7 @@ class ServiceOptions:
     overlap: Overlap = "skip"
     timeout_s: float = TIMEOUT_S
     replicas_per_run: int = 1
+    backups: tuple[tuple[str, BackupPolicy], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

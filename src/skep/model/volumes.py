@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Literal
 
+from skep.model.backup_policy import BackupPolicy
 from skep.model.engine import Node, is_global
 from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.spec import Mount, WorkloadSpec
@@ -107,6 +108,17 @@ def kept_volumes(spec: WorkloadSpec, *, written: bool = False) -> tuple[str, ...
     """The workload's local volumes that are not disposable. With `written`, only those that it may write."""
     kept = (one for one in spec.mounts if is_local(one) and not one.disposable and not (written and one.read_only))
     return tuple(dict.fromkeys(one.source for one in kept))
+
+
+def backup_policies(specs: Iterable[WorkloadSpec]) -> dict[str, BackupPolicy]:
+    """The policies of a cluster's volumes. If two workloads differ, the first by name decides."""
+    in_order = sorted(specs, key=lambda spec: spec.name, reverse=True)
+    return {mount.source: mount.backup for spec in in_order for mount in spec.mounts if mount.backup}
+
+
+def backup_policy(specs: Iterable[WorkloadSpec], volume: str) -> BackupPolicy | None:
+    """The policy of one volume, if it has any."""
+    return backup_policies(specs).get(volume)
 
 
 def local_volumes(service: JsonObject, *, written: bool = False) -> tuple[str, ...]:

@@ -12,6 +12,7 @@ from typing import Any
 from skep.model.json import Json, JsonObject
 from skep.model.spec import StackSpec
 from skep.model.stack import ServiceOptions, StackData, StackService
+from skep.specs.backup_policy import policy_document, policy_from
 from skep.specs.schema import documented
 
 _OPTIONS = {documented(field.name.removesuffix("_s")): field for field in fields(ServiceOptions)}
@@ -53,12 +54,14 @@ def _service(service: StackService) -> JsonObject:
 def options_document(options: ServiceOptions) -> JsonObject:
     """A service's options without their defaults."""
     values = ((name, getattr(options, field.name), field.default) for name, field in _OPTIONS.items())
-    return {name: value for name, value, default in values if value != default}
+    written = {name: value for name, value, default in values if value != default}
+    return written | _nonempty(Backups={volume: policy_document(policy) for volume, policy in options.backups})
 
 
 def options_of(document: Mapping[str, Any]) -> ServiceOptions:
     """The reverse of `options_document`. It validates nothing."""
     values: dict[str, Any] = {name: tuple(one) if isinstance(one, list) else one for name, one in document.items()}
+    values["Backups"] = tuple((volume, policy_from(one)) for volume, one in sorted(document.get("Backups", {}).items()))
     return ServiceOptions(**{_OPTIONS[name].name: value for name, value in values.items()})
 
 

@@ -3,6 +3,7 @@
 import base64
 import json
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 from typing import Annotated, Literal
 
@@ -23,14 +24,15 @@ from skep.model.stack import (
     StackData,
     StackService,
 )
+from skep.specs.backup_policy import BackupPart
 from skep.specs.json_reader import Lines, Node, string_fault
 from skep.specs.schema import Opaque, Properties
 from skep.specs.short_forms import name_fault
 from skep.specs.stack import compact
 from skep.specs.stack import document as stored_document
 from skep.specs.stack_service import workload_of
-from skep.specs.validation import COUNT_MAX, Name, bind, prefixed, validated_by
-from skep.specs.workload import ReplicasPerRun, RunTimeout, Zone, schedule_faults
+from skep.specs.validation import COUNT_MAX, Name, Zone, bind, prefixed, schedule_faults, validated_by
+from skep.specs.workload import ReplicasPerRun, RunTimeout
 
 
 def _base64_fault(text: str) -> str:
@@ -62,13 +64,15 @@ class OptionsPart(Properties):
     overlap: Overlap = "skip"
     timeout: RunTimeout = TIMEOUT_S
     replicas_per_run: ReplicasPerRun = 1
+    backups: dict[str, BackupPart] = msgspec.field(default_factory=dict)
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
         yield from schedule_faults(given)
 
     def spec(self) -> ServiceOptions:
-        return ServiceOptions(*msgspec.structs.astuple(self))
+        backups = tuple((volume, part.spec()) for volume, part in sorted(self.backups.items()))
+        return replace(ServiceOptions(*msgspec.structs.astuple(self)), backups=backups)
 
 
 class ServicePart(Properties):

@@ -189,6 +189,7 @@ def _mount(mount: Json, options: ServiceOptions) -> Mount:
         size=_number(mount, "TmpfsOptions", "SizeBytes"),
         mode=_number(mount, "TmpfsOptions", "Mode"),
         disposable=_text(mount, "Source") in options.disposable,
+        backup=dict(options.backups).get(_text(mount, "Source")),
     )
 
 

@@ -21,6 +21,7 @@ from msgspec import Meta, structs
 from skep.model.durations import parse_duration
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import RawJson
+from skep.model.timetable import schedule_fault, zone_fault
 from skep.specs.json_reader import ROOT, Field, Lines, Node, Path, Shape, ends, raw, read_json, under, value
 from skep.specs.schema import (
     After,
@@ -159,6 +160,16 @@ def validated_by(fault: Callable[[str], str]) -> After:
 
 Name = Annotated[str, validated_by(name_fault)]
 Image = Annotated[str, validated_by(image_fault)]
+Zone = Annotated[str, validated_by(zone_fault)]
+
+
+def schedule_faults(given: Mapping[str, object]) -> Iterator[Fault]:
+    """Check `Schedule` in its `Timezone`."""
+    schedule, timezone = given.get("Schedule"), given.get("Timezone")
+    if isinstance(schedule, str) and (
+        message := schedule_fault(schedule, timezone if isinstance(timezone, str) else "")
+    ):
+        yield Fault(message, "Schedule")
 
 
 def twice(given: Mapping[str, object], field: str, values: Iterable[object] | None = None) -> Iterator[Fault]:

@@ -39,8 +39,8 @@ from skep.model.spec import (
     WorkloadSpec,
 )
 from skep.model.stack import LeftField, Overlap
-from skep.model.timetable import schedule_fault, zone_fault
 from skep.specs import short_forms
+from skep.specs.backup_policy import BackupPart
 from skep.specs.devices import DevicePart, GpusPart, expand_device, expand_gpus
 from skep.specs.runtime_options import (
     Address,
@@ -74,8 +74,10 @@ from skep.specs.validation import (
     Duration,
     Image,
     Name,
+    Zone,
     duration_s,
     objects,
+    schedule_faults,
     size_bytes,
     twice,
     validated_by,
@@ -312,7 +314,6 @@ CheckTime = Annotated[Duration, _at_least(DURATION_MIN_S, "1ms")]
 Label = Annotated[str, validated_by(label_fault)]
 ScopedLabels = Annotated[dict[Annotated[str, validated_by(scoped_label_fault)], str], Short(short_forms.labels)]
 Variable = Annotated[str, validated_by(_variable_fault)]
-Zone = Annotated[str, validated_by(zone_fault)]
 RunTimeout = Annotated[Duration, _at_least(1, "1s: every run has a deadline", or_zero=False)]
 ReplicasPerRun = Annotated[int, Meta(ge=1, le=COUNT_MAX)]
 FileMode = Annotated[int, Before(_octal), Meta(ge=0, le=0o7777)]
@@ -327,6 +328,7 @@ _MOUNT_TYPES_BY_FIELD = {
     "Size": ("tmpfs",),
     "Mode": ("tmpfs",),
     "Disposable": ("volume",),
+    "Backup": ("volume",),
 }
 
 
@@ -359,6 +361,7 @@ class MountPart(Properties, kw_only=True):
     size: ByteSize = 0
     mode: FileMode = 0
     disposable: bool = False
+    backup: BackupPart | None = None
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
@@ -388,6 +391,7 @@ class MountPart(Properties, kw_only=True):
             self.size,
             self.mode,
             self.disposable,
+            self.backup.spec() if self.backup else None,
         )
 
 
@@ -706,15 +710,6 @@ def _count_faults(given: Mapping[str, object]) -> Iterator[Fault]:
         yield Fault("is not used with Mode global, which runs one replica on each node; leave it out", "Count")
     if not everywhere and given.keys().isdisjoint(("Count", "Schedule")):
         yield Fault("is required", "Count")
-
-
-def schedule_faults(given: Mapping[str, object]) -> Iterator[Fault]:
-    """Check `Schedule` in its `Timezone`."""
-    schedule, timezone = given.get("Schedule"), given.get("Timezone")
-    if isinstance(schedule, str) and (
-        message := schedule_fault(schedule, timezone if isinstance(timezone, str) else "")
-    ):
-        yield Fault(message, "Schedule")
 
 
 def _published(port: Mapping[str, object]) -> str | None:

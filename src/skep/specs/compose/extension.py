@@ -3,16 +3,9 @@
 from typing import get_args
 
 from skep.model.stack import LeftField, Overlap, ServiceOptions
-from skep.model.timetable import zone_fault
-from skep.specs.compose import scalars, schedules
+from skep.specs.compose import backups, scalars, schedules
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.shapes import EXTENSION, Section, choice, list_of, record, scalar, text
-
-
-def _zone(name: str) -> str:
-    if message := zone_fault(name):
-        raise ValueError(message)
-    return name
 
 
 def _labels(word: str) -> str:
@@ -28,14 +21,14 @@ ON_SERVICE = {
             "leave": list_of(choice(*get_args(LeftField)), or_single=True),
             "rollback": choice("restore", "keep"),
             "schedule": text,
-            "timezone": scalar(_zone),
+            "timezone": scalar(schedules.zone),
             "overlap": choice(*get_args(Overlap)),
             "timeout": scalar(schedules.timeout_s),
             "replicas_per_run": scalar(schedules.replicas_per_run),
         }
     )
 }
-ON_VOLUME = {EXTENSION: record({"disposable": scalar(scalars.boolean)})}
+ON_VOLUME = {EXTENSION: record({"disposable": scalar(scalars.boolean), "backup": backups.BACKUP})}
 ON_DATA = {EXTENSION: record({"encrypted": scalar(scalars.boolean)})}
 
 
@@ -48,5 +41,6 @@ def service_options(service: Section, namespace: Namespace) -> ServiceOptions:
         leave=tuple(sorted(set(filter(None, own.get("leave", ()))))),
         rollback=own.get("rollback") or "restore",
         disposable=tuple(sorted({namespace.name(key, volumes[key]) for key in disposable})),
+        backups=backups.policies(mounted, namespace),
     )
     return schedules.with_schedule(options, service, namespace.report)

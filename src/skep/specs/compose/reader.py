@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.model.stack import StackContents, StackData
-from skep.specs.compose import compose_behaviour, objects, schedules
+from skep.specs.compose import backups, compose_behaviour, objects, schedules
 from skep.specs.compose.bodies import Namespace, omit_empty
 from skep.specs.compose.dependencies import dependencies
 from skep.specs.compose.host import Files, Host
@@ -112,6 +112,7 @@ def read_stack(
     if not services:
         report.warn(project.at("services"), "the stack has no services")
     objects.check_definitions(namespace)
+    backups.check_policies(namespace)
     contents = StackContents(
         services,
         objects.networks(namespace),

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from skep.model.cron_labels import ENABLE, FALSE, PREFIX, TRUE
 from skep.model.stack import ServiceOptions
-from skep.model.timetable import schedule_fault
+from skep.model.timetable import schedule_fault, zone_fault
 from skep.specs.compose import scalars
 from skep.specs.compose.report import Report
 from skep.specs.compose.shapes import EXTENSION, Section
@@ -78,6 +78,13 @@ def _replicas(labels: Section, report: Report) -> int:
 def replicas_per_run(text: str) -> int:
     """The number of replicas in one run."""
     return scalars.integer(text, 1, COUNT_MAX)
+
+
+def zone(name: str) -> str:
+    """The name of a time zone."""
+    if message := zone_fault(name):
+        raise ValueError(message)
+    return name
 
 
 def timeout_s(text: str) -> float:

@@ -1,0 +1,44 @@
+"""Where, when and how a volume is backed up. A policy enters no request and no fingerprint."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+STOP_DEADLINE_S = 600.0
+
+KEPT_MAX = 100_000
+"""Snapshots of one rule. Hourly ones reach back eleven years."""
+
+While = Literal["stopped", "running"]
+"""The state of a volume's writers during the copy that is kept."""
+
+
+@dataclass(frozen=True, slots=True)
+class Keep:
+    """The snapshots that stay, as in `restic forget`: the `last` ones, and the newest of so many hours, days and so on.
+
+    Periods without a snapshot do not count. A snapshot stays if any rule keeps it.
+    """
+
+    last: int = 0
+    hourly: int = 0
+    daily: int = 0
+    weekly: int = 0
+    monthly: int = 0
+    yearly: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class BackupPolicy:
+    """The backups of a volume, which go `to` a repository of the settings.
+
+    schedule: if empty, only a command starts a backup. An empty `timezone` is UTC.
+    keep: None keeps every snapshot.
+    stop_deadline_s: the writers start again after this time, and the backup fails.
+    """
+
+    to: str
+    schedule: str = ""
+    timezone: str = ""
+    keep: Keep | None = None
+    while_: While = "stopped"
+    stop_deadline_s: float = STOP_DEADLINE_S

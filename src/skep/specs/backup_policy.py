@@ -1,0 +1,87 @@
+"""The schema of a volume's backup policy, in a workload's mount and in a stored stack."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import fields
+from typing import Annotated, Any
+
+import msgspec
+from msgspec import Meta
+
+from skep.model.backup_policy import KEPT_MAX, STOP_DEADLINE_S, BackupPolicy, Keep, While
+from skep.model.errors import Fault
+from skep.model.json import JsonObject
+from skep.specs.schema import After, Properties, documented
+from skep.specs.validation import Duration, Zone, schedule_faults
+
+KEEPS_NOTHING = "would keep no backup; give a number above 0, or leave it out to keep all"
+
+Kept = Annotated[int, Meta(ge=0, le=KEPT_MAX)]
+
+
+def stop_deadline_s(seconds: float) -> float:
+    """Raises ValueError for a deadline that no backup could meet."""
+    if seconds < 1:
+        raise ValueError("must be at least 1s: every stop has a deadline")
+    return seconds
+
+
+class KeepPart(Properties):
+    """`Backup.Keep`."""
+
+    last: Kept = 0
+    hourly: Kept = 0
+    daily: Kept = 0
+    weekly: Kept = 0
+    monthly: Kept = 0
+    yearly: Kept = 0
+
+
+def _keeps_some(part: KeepPart) -> KeepPart:
+    if part == KeepPart():
+        raise ValueError(KEEPS_NOTHING)
+    return part
+
+
+class BackupPart(Properties):
+    """`Backup` of a mount."""
+
+    to: Annotated[str, Meta(min_length=1)]
+    schedule: str = ""
+    timezone: Zone = ""
+    keep: Annotated[KeepPart, After(_keeps_some)] | None = None
+    while_: While = "stopped"
+    stop_deadline: Annotated[Duration, After(stop_deadline_s)] = STOP_DEADLINE_S
+
+    @classmethod
+    def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
+        yield from schedule_faults(given)
+
+    def spec(self) -> BackupPolicy:
+        keep = Keep(*msgspec.structs.astuple(self.keep)) if self.keep else None
+        return BackupPolicy(self.to, self.schedule, self.timezone, keep, self.while_, self.stop_deadline)
+
+
+def policy_document(part: BackupPolicy | Keep) -> JsonObject:
+    """A policy in the form of `BackupPart`, without its defaults."""
+    values = ((field, getattr(part, field.name)) for field in fields(part))
+    return {
+        _documented(field.name): policy_document(value) if isinstance(value, Keep) else value
+        for field, value in values
+        if value != field.default
+    }
+
+
+def policy_from(document: Mapping[str, Any]) -> BackupPolicy:
+    """The reverse of `policy_document`. It validates nothing."""
+    values = _by_field(BackupPolicy, document)
+    if "keep" in values:
+        values["keep"] = Keep(**_by_field(Keep, values["keep"]))
+    return BackupPolicy(**values)
+
+
+def _by_field(kind: type, document: Mapping[str, Any]) -> dict[str, Any]:
+    return {field.name: document[name] for field in fields(kind) if (name := _documented(field.name)) in document}
+
+
+def _documented(field: str) -> str:
+    return documented(field.removesuffix("_s"))
