@@ -1,14 +1,17 @@
 """What a simulated engine does by itself: containers, volumes, networks, images."""
 
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from hashlib import sha256
 from itertools import count
 
-from skep.model.engine import Container, ContainerOrigin, Image, Network, Volume, VolumeUse
+from skep.model.engine import KILLED_CODE, Container, ContainerOrigin, Image, Network, Volume, VolumeUse
 from skep.model.errors import ConflictError, NoImageError, NotFoundError, RejectedError, UnavailableError
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
+from skep.model.logs import LogLine, LogOptions
+from skep.model.restic import HELPER_IMAGE, HELPER_LABEL
 from tests.fakes.data_volumes import FakeDataVolumes
 from tests.fakes.engine_calls import Calls, carries
 from tests.fakes.host import FakeContainer, Host, Ports
@@ -119,6 +122,14 @@ class LocalCalls(Calls):
         found.run(_bound(host, found.body))
         self._tell(host, found, "start")
         host.started(found)
+        if self._kernel.restic and HELPER_LABEL in found.shown.labels:
+            self._kernel.restic.start(
+                found.shown.id, host, found.body, partial(_process, host, found), partial(self._exit, host, found)
+            )
+
+    def _exit(self, host: Host, found: FakeContainer, code: int) -> None:
+        found.end(code)
+        self._tell(host, found, "die")
 
     async def stop_container(self, container: str, grace_s: int | None) -> None:
         if self._kernel.timings.grace_s:
@@ -156,6 +167,17 @@ class LocalCalls(Calls):
     async def container_logs(self, container: str, tail: int, since_s: float = 0.0) -> str:
         _found(await self._reach(), container)
         return ""
+
+    async def logs(self, id: str, options: LogOptions, *, task: bool = False) -> AsyncGenerator[list[LogLine]]:
+        """Only restic's jobs have a log. Like a manager, this waits for a node that does not respond."""
+        if self._kernel.restic is None or id not in self._kernel.restic.logs:
+            raise RejectedError("the simulated container does not provide logs")
+        await self._reach()
+        yield []
+        host, lines = self._kernel.restic.logs[id]
+        while not host.alive:
+            await self._kernel.clock.sleep(1)
+        yield lines[-(options.tail or 0) :]
 
     async def create_volume(self, name: str, labels: Mapping[str, str]) -> None:
         volume = Volume(name, dict(labels), self._kernel.clock.wall_s())
@@ -221,7 +243,9 @@ class LocalCalls(Calls):
         return (await self._reach()).made_for.get(image.partition("@")[0], ())
 
     async def fetch_image(self, image: str) -> None:
-        if not await self.pull_image(image, timeout_s=0):
+        if image == HELPER_IMAGE:
+            (await self._reach()).images[image] = f"sha256:{image}"
+        elif not await self.pull_image(image, timeout_s=0):
             raise NoImageError(f"could not pull image {image}: manifest unknown")
 
     async def import_image(self, image: str, tar: AsyncIterator[bytes], changes: Sequence[str]) -> str:
@@ -273,6 +297,12 @@ def _found(host: Host, container: str) -> FakeContainer:
         if container in (found.shown.id, found.shown.name):
             return found
     raise NotFoundError(f"No such container: {container}")
+
+
+def _process(host: Host, container: FakeContainer) -> str:
+    if container.shown.state == "running":
+        return "running" if container.shown.id in host.containers else "killed"
+    return "killed" if container.shown.exit_code == KILLED_CODE else "stopped"
 
 
 def _addresses(host: Host, network: str) -> tuple[str, ...]:

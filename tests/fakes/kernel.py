@@ -6,9 +6,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from random import Random
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from skep.ports import Clock
+
+if TYPE_CHECKING:
+    from tests.fakes.restic import FakeRestic
 
 
 @dataclass(frozen=True)
@@ -91,6 +94,7 @@ class Kernel:
     violations: list[str] = field(default_factory=list)
     history: list[str] = field(default_factory=list)
     acting: bool = False
+    restic: "FakeRestic | None" = None
 
     @contextmanager
     def deed(self, by_us: bool) -> Iterator[None]:

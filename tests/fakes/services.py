@@ -3,12 +3,15 @@
 import json
 import re
 from collections import Counter
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
 from skep.model.engine import Service, Task, Volume
 from skep.model.errors import ConflictError, NotFoundError, RecreateRequiredError, SpecRefusedError
 from skep.model.images import unaliased
 from skep.model.json import JsonObject
+from skep.model.restic import HELPER_LABEL
+from skep.model.swarm_errors import MUST_EXIST
 from tests.fakes.tasks import (
     SimService,
     SimTask,
@@ -51,6 +54,12 @@ class Orchestrator:
     def tasks(self) -> list[Task]:
         services = (*self._services.values(), *self.stopping.values())
         return [shown_task(service, task) for service in services for task in service.tasks]
+
+    def running_on(self, node_id: str) -> list[tuple[str, Any]]:
+        """The service's name and the ContainerSpec of each task that runs on the node."""
+        services = (*self._services.values(), *self.stopping.values())
+        tasks = ((one, task) for one in services for task in one.tasks if task.node_id == node_id)
+        return [(one.name, json.loads(task.made_of)["ContainerSpec"]) for one, task in tasks if task.state == "running"]
 
     def earlier_specs(self, name: str) -> dict[str, JsonObject]:
         service = self.named(name)
@@ -359,17 +368,25 @@ class Orchestrator:
     def _start(self, service: SimService, task: SimTask, node: "SimNode") -> None:
         if task.state != "preparing" or not node.host.alive:
             return
-        if not holds(node.host.images, task.image):
+        container = json.loads(task.made_of)["ContainerSpec"]
+        restic = self._kernel.restic if HELPER_LABEL in (container.get("Labels") or {}) else None
+        for mount in container["Mounts"] if restic else ():
+            if MUST_EXIST in json.dumps(mount) and mount["Source"] not in node.host.volumes:
+                self._fail(service, task, "rejected", f'create {mount["Source"]}: invalid option: "{MUST_EXIST}"')
+                return
+        if not restic and not holds(node.host.images, task.image):
             self._fail(service, task, "rejected", f"No such image: {task.image}")
             return
         now_s, wall_s = self._kernel.now_s(), self._kernel.clock.wall_s()
         task.state, task.message, task.started_s, task.since_s = "running", "started", now_s, wall_s
         task.container_id = self._kernel.identity(64)
-        for mount in json.loads(task.made_of)["ContainerSpec"].get("Mounts") or []:
+        for mount in container.get("Mounts") or []:
             if mount.get("Type") == "volume" and (name := mount.get("Source")):
                 node.host.volumes.setdefault(name, Volume(name, {}, wall_s))
         told = _EXIT.search(task.template)
-        if told:
+        if restic:
+            restic.start(task.id, node.host, container, partial(_process, task), partial(self._exit, service, task))
+        elif told:
             self._kernel.later(self._kernel.timings.task_fail_s, self._exit, service, task, int(told[1]))
         if unaliased(task.image).partition("@")[0] in self.bad_images:
             self._kernel.later(self._kernel.timings.task_fail_s, self._die, service, task)
@@ -456,6 +473,10 @@ class Orchestrator:
 
     def _end_container(self, task: SimTask) -> None:
         task.container_id = ""
+
+
+def _process(task: SimTask) -> str:
+    return "running" if task.container_id and not task.over else "killed" if task.state == "failed" else "stopped"
 
 
 def _may_run(service: SimService, node: "SimNode") -> bool:

@@ -13,6 +13,7 @@ from typing import Any
 from skep.model.engine import Container, EngineEvent
 from skep.model.errors import RejectedError, SkepError, UnavailableError
 from skep.model.json import JsonObject
+from skep.model.restic import HELPER_LABEL
 from tests.fakes.engine import FakeEngine
 from tests.fakes.host import FakeContainer, Host
 
@@ -98,6 +99,8 @@ class AloneHost(Host):
             container.shown = replace(container.shown, exit_code=143, health="")
 
     def _behaviour(self, container: FakeContainer) -> Behaviour:
+        if HELPER_LABEL in container.shown.labels:
+            return Behaviour()
         told = _EXIT.search(f"{container.body.get('Entrypoint')} {container.body.get('Cmd')}")
         if told:
             return Behaviour(exits_after_s=0.2, exit_code=int(told[1]))

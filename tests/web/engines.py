@@ -57,6 +57,8 @@ class ConsoleEngine(AloneEngine):
         return CONTAINER_USE
 
     def logs(self, id: str, options: LogOptions, *, task: bool = False) -> AsyncGenerator[list[LogLine]]:
+        if id in self._engines.world.restic.logs:
+            return super().logs(id, options, task=task)
         self._engines.log_of(id)
         return self._engines.logs.logs(id, options)
 

@@ -1,4 +1,4 @@
-"""Builds the machine image and the example image from this host's programs, without a registry."""
+"""Builds the images for machines, examples and backups from this host's programs, without a registry."""
 
 import asyncio
 import io
@@ -9,6 +9,7 @@ import subprocess
 import tarfile
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -37,7 +38,7 @@ PACKAGES: Mapping[str, str] = {
 
 IPTABLES_NAMES = tuple(family + suffix for family in ("iptables", "ip6tables") for suffix in ("", "-save", "-restore"))
 CERTIFICATES = Path("/etc/ssl/certs/ca-certificates.crt")
-"""Copied if present, so that machines can pull from registries."""
+"""Copied if present, for registries and repositories with TLS."""
 
 LIST_TIMEOUT_S = 300
 """For ldd and busybox. ldd loads about 130 files, which takes over 20 s on an emulated processor."""
@@ -59,7 +60,7 @@ def find_programs(names: Iterable[str], search: str = SEARCH) -> Mapping[str, Pa
     found = {name: shutil.which(name, path=search) for name in names}
     missing = sorted(name for name, path in found.items() if path is None)
     if missing:
-        packages = sorted({PACKAGES[name] for name in missing})
+        packages = sorted({PACKAGES.get(name, name) for name in missing})
         raise RejectedError(
             f"an image can't be built from this host's programs: {', '.join(missing)} not found in {search}; "
             f"on Debian: apt-get install {' '.join(packages)}"
@@ -117,13 +118,16 @@ def _xtables() -> list[Entry]:
     return [Entry(str(module).lstrip("/"), module) for module in modules]
 
 
+def _certificates() -> list[Entry]:
+    return [Entry(str(CERTIFICATES).lstrip("/"), CERTIFICATES, mode=0o644)] if CERTIFICATES.exists() else []
+
+
 def node_entries() -> list[Entry]:
     """A machine's file system: this host's engine, its dependencies, and busybox."""
     programs = find_programs(PACKAGES)
     modules = _xtables()
     own = [name for name in PACKAGES if name not in ("busybox", "iptables")]
     tables = programs["iptables"]
-    certificates = [Entry(str(CERTIFICATES).lstrip("/"), CERTIFICATES, mode=0o644)] if CERTIFICATES.exists() else []
     copied = [path for path in (*programs.values(), *(module.source for module in modules)) if path]
     return [
         *_base(),
@@ -132,7 +136,7 @@ def node_entries() -> list[Entry]:
         Entry(str(tables).lstrip("/"), tables),
         *(Entry(f"usr/sbin/{name}", link=str(tables)) for name in IPTABLES_NAMES if str(tables) != f"/usr/sbin/{name}"),
         *modules,
-        *certificates,
+        *_certificates(),
         *_libraries(copied),
     ]
 
@@ -141,6 +145,19 @@ def example_entries() -> list[Entry]:
     """A file system with only busybox."""
     busybox = find_programs(["busybox"])["busybox"]
     return [*_base(), *_busybox(busybox, ()), *_libraries([busybox])]
+
+
+def restic_entries(search: str) -> list[Entry]:
+    """A file system like that of restic's own image: busybox, restic, and ssh if this host has it."""
+    programs = find_programs(["restic", *(["ssh"] if shutil.which("ssh", path=search) else [])], search)
+    found = re.match(r"restic (\d+)\.(\d+)", _output([programs["restic"], "version"], check=False))
+    if found is None or (int(found[1]), int(found[2])) < RESTIC_MIN:
+        raise RejectedError(
+            f"an image can't be built from this host's programs: {programs['restic']} is not restic "
+            f"{RESTIC_MIN[0]}.{RESTIC_MIN[1]} or newer; get it from Debian 13 or https://restic.net"
+        )
+    copies = [Entry(f"usr/bin/{name}", path) for name, path in programs.items()]
+    return [*example_entries(), *copies, *_certificates(), *_libraries(list(programs.values()))]
 
 
 def write_tar(entries: Sequence[Entry], out: IO[bytes]) -> None:
@@ -182,6 +199,9 @@ EXAMPLE_SCRIPT = (
     'trap "exit 0" TERM INT; echo "hello from $(hostname)" > /www/index.html; httpd -f -p 8080 -h /www & wait'
 )
 """PID 1 ignores unhandled signals. Without the trap, each stop would take the whole grace period."""
+
+RESTIC_IMAGE = "skep/restic:1"
+RESTIC_MIN = (0, 18)
 
 
 class NodeImages:
@@ -266,6 +286,13 @@ async def build_example_image(engine: Engine, name: str = EXAMPLE_IMAGE) -> str:
         command = f'CMD ["sh", "-c", {_quoted(EXAMPLE_SCRIPT)}]'
         await _import(engine, name, example_entries, [command, "EXPOSE 8080", "LABEL skep.image=example"])
     return name
+
+
+async def build_restic_image(engine: Engine, path: str) -> str:
+    """Builds the image for backups from the restic in `path` or SEARCH. It replaces an earlier build."""
+    entries, changes = partial(restic_entries, f"{path}:{SEARCH}".lstrip(":")), ['ENTRYPOINT ["/usr/bin/restic"]']
+    await _import(engine, RESTIC_IMAGE, entries, [*changes, f"ENV PATH={SEARCH}", "LABEL skep.image=restic"])
+    return RESTIC_IMAGE
 
 
 def built_name(engine_version: str) -> str:

@@ -27,6 +27,11 @@ def for_swarm(text: str) -> str:
     return _PART.sub(lambda part: _BRACES if part[0] == "{{" else part[0], text)
 
 
+def literal(text: str) -> str:
+    """Escape a text as a Go template in which nothing is expanded."""
+    return text.replace("{{", _BRACES)
+
+
 def filled(text: str, values: Mapping[str, str]) -> str:
     """Expand placeholders as Swarm would. Those without a value stay."""
     return _PART.sub(lambda part: values.get(part[1], part[0]) if part[1] else "{{", text)

@@ -8,17 +8,29 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from skep.model.backup_policy import Keep
+
 HELPER_IMAGE = "restic/restic:0.18.1"
 """The default image of the jobs."""
+
+HELPER_LABEL = "skep.restic"
+"""On a job's service or container, beside the label of a run. Its mounts make it no user of a volume."""
+
+CACHE_VOLUME = "skep-restic-cache"
+"""restic's cache on each node. It may be removed at any time."""
+
+SSH_KEY, SSH_KNOWN_HOSTS = "SSH_KEY_FILE", "SSH_KNOWN_HOSTS_FILE"
+"""Among a repository's secrets, these become options of ssh, which has no variables for them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Repository:
-    """A restic repository from the settings. `url` may hold a password.
+    """A restic repository from the settings. `url` is empty if it is among the secrets.
 
     secrets, files: by the name of a variable, a Swarm secret, or a path on the host of a plain Engine.
     env: variables that are no secret.
     network: the network on which the repository is reached, if it runs in the cluster.
+    check: the schedule of its checks, or "" for none. Each reads `check_percent` of its data.
     """
 
     name: str
@@ -27,6 +39,16 @@ class Repository:
     files: Mapping[str, str] = field(default_factory=dict)
     env: Mapping[str, str] = field(default_factory=dict, repr=False)
     network: str = ""
+    check: str = "0 12 * * 0"
+    check_percent: int = 5
+
+    @property
+    def folder(self) -> str:
+        """Its path on the nodes, or "" if it is on a server."""
+        return self.url if self.url.startswith("/") else ""
+
+    def __str__(self) -> str:
+        return self.url or "(secret)"
 
 
 class SnapshotKind(StrEnum):
@@ -56,18 +78,6 @@ class Snapshot:
     origin: str = ""
     size_bytes: int = 0
     added_bytes: int = 0
-
-
-@dataclass(frozen=True, slots=True)
-class Retention:
-    """How many backups to keep, as in restic's `--keep-*`. With all at 0, every backup is kept."""
-
-    last: int = 0
-    hourly: int = 0
-    daily: int = 0
-    weekly: int = 0
-    monthly: int = 0
-    yearly: int = 0
 
 
 # --- Actions. Those that say "exclusive" wait for all other jobs on the repository, and make them wait.
@@ -131,7 +141,7 @@ class Retain:
     """Forget this cluster's backups of the volume beyond `keep`. Exclusive. Ends with the `Listing` of what is left."""
 
     volume: str
-    keep: Retention
+    keep: Keep
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,8 +170,9 @@ Action = Init | Backup | Confirm | Discard | Restore | ListSnapshots | Retain | 
 class Order:
     """One job. All of its steps need the same order.
 
-    name: of its service or container, never used before. At most 58 letters, digits, `-` and `_`.
+    name: of its service or container, never used before. At most 58 letters and digits, with `-` or `_` inside.
     node: the ID of a Swarm's node, or the source of a plain Engine. If empty, any one that is up.
+        Each plain Engine is an origin of its own, so `Discard` and `Retain` need it there.
     lane: a name for jobs that never overlap on a node. Each removes the locks that killed ones have left behind.
         Other locks count as stale after 30 minutes.
     """
@@ -236,7 +247,7 @@ Outcome = Done | Snapshot | Listing | Space | Failure
 class JobState:
     """An observation of a job. It has ended if it has an `outcome`.
 
-    may_run: false only if its process has certainly ended. It stays true for a job on a node that is down.
+    may_run: false only if its process has certainly ended. It can be true beside a failure, as on a dead node.
     total_bytes: 0 while unknown.
     detail: why it has not started, or the error after which restic is trying again.
     """

@@ -54,6 +54,15 @@ def is_failed_start(error: str) -> bool:
     return error.startswith(_START_FAILED)
 
 
+MUST_EXIST = "skep-must-exist"
+"""A volume's option that no driver knows. Docker rejects a task that would have to create the volume with it."""
+
+
+def is_missing_volume(error: str) -> bool:
+    """Whether the task's node lacks a volume that has the option MUST_EXIST."""
+    return MUST_EXIST in error
+
+
 def is_node_fault(error: str) -> bool:
     """Whether the task's node was restarted or drained."""
     return exit_code(error) == NODE_DIED_CODE or any(text in error for text in _NODE_FAULTS)

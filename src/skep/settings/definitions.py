@@ -1,12 +1,13 @@
 """The table of settings. The flags of `skep serve` and docs/settings.md are generated from it."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from skep.model.alerts import Receiver
 from skep.model.engine import StaticCluster, TlsFiles
+from skep.model.restic import HELPER_IMAGE, Repository
 from skep.settings.store import StoreLocation
 
 Value = str | int | float
@@ -227,6 +228,12 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         most=3600,
     ),
     _setting(
+        "backup_image",
+        HELPER_IMAGE,
+        "image",
+        "Image of the jobs that back up, restore and move volumes. It needs restic 0.18 or newer, and busybox.",
+    ),
+    _setting(
         "resync_s",
         30.0,
         "s",
@@ -366,6 +373,7 @@ class Settings:
     lease_s: float
     node_image: str
     pull_timeout_s: float
+    backup_image: str
     resync_s: float
     poll_s: float
     parallel: int
@@ -377,6 +385,7 @@ class Settings:
     history: int
     events_kept: int
     notify: tuple[Receiver, ...] = ()
+    repositories: Mapping[str, Repository] = field(default_factory=dict)
 
     def tls(self) -> Mapping[str, TlsFiles]:
         """The TLS files by endpoint."""
@@ -399,7 +408,8 @@ Put the settings of `skep serve` into `skep.toml` in the state directory (STATE)
 An empty variable counts as unset. The server does not start if any setting is unknown or invalid.
 
 `state_dir` and `config` cannot be set in the file. Relative paths of TLS files and of the store start at the file's
-directory. The tables `[notify.NAME]` define receivers of [alerts](alerts.md), and exist only in the file.
+directory. The tables `[notify.NAME]` for [alerts](alerts.md) and [`[repositories.NAME]`](#repositories) exist only in
+the file.
 
 ## Clusters of engines
 
@@ -463,6 +473,43 @@ system, turn that off:
     shared_volumes = true
 
 skep then removes the pins of the services that it manages, which restarts no container.
+
+## Repositories
+
+Backups and moves of volumes go through a [restic](https://restic.net) repository. The first backup creates it.
+
+    [repositories.offsite]
+    url = "s3:https://s3.example.org/backups"
+    secrets = {RESTIC_PASSWORD_FILE = "backup-password", AWS_SHARED_CREDENTIALS_FILE = "backup-s3"}
+    env = {AWS_DEFAULT_REGION = "eu-central-1"}
+
+| Key | Value |
+|---|---|
+| `url` | restic's address of the repository, without a password. An absolute path must be a folder on each node. |
+| `secrets` | On a Swarm: restic's variables, each with the name of a Swarm secret. |
+| `files` | On a plain Engine: the same variables, each with an absolute path on the engine's host. |
+| `env` | Variables that are not secret. `docker inspect` shows them, so passwords and keys are refused. |
+| `network` | The Docker network of the jobs, for a repository that runs in the cluster. |
+| `check` | The schedule of `restic check`, in UTC, or `"never"`. The default is `"0 12 * * 0"`. |
+| `check_percent` | The share of the data that each check reads. The default is 5. |
+
+A variable that ends with `_FILE`, `_CACERT`, `_CLIENT_CERT` or `_CREDENTIALS` gets the path of its secret. Any other
+variable gets the content. skep itself reads neither.
+
+| For | Add to `secrets` or `files` |
+|---|---|
+| A REST server with a login | `RESTIC_REST_USERNAME`, `RESTIC_REST_PASSWORD` |
+| S3 without a credentials file | `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` |
+| `sftp:` | `SSH_KEY_FILE`, `SSH_KNOWN_HOSTS_FILE`. A key in `files` must be root's, with mode 0600. |
+| A private CA | `RESTIC_CACERT` |
+| A secret address | `RESTIC_REPOSITORY_FILE`, in place of `url` |
+
+The nodes pull `backup_image`. The default names a version, and you can pin it further with `@sha256:…`. `rclone:`
+needs an image that also has rclone.
+
+Without a registry, install restic 0.18 or newer on skep's host, and run `skep image restic`. Then set
+`backup_image = "skep/restic:1"`. Add that image to `Images` of each group, or copy it to the nodes with `docker save`
+and `docker load`.
 
 ## All settings
 

@@ -21,6 +21,7 @@ from skep.settings.definitions import (
     Value,
 )
 from skep.settings.receivers import read_receivers
+from skep.settings.repositories import read_repositories
 from skep.settings.store import StoreLocation, store_location, swarm_fault, with_port
 from skep.specs.endpoints import (
     endpoint_fault,
@@ -446,10 +447,11 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
     faults += clusters.faults
     store = store_values(given, values, state_dir, clusters, faults)
     notify = read_receivers(inner["notify"].value, config, values["events_kept"], faults) if "notify" in inner else ()
+    repositories = read_repositories(inner["repositories"].value, config, faults) if "repositories" in inner else {}
     if faults:
         raise InvalidError(faults)
     values["call_limit"] = values["call_limit"] or 2 * (cores or os.cpu_count() or 1)
-    made: dict[str, Any] = {**values, **tls_paths(given), **store, "notify": notify}
+    made: dict[str, Any] = {**values, **tls_paths(given), **store, "notify": notify, "repositories": repositories}
     made |= {"state_dir": state_dir, "config": config, "socket": socket, "shared_volumes": clusters.shared_volumes}
     return Settings(**made, clusters=clusters.clusters, cluster_tls=clusters.tls, node_endpoint=clusters.node_endpoints)
 
@@ -483,7 +485,7 @@ def _from_file(config: Path, *, named: bool) -> tuple[dict[str, Given], list[Fau
         document = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         return {}, [Fault(f"is not TOML: {error}{space_hint(text)}", file=str(config))]
-    allowed = ({row.name for row in _SINGLE} | {"clusters", "notify"}) - _NOT_IN_FILE
+    allowed = ({row.name for row in _SINGLE} | {"clusters", "notify", "repositories"}) - _NOT_IN_FILE
     faults = [_unknown(name, allowed, config) for name in document if name not in allowed]
     return {name: Given(document[name], name, str(config)) for name in document if name in allowed}, faults
 

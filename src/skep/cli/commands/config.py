@@ -98,7 +98,9 @@ def _origins(settings: Settings, flags: Mapping[str, Flag]) -> list[tuple[str, s
         found = [place for is_given, place in places if is_given] or [DEFAULT]
         # Repeatable settings merge all sources. For other settings, the first source wins.
         rows.append((row.name, _shown(value), ", ".join(found) if row.repeated else found[0]))
-    return rows + [(f"notify.{one.name}", str(one), str(settings.config)) for one in settings.notify]
+    tables = [(f"notify.{one.name}", str(one)) for one in settings.notify]
+    tables += [(f"repositories.{name}", str(one)) for name, one in settings.repositories.items()]
+    return rows + [(name, value, str(settings.config)) for name, value in tables]
 
 
 def _in_file(config: str) -> frozenset[str]:

@@ -1,7 +1,8 @@
 """Creates, observes, stops and removes jobs on Swarms and plain Engines. Every step can be repeated."""
 
+import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -11,17 +12,21 @@ from skep.controller.workloads.containers.launch import connect_networks, with_d
 from skep.model import placeholders
 from skep.model.engine import Container, Service
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
+from skep.model.logs import LogLine, LogOptions
 from skep.model.runs import RUN_LABEL, Job, JobPart, StoredRun
 from skep.planner.render import container_spec
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.runs.copies import is_sealed, sealed
 from skep.planner.runs.progress import container_part, task_parts
-from skep.ports import Engine
+from skep.ports import Engine, StreamsLogs, can
 from skep.service_updates import send_update
+
+OUTPUT_S = 20.0
+"""A manager waits forever for the log of a node that has just failed."""
 
 
 class JobDriver(Protocol):
-    """The job of one run. RejectedError means that it cannot start."""
+    """One job. RejectedError means that it cannot start."""
 
     async def prepare(self, job: Job) -> None:
         """Do the slow work that may be interrupted at any time."""
@@ -35,12 +40,18 @@ class JobDriver(Protocol):
     async def stop(self) -> Sequence[JobPart]:
         """Make sure that its containers stop and never start again. Their output stays. Returns what is left."""
 
+    async def end(self) -> bool:
+        """Stop it. Returns whether it is certain that no container runs or can still start."""
+
+    async def output(self, part: JobPart, tail: int | None) -> Sequence[LogLine]:
+        """The last lines of a container, or all of them. Raises the errors of `StreamsLogs.logs`."""
+
     async def remove(self) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
 class Jobs:
-    """Provides the driver for a run."""
+    """Provides the driver for a run, or for a job of skep's own."""
 
     clusters: ClusterRegistry
     static: StaticClusters
@@ -49,29 +60,43 @@ class Jobs:
     async def of(self, stored: StoredRun) -> JobDriver:
         """A run without a place, or whose cluster no longer exists, has no job."""
         run, static = stored.run, self.static
-        owner = {RUN_LABEL: run.name, CONTROLLER_LABEL: self.controller}
+        owner = self.labels(run.name)
         if stored.on_swarm and run.cluster in await self.clusters.names():
-            return _SwarmJob(self.clusters, run.cluster, run.name, owner)
+            return _SwarmJob(self, run.cluster, run.name, owner)
         known = {engine.source for engine in static.known(run.cluster).engines} if static.has(run.cluster) else set()
         names = [run.name] if len(stored.engines) == 1 else [f"{run.name}.{n + 1}" for n in range(len(stored.engines))]
         places = {name: source for name, source in zip(names, stored.engines, strict=True) if source in known}
         return _EngineJob(static, run.cluster, run.workload, places, owner)
 
+    def named(self, cluster: str, name: str, engine: str = "") -> JobDriver:
+        """A job of one container, on a Swarm or on the plain Engine with this source."""
+        if engine:
+            return _EngineJob(self.static, cluster, name, {name: engine}, self.labels(name))
+        return _SwarmJob(self, cluster, name, self.labels(name))
+
+    def labels(self, name: str) -> Mapping[str, str]:
+        """The labels by which a driver knows its job."""
+        return {RUN_LABEL: name, CONTROLLER_LABEL: self.controller}
+
+    @asynccontextmanager
+    async def manager(self, cluster: str) -> AsyncIterator[Engine]:
+        """A manager of the Swarm. After a failed call, the next one is chosen anew."""
+        try:
+            yield await self.clusters.manager(cluster)
+        except UnavailableError:
+            self.clusters.doubt(cluster)
+            raise
+
 
 @dataclass(frozen=True, slots=True)
 class _SwarmJob:
-    clusters: ClusterRegistry
+    jobs: Jobs
     cluster: str
     name: str
     owner: Mapping[str, str]
 
-    @asynccontextmanager
-    async def _manager(self) -> AsyncIterator[Engine]:
-        try:
-            yield await self.clusters.manager(self.cluster)
-        except UnavailableError:
-            self.clusters.doubt(self.cluster)
-            raise
+    def _manager(self) -> AbstractAsyncContextManager[Engine]:
+        return self.jobs.manager(self.cluster)
 
     async def _find(self, manager: Engine) -> Service | None:
         listed = await manager.services({"name": [self.name]})
@@ -105,6 +130,19 @@ class _SwarmJob:
             if not is_sealed(service.spec):
                 await send_update(manager, service, sealed(service.spec), may_rerun=True, tasks=())
             return await self._parts(manager, service)
+
+    async def end(self) -> bool:
+        """Until a service has its first task, Swarm may still make one from the spec before the seal."""
+        if parts := await self.stop():
+            return all(part.end and not part.may_run for part in parts)
+        async with self._manager() as manager:
+            service = await self._find(manager)
+            tasks = await manager.tasks({"service": [service.id]}) if service else ()
+            return service is None or (bool(tasks) and not any(task.run for task in tasks))
+
+    async def output(self, part: JobPart, tail: int | None) -> Sequence[LogLine]:
+        manager = await self.jobs.clusters.manager(self.cluster)
+        return await _output(manager, part, tail)
 
     async def remove(self) -> None:
         async with self._manager() as manager:
@@ -189,10 +227,29 @@ class _EngineJob:
                 await self._engine(name).stop_container(found.id, None)
         return ()
 
+    async def end(self) -> bool:
+        await self.stop()
+        return True
+
+    async def output(self, part: JobPart, tail: int | None) -> Sequence[LogLine]:
+        return await _output(self.static.engine(self.cluster, part.engine), part, tail)
+
     async def remove(self) -> None:
         for name in self.places:
             if found := await self._find(name):
                 await self._engine(name).remove_container(found.id)
+
+
+async def _output(engine: Engine, part: JobPart, tail: int | None) -> Sequence[LogLine]:
+    writer = part.task or part.container
+    if writer is None or not can(engine, StreamsLogs):
+        raise RejectedError(f"node {part.node_name} does not provide logs")
+    try:
+        log = engine.logs(writer.id, LogOptions(tail), task=part.task is not None)
+        async with asyncio.timeout(OUTPUT_S), aclosing(log):
+            return [line async for lines in log for line in lines]
+    except TimeoutError as error:
+        raise UnavailableError(f"node {part.node_name} did not respond in time") from error
 
 
 async def _held_image(engine: Engine, image: str) -> str | None:

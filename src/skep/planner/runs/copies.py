@@ -90,7 +90,7 @@ def sealed(job: JsonObject) -> JsonObject:
     container = if_set(Image=value_at(job, "TaskTemplate", "ContainerSpec", "Image"))
     return {
         "Name": job["Name"],
-        "Labels": {name: value_at(job, "Labels", name) for name in (RUN_LABEL, CONTROLLER_LABEL)},
+        "Labels": {name: value for name, value in object_at(job, "Labels").items() if name.startswith("skep.")},
         "Mode": job["Mode"],
         "TaskTemplate": {
             "ContainerSpec": container,

@@ -1,0 +1,305 @@
+"""Creates, observes, stops and removes the job of a restic order. Every step can be repeated, also after a crash."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from skep.controller.runs.jobs import JobDriver, Jobs
+from skep.model.engine import ClusterKind, EngineState
+from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError, did_you_mean
+from skep.model.images import alias
+from skep.model.logs import LogLine
+from skep.model.lookups import RegistryError
+from skep.model.restic import (
+    HELPER_LABEL,
+    Backup,
+    Cause,
+    Failure,
+    JobState,
+    Measure,
+    Order,
+    Outcome,
+    Repository,
+    Restore,
+)
+from skep.model.runs import Job, JobPart, RunState
+from skep.planner.backups import restic_output
+from skep.planner.backups.restic_requests import Helper, container_body, service_body
+from skep.planner.render.service_spec import CONTROLLER_LABEL
+from skep.ports import Clock, Engine
+
+PROGRESS_S = 1.0
+"""The least time between two reads of a running job's log."""
+
+TAIL = 40
+"""Lines that hold the last progress, or the last errors."""
+
+POLL_MIN_S, POLL_MAX_S = 0.05, 2.0
+
+CLEANUP_S = 30.0
+"""How long `run` waits for a job to stop, so that restic can give its lock back."""
+
+_STORED, _PASSING = "stored", "passing"
+"""Values of HELPER_LABEL. No document names a passing job, so the next term removes what a crash has left."""
+
+_DISK = "-disk"
+"""Ends the name of a measurement's second job."""
+
+_RETRIED = (UnavailableError, NotReadyError)
+
+
+@dataclass(frozen=True, slots=True)
+class _Place:
+    """A Swarm, or the plain Engine `source`."""
+
+    origin: str
+    source: str = ""
+
+
+class ResticJobs:
+    """UnavailableError and NotReadyError mean that the cluster cannot be seen now: repeat the step."""
+
+    def __init__(self, jobs: Jobs, repositories: Mapping[str, Repository], image: str, clock: Clock) -> None:
+        self._jobs, self.repositories, self._image, self._clock = jobs, repositories, image, clock
+        self._progress: dict[str, tuple[float, JobState]] = {}
+        self._images: dict[str, str] = {}
+        self._swept: set[tuple[str, str]] = set()
+        self._passing: set[str] = set()
+
+    async def create(self, order: Order) -> None:
+        """RejectedError if the job cannot start. On a plain Engine this may have to pull the image."""
+        place = await self._place(order)
+        for name, driver in self._drivers(order, place).items():
+            kind = _PASSING if order.name in self._passing else _STORED
+            labels = {**self._jobs.labels(name), HELPER_LABEL: kind}
+            helper = Helper(order, self._repository(order), self._image, place.origin, labels, name == order.name)
+            job = await (self._on_engine(helper, place.source) if place.source else self._on_swarm(helper, name))
+            await driver.prepare(job)
+            await driver.create(job)
+
+    async def observe(self, order: Order) -> JobState | None:
+        """None if the job does not exist. A job that has an outcome and `may_run` must still be stopped."""
+        place, state = await self._place(order), None
+        for driver in self._drivers(order, place).values():
+            parts = await driver.observe()
+            state = None if parts is None else await self._state(order, place, driver, parts)
+            if not (state and isinstance(state.outcome, Failure) and state.outcome.cause is Cause.NO_VOLUME):
+                break
+        return state
+
+    async def stop(self, order: Order) -> bool:
+        """Whether the job has certainly ended for good. It may write on as long as its node is down."""
+        return all([await driver.end() for driver in self._drivers(order, await self._place(order)).values()])
+
+    async def remove(self, order: Order) -> None:
+        """Afterwards nothing tells whether it still runs, so stop it first if it `may_run`."""
+        for driver in self._drivers(order, await self._place(order)).values():
+            await driver.remove()
+        self._progress.pop(order.name, None)
+
+    # --- Jobs without stored state
+
+    async def run(self, order: Order, limit_s: float) -> Outcome:
+        """Take a job from its start to its removal. Every trouble is a Failure, at the latest after `limit_s`.
+
+        If the call is cancelled, the job goes on, and a call with the same order takes it over.
+        """
+        self._passing.add(order.name)
+        try:
+            state = await self._follow(order, limit_s)
+            with suppress(*_RETRIED, RejectedError, TimeoutError):
+                async with asyncio.timeout(CLEANUP_S):
+                    while state.may_run and not _is_lost(state) and not await self.stop(order):
+                        await self._clock.sleep(POLL_MAX_S / 4)
+            await self.remove(order)
+        except (*_RETRIED, RejectedError):
+            self._swept.clear()
+        except asyncio.CancelledError:
+            self._swept.clear()
+            raise
+        finally:
+            self._passing.discard(order.name)
+        if state.outcome:
+            return state.outcome
+        cause = Cause.NOT_STARTED if not state.has_started else Cause.UNREACHABLE if state.detail else Cause.OTHER
+        detail = f": {state.detail}" if state.detail else ""
+        return Failure(cause, f"restic did not {'end' if state.has_started else 'start'} within {limit_s:g} s{detail}")
+
+    async def _follow(self, order: Order, limit_s: float) -> JobState:
+        state, exists, since_s = JobState(), False, self._clock.monotonic_s()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(limit_s):
+                while state.outcome is None:
+                    try:
+                        if not exists:
+                            await self._sweep(order)
+                            await self.create(order)
+                            exists = True
+                        gone = Failure(Cause.INTERRUPTED, f"job {order.name} was removed")
+                        state = await self.observe(order) or JobState(gone)
+                    except RejectedError as error:
+                        state = JobState(Failure(Cause.NOT_STARTED, str(error)))
+                    except _RETRIED as error:
+                        state = state if state.has_started else replace(state, detail=str(error))
+                    if state.outcome is None:
+                        age_s = self._clock.monotonic_s() - since_s
+                        await self._clock.sleep(min(POLL_MAX_S, max(POLL_MIN_S, age_s / 10)))
+        return state
+
+    async def _sweep(self, order: Order) -> None:
+        """Remove the passing jobs that a crash or a failed removal has left. A killed one would leave its lock."""
+        cluster, source = order.cluster, (await self._place(order)).source
+        if (cluster, source) in self._swept:
+            return
+        labels = {HELPER_LABEL: _PASSING, CONTROLLER_LABEL: self._jobs.controller}
+        if source:
+            names = [one.name for one in await self._jobs.static.engine(cluster, source).containers(labels)]
+        else:
+            async with self._jobs.manager(cluster) as manager:
+                names = [one.name for one in await manager.services({"label": [*map("=".join, labels.items())]})]
+        is_clean = True
+        for name in names:
+            driver = self._jobs.named(cluster, name, source)
+            if any(part.may_run for part in await driver.observe() or ()):
+                is_clean = is_clean and name.removesuffix(_DISK) in self._passing
+            elif name.removesuffix(_DISK) not in self._passing:
+                await driver.remove()
+        if is_clean:
+            self._swept.add((cluster, source))
+
+    # --- Places
+
+    async def _place(self, order: Order) -> _Place:
+        cluster, static = order.cluster, self._jobs.static
+        if static.has(cluster):
+            seen = static.known(cluster)
+            seen = await static.sight(cluster) if seen.kind is ClusterKind.UNKNOWN else seen
+            if seen.kind is ClusterKind.ENGINE:
+                engine = _engine_of(order, seen.engines)
+                return _Place(engine.id, engine.source)
+            if seen.kind is ClusterKind.CLASSIC:
+                raise RejectedError(f"cluster {cluster} is a classic Swarm. Backups need Swarm mode or plain Engines")
+        state = await self._jobs.clusters.state(cluster)
+        if not state.id:
+            raise NotReadyError(f"cluster {cluster} is not formed yet")
+        return _Place(state.id)
+
+    def _drivers(self, order: Order, place: _Place) -> dict[str, JobDriver]:
+        """A Swarm cannot be asked whether a node has a volume. If it has none, a second job measures its disk."""
+        more = [order.name + _DISK] if isinstance(order.action, Measure) and not place.source else []
+        return {name: self._jobs.named(order.cluster, name, place.source) for name in (order.name, *more)}
+
+    # --- Requests
+
+    def _repository(self, order: Order) -> Repository | None:
+        if isinstance(order.action, Measure):
+            return None
+        if order.repository not in self.repositories:
+            hint = did_you_mean(order.repository, self.repositories)
+            raise RejectedError(f"the settings have no [repositories.{order.repository}]{hint}")
+        return self.repositories[order.repository]
+
+    async def _on_engine(self, helper: Helper, source: str) -> Job:
+        order, repository = helper.order, helper.repository
+        if repository and not repository.files:
+            raise RejectedError(f"a plain Engine has no secrets: add `files` to [repositories.{repository.name}]")
+        if isinstance(order.action, Backup | Measure):
+            volumes = await self._jobs.static.engine(order.cluster, source).volumes({})
+            helper = replace(helper, has_volume=any(one.name == order.action.volume for one in volumes))
+        return Job(order.cluster, container_body(helper), (source,))
+
+    async def _on_swarm(self, helper: Helper, name: str) -> Job:
+        cluster, repository, network = helper.order.cluster, helper.repository, ""
+        if repository and not repository.secrets:
+            raise RejectedError(f"cluster {cluster} is a Swarm: add `secrets` to [repositories.{repository.name}]")
+        async with self._jobs.manager(cluster) as manager:
+            secrets = await manager.secret_ids() if repository else {}
+            if repository:
+                missing = [f"secret {one}" for one in sorted({*repository.secrets.values()} - secrets.keys())]
+                network = (await manager.network_ids()).get(repository.network, "") if repository.network else ""
+                missing += [f"network {repository.network}"] if repository.network and not network else []
+                if missing:
+                    needs = f"repository {repository.name} needs {' and '.join(missing)}"
+                    raise RejectedError(f"{needs}, which cluster {cluster} does not have")
+            helper = replace(helper, image=await self._swarm_image(helper.order, manager))
+        return Job(cluster, service_body(helper, name, secrets, network))
+
+    async def _swarm_image(self, order: Order, manager: Engine) -> str:
+        """Before each task, a node asks the registry for a tag, but not for an alias or a digest that it has.
+
+        A failed look-up is repeated, but not in an outage.
+        """
+        known, image = self._images.get(order.cluster), self._image
+        if known and ("@" in known or (isinstance(order.action, Backup | Restore) and order.action.read_all)):
+            return known
+        if alias(image) and await manager.image(alias(image)):
+            image = alias(image)
+        elif "@" not in image and not ((held := await manager.image(image)) and held.is_built):
+            with suppress(RegistryError):
+                image = await manager.resolve_digest(image) or image
+        self._images[order.cluster] = image
+        return image
+
+    # --- Observations
+
+    async def _state(self, order: Order, place: _Place, driver: JobDriver, parts: Sequence[JobPart]) -> JobState:
+        if not parts:
+            return JobState()
+        part, repository = parts[0], self.repositories.get(order.repository)
+        if part.end is None:
+            if part.has_started:
+                return await self._running(order, driver, part)
+            return JobState(await self._closed_node(order) if part.detail else None, detail=part.detail)
+        has_succeeded, action = part.end.state is RunState.SUCCEEDED, order.action
+        log: Sequence[LogLine] = ()
+        if restic_output.has_result(action) if has_succeeded else part.end.exit_code is not None:
+            if part.task and (part.node is None or part.node.state == "down"):
+                return JobState(Failure(Cause.NODE_DOWN, f"node {part.node_name} is down"), False, True)
+            with suppress(NotFoundError, RejectedError):
+                log = await driver.output(part, None if has_succeeded and restic_output.is_listing(action) else TAIL)
+        if has_succeeded:
+            outcome = restic_output.result(order, place.origin, part.node_name, log)
+        else:
+            outcome = restic_output.failure(order, repository, part.node_name, part.end, log)
+        return JobState(outcome, part.may_run, part.has_started)
+
+    async def _running(self, order: Order, driver: JobDriver, part: JobPart) -> JobState:
+        now_s = self._clock.monotonic_s()
+        read_s, state = self._progress.setdefault(order.name, (now_s, JobState(has_started=True)))
+        if now_s - read_s >= PROGRESS_S:
+            with suppress(*_RETRIED, NotFoundError, RejectedError):
+                log = await driver.output(part, TAIL)
+                state = restic_output.progress(order, self.repositories.get(order.repository), part.node_name, log)
+            self._progress[order.name] = self._clock.monotonic_s(), state
+        return state
+
+    async def _closed_node(self, order: Order) -> Failure | None:
+        """Why the order's node takes no task. A node is `unknown` for a moment after an election."""
+        if not order.node:
+            return None
+        async with self._jobs.manager(order.cluster) as manager:
+            node = next(iter(await manager.nodes({"id": [order.node]})), None)
+        if node is None:
+            return Failure(Cause.NODE_DOWN, f"node {order.node} has left the Swarm")
+        if node.state == "down":
+            return Failure(Cause.NODE_DOWN, f"node {node.name} is down")
+        if node.availability != "active":
+            return Failure(
+                Cause.NOT_STARTED, f"node {node.name} takes no jobs: its availability is {node.availability}"
+            )
+        return None
+
+
+def _is_lost(state: JobState) -> bool:
+    return isinstance(state.outcome, Failure) and state.outcome.cause is Cause.NODE_DOWN
+
+
+def _engine_of(order: Order, engines: Sequence[EngineState]) -> EngineState:
+    named = [one for one in engines if order.node in ("", one.source)]
+    if not named:
+        raise RejectedError(f"cluster {order.cluster} has no engine {order.node}")
+    engine = next((one for one in named if one.answers), named[0])
+    if not engine.id:
+        raise NotReadyError(f"engine {engine.source} has not responded yet")
+    return engine

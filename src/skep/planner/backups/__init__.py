@@ -1,0 +1,1 @@
+"""Decides about backups, restores and moves of volumes."""

@@ -1,0 +1,209 @@
+"""Reads the progress and the outcome of a restic job from its exit code and its log.
+
+restic exits with 1 for many causes, and its JSON has only a message for them. No other module knows their wording.
+"""
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime
+
+from skep.model import restic
+from skep.model.errors import shortened
+from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
+from skep.model.logs import LogLine
+from skep.model.restic import Cause, Done, Failure, JobState, Order, Outcome, Repository, Snapshot, SnapshotKind
+from skep.model.runs import RunFailure, Verdict
+from skep.model.swarm_errors import NODE_DIED_CODE, STOPPED_CODE, is_missing_volume
+from skep.planner.backups.restic_requests import (
+    DISK_FULL_CODE,
+    KIND_TAGS,
+    NO_VOLUME_CODE,
+    ORIGIN_TAG,
+    VOLUME_TAG,
+)
+
+MESSAGE_MAX = 600
+
+OPENINGS_MAX = 5
+"""Failed attempts to open a repository, which take about 15 s. restic itself would go on for 15 minutes."""
+
+_CODES = {
+    3: Cause.INCOMPLETE,
+    10: Cause.NO_REPOSITORY,
+    11: Cause.LOCKED,
+    12: Cause.WRONG_PASSWORD,
+    NO_VOLUME_CODE: Cause.NO_VOLUME,
+    DISK_FULL_CODE: Cause.DISK_FULL,
+    130: Cause.INTERRUPTED,
+    STOPPED_CODE: Cause.INTERRUPTED,
+    NODE_DIED_CODE: Cause.INTERRUPTED,
+    137: Cause.INTERRUPTED,
+}
+_WORDS = {
+    Cause.DISK_FULL: re.compile(r"no space left|quota exceeded|insufficient storage", re.IGNORECASE),
+    Cause.UNREACHABLE: re.compile(
+        r"unable to open (config file|repository)|dial tcp|connection (refused|reset|lost)|i/o timeout|request timeout"
+    ),
+    Cause.NO_SNAPSHOT: re.compile(r"failed to find snapshot"),
+    Cause.DAMAGED: re.compile(r"repository contains errors"),
+}
+_FAILED_OPENING = re.compile(r"Stat\(<config/\w*>\) returned error")
+_RETRY = re.compile(r"returned error, retrying after \S+ ")
+
+_HEADLINES = {
+    Cause.WRONG_PASSWORD: "the password of repository {repository} is wrong",
+    Cause.NO_REPOSITORY: "repository {repository} does not exist",
+    Cause.UNREACHABLE: "{node} cannot reach repository {repository}",
+    Cause.LOCKED: "repository {repository} is locked by another job",
+    Cause.DISK_FULL: "the disk of {node} or of repository {repository} is full",
+    Cause.INCOMPLETE: "some files on {node} could not be read",
+    Cause.DAMAGED: "repository {repository} is damaged",
+    Cause.NO_VOLUME: "the volume does not exist on {node}",
+    Cause.NO_SNAPSHOT: "the snapshot is not in repository {repository}",
+    Cause.NOT_STARTED: "restic could not start on {node}",
+    Cause.INTERRUPTED: "restic was interrupted on {node}",
+    Cause.OTHER: "restic failed on {node}",
+}
+_SELF_EVIDENT = (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY, Cause.NO_VOLUME)
+
+
+def has_result(action: restic.Action) -> bool:
+    """Whether the outcome of a job that has succeeded is in its log."""
+    return is_listing(action) or isinstance(action, restic.Backup | restic.Measure)
+
+
+def is_listing(action: restic.Action) -> bool:
+    """Whether the result is the whole output, and not just its last line."""
+    return isinstance(action, restic.ListSnapshots | restic.Confirm | restic.Retain)
+
+
+# --- Progress
+
+
+def progress(order: Order, repository: Repository | None, node: str, log: Sequence[LogLine]) -> JobState:
+    """The state of a running job, from the end of its log."""
+    status = _last(log, "status")
+    done = sum(number_at(status, name) for name in ("bytes_done", "bytes_restored", "bytes_skipped"))
+    retries = [line.text for line in log if line.stderr and _RETRY.search(line.text)]
+    detail = _public(_RETRY.split(retries[-1])[-1], repository) if retries else ""
+    gives_up = sum(bool(_FAILED_OPENING.match(text)) for text in retries) >= OPENINGS_MAX and not status
+    outcome = _failure(Cause.UNREACHABLE, order, node, detail) if gives_up else None
+    return JobState(outcome, True, True, done, number_at(status, "total_bytes"), detail)
+
+
+# --- Failures
+
+
+def failure(order: Order, repository: Repository | None, node: str, end: Verdict, log: Sequence[LogLine]) -> Failure:
+    """Why a job has failed. `log` is empty if it cannot be read."""
+    if end.failure is RunFailure.NODE_DOWN:
+        return Failure(Cause.NODE_DOWN, end.message)
+    if end.failure is RunFailure.NOT_STARTED:
+        cause = Cause.NO_VOLUME if is_missing_volume(end.message) else Cause.NOT_STARTED
+        return _failure(cause, order, node, _public(end.message, repository))
+    if end.exit_code is None:
+        return _failure(Cause.INTERRUPTED, order, node, end.message)
+    errors = list(_errors(log))
+    worded = (cause for cause, words in _WORDS.items() if any(map(words.search, errors)))
+    cause = _CODES.get(end.exit_code) or next(worded, Cause.OTHER)
+    told = errors[-2:] if errors and cause is not Cause.INTERRUPTED else [end.message]
+    return _failure(cause, order, node, _public("; ".join(told), repository))
+
+
+def _failure(cause: Cause, order: Order, node: str, detail: str) -> Failure:
+    headline = _HEADLINES[cause].format(repository=order.repository, node=node or "the cluster")
+    return Failure(cause, f"{headline}: {detail}" if detail and cause not in _SELF_EVIDENT else headline)
+
+
+def _errors(log: Sequence[LogLine]) -> Iterator[str]:
+    for line in (line for line in log if line.stderr):
+        record = _record(line)
+        text = value_at(record, "error", "message") or record.get("message") if record else line.text
+        if words := str(text or "").removeprefix("Fatal: ").split():
+            yield " ".join(words)
+
+
+def _public(text: str, repository: Repository | None) -> str:
+    """The text without the repository's address and variables, because viewers and receivers of alerts get it."""
+    text = re.sub(r"(\w+:)?\w+://[^\s\"]+", "…", text)
+    text = re.sub(r"\b(dial tcp:?|lookup|read tcp|write tcp) (?!lookup)\S*[^\s:]", r"\1 …", text)
+    if repository:
+        parts = (repository.url, *re.split(r"[/:@]+", repository.url)[1:], *repository.env.values())
+        for part in sorted((part for part in parts if len(part) > len("https")), key=len, reverse=True):
+            text = text.replace(part, "…")
+    return shortened(text, MESSAGE_MAX)
+
+
+# --- Results
+
+
+def result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Outcome:
+    """The outcome of a job that has exited with 0. That alone does not prove that a draft was confirmed."""
+    try:
+        return _result(order, origin, node, log)
+    except (ValueError, KeyError):
+        return _failure(Cause.OTHER, order, node, "its log does not have its result")
+
+
+def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Outcome:
+    match order.action:
+        case restic.Backup(volume):
+            summary = _last(log, "summary")
+            id, time_s = str(summary["snapshot_id"]), _time_s(summary["backup_start"])
+            return Snapshot(id, volume, SnapshotKind.DRAFT, time_s, order.cluster, origin, *_sizes(summary))
+        case restic.Measure():
+            return _space(object_at(_output(log)))
+        case restic.Confirm(_, draft, kind):
+            made = (_snapshot(one) for one in list_at(_output(log)) if value_at(one, "original") == draft)
+            found = next((one for one in made if one and one.kind is kind), None)
+            return found or _failure(Cause.NO_SNAPSHOT, order, node, "")
+        case restic.ListSnapshots() | restic.Retain():
+            listed = filter(None, map(_snapshot, list_at(_output(log))))
+            return restic.Listing(tuple(sorted(listed, key=lambda one: one.time_s)), origin)
+    return Done()
+
+
+def _space(found: JsonObject) -> restic.Space:
+    free_bytes = number_at(found, "blocks") * number_at(found, "block")
+    is_empty = not number_at(found, "entries")
+    return restic.Space("entries" in found, is_empty, 0 if is_empty else number_at(found, "kib") * 1024, free_bytes)
+
+
+def _snapshot(listed: Json) -> Snapshot | None:
+    """None for a snapshot that skep has not made."""
+    fields, tags = object_at(listed), [str(tag) for tag in list_at(listed, "tags")]
+    kind = next((kind for kind, tag in KIND_TAGS.items() if tag in tags), None)
+    volume, origin = (
+        next((tag.removeprefix(key) for tag in tags if tag.startswith(key)), "") for key in (VOLUME_TAG, ORIGIN_TAG)
+    )
+    if kind is None or not volume:
+        return None
+    time_s, sizes = _time_s(fields["time"]), _sizes(object_at(fields, "summary"))
+    return Snapshot(str(fields["id"]), volume, kind, time_s, str(fields.get("hostname", "")), origin, *sizes)
+
+
+def _sizes(summary: JsonObject) -> tuple[int, int]:
+    return number_at(summary, "total_bytes_processed"), number_at(summary, "data_added_packed")
+
+
+def _time_s(text: Json) -> float:
+    return datetime.fromisoformat(str(text)).timestamp()
+
+
+def _output(log: Sequence[LogLine]) -> Json:
+    """The one value that the job has printed. A log splits a long line."""
+    value: Json = json.loads("".join(line.text for line in log if not line.stderr))
+    return value
+
+
+def _last(log: Sequence[LogLine], message_type: str) -> JsonObject:
+    records = (_record(line) for line in reversed(log))
+    return next((record for record in records if record.get("message_type") == message_type), {})
+
+
+def _record(line: LogLine) -> JsonObject:
+    with suppress(ValueError):
+        return object_at(json.loads(line.text))
+    return {}

@@ -1,0 +1,220 @@
+"""Turns an order into the service or container that runs restic. `restic_output.py` reads what it prints.
+
+In the repository, a snapshot's host is its cluster's name, and its path is `/volumes/NAME`. So restic finds the parent
+of a pass by itself, and a restore of `/volumes` includes the owner and mode of the volume's top folder.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass
+from hashlib import sha256
+from typing import assert_never
+
+from skep.model import restic
+from skep.model.json import Json, JsonObject
+from skep.model.placeholders import literal
+from skep.model.restic import CACHE_VOLUME, Order, Repository, SnapshotKind
+from skep.model.swarm_errors import MUST_EXIST
+from skep.planner.render.service_spec import if_set
+
+VOLUMES, ORIGIN_TAG, VOLUME_TAG = "/volumes", "skep.origin=", "skep.volume="
+KIND_TAGS = {kind: f"skep.{kind}" for kind in SnapshotKind}
+
+NO_VOLUME_CODE, DISK_FULL_CODE = 20, 28
+"""Exit codes of the script. restic's own are below 13, and 130."""
+
+_SECRETS, _LOCAL = "/run/secrets", "/repository"
+
+_FILE_VARIABLES = ("_FILE", "_CACERT", "_CLIENT_CERT", "_CREDENTIALS")
+"""Endings of the variables that name a file. Any other variable gets its secret's content."""
+
+_SSH_OPTIONS = {restic.SSH_KEY: "-oIdentityFile=", restic.SSH_KNOWN_HOSTS: "-oUserKnownHostsFile="}
+
+_LOG: Mapping[str, Json] = {"max-size": "64m", "max-file": "2"}
+"""The result is read from the log, whatever the engine's default driver is."""
+
+SCRIPT = f"""
+trap 'kill $! 2>/dev/null; wait; exit 130' TERM INT
+for name in $SKEP_SECRETS; do export "$name=$(cat "{_SECRETS}/$name")"; done
+call() {{ restic --json "$@" & wait $!; }}
+locking() {{
+    call "$@"; code=$?
+    [ $code = 11 ] || return $code
+    call unlock >&2; call --retry-lock 1m "$@"
+}}
+case $1 in
+measure)
+    [ -d "$2" ] || {{ stat -f -c '{{"blocks":%a,"block":%S}}' /cache; exit; }}
+    size=$(du -sk "$2" 2>/dev/null | cut -f1) entries=$(ls -A "$2" | wc -l)
+    stat -f -c '{{"blocks":%a,"block":%S,"kib":'"$size"',"entries":'"$entries}}" "$2"; exit;;
+init) call cat config --no-lock >/dev/null; code=$?; [ $code = 10 ] || exit $code;;
+backup) [ -d "$2" ] || exit {NO_VOLUME_CODE};;
+restore)
+    if [ -n "$(find {VOLUMES} -type f -links +1 | head -n 1)" ]; then
+        locking "$@" --dry-run --overwrite=never --quiet && find {VOLUMES} -type f -links +1 -exec rm -f {{}} + || exit
+    fi;;
+esac
+if [ -n "$SKEP_LIST" ]; then locking "$@" >/dev/null && call snapshots --no-lock --path "$SKEP_LIST"
+else locking "$@"; fi
+code=$?
+[ $code = 1 ] && [ "$(stat -f -c %f /cache)" -lt 256 ] && exit {DISK_FULL_CODE}
+exit $code
+"""
+"""For busybox. Users' text reaches it only as arguments and variables. A full disk also takes restic's message.
+
+restic 0.18 replaces a file that has hard links by an empty one, and then writes only the parts that differed. So such
+files are removed before a restore, once a dry run has shown that the snapshot can be read.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Helper:
+    """The job of an order. `repository` is None for a measurement.
+
+    origin: the ID of the Swarm or plain Engine.
+    has_volume: false if the order's volume is not to be mounted, because it is missing.
+    """
+
+    order: Order
+    repository: Repository | None
+    image: str
+    origin: str
+    labels: Mapping[str, str]
+    has_volume: bool = True
+
+
+def service_body(helper: Helper, name: str, secret_ids: Mapping[str, str], network_id: str) -> JsonObject:
+    """The job on a Swarm. Like that of a run, it has no job mode."""
+    secrets = helper.repository.secrets if helper.repository else {}
+    references: list[Json] = [
+        {"SecretID": secret_ids[source], "SecretName": source, "File": _secret_file(variable)}
+        for variable, source in secrets.items()
+    ]
+    node = f"node.id=={helper.order.node}" if helper.order.node else "node.platform.os!=windows"
+    container = {**_container(helper, secrets, "Command", "Args"), "Mounts": _mounts(helper), "Secrets": references}
+    return {
+        "Name": name,
+        "Labels": helper.labels,
+        "Mode": {"Replicated": {"Replicas": 1}},
+        "TaskTemplate": {
+            "ContainerSpec": container,
+            "Networks": [{"Target": network_id}] if network_id else [],
+            "Placement": {"Constraints": [node]},
+            "RestartPolicy": {"Condition": "none"},
+            "LogDriver": {"Name": "json-file", "Options": _LOG},
+        },
+        "EndpointSpec": {"Mode": "dnsrr"},
+    }
+
+
+def container_body(helper: Helper) -> JsonObject:
+    """The job on a plain Engine."""
+    files, network = (helper.repository.files, helper.repository.network) if helper.repository else ({}, "")
+    bound: list[Json] = [
+        {"Type": "bind", "Source": literal(path), "Target": f"{_SECRETS}/{variable}", "ReadOnly": True}
+        for variable, path in files.items()
+    ]
+    host: JsonObject = {"Mounts": [*_mounts(helper), *bound], "LogConfig": {"Type": "json-file", "Config": _LOG}}
+    return {**_container(helper, files, "Entrypoint", "Cmd"), "HostConfig": {**host, **if_set(NetworkMode=network)}}
+
+
+def _secret_file(variable: str) -> Json:
+    return {"Name": variable, "UID": "0", "GID": "0", "Mode": 0o400}
+
+
+def _container(helper: Helper, secrets: Mapping[str, str], entrypoint: str, arguments: str) -> JsonObject:
+    options = [f"{option}{_SECRETS}/{name}" for name, option in _SSH_OPTIONS.items() if name in secrets]
+    ssh = ["--option", f"sftp.args=-oBatchMode=yes {' '.join(options)}"] if options else []
+    return {
+        "Image": helper.image,
+        "Labels": helper.labels,
+        "Hostname": _hostname(helper),
+        "User": "0:0",
+        entrypoint: ["sh", "-c", SCRIPT, "restic"],
+        arguments: [*_arguments(helper), *ssh],
+        "Env": [f"{name}={literal(value)}" for name, value in _variables(helper, secrets).items()],
+        "Healthcheck": {"Test": ["NONE"]},
+    }
+
+
+def _hostname(helper: Helper) -> str:
+    """restic takes a lock for stale if it has this host's name, and its process is not in this container."""
+    order = helper.order
+    lane = order.lane if order.lane and order.node else order.name
+    return f"skep-{sha256(repr((helper.origin, order.node, lane)).encode()).hexdigest()[:24]}"
+
+
+def _variables(helper: Helper, secrets: Mapping[str, str]) -> dict[str, str]:
+    repository, action = helper.repository, helper.order.action
+    if repository is None:
+        return {}
+    files = {name: f"{_SECRETS}/{name}" for name in secrets if name.endswith(_FILE_VARIABLES)}
+    url = _LOCAL if repository.folder else repository.url
+    return {
+        **repository.env,
+        **files,
+        **({"RESTIC_REPOSITORY": url} if url else {}),
+        "RESTIC_CACHE_DIR": "/cache",
+        "RESTIC_PROGRESS_FPS": "1",
+        "SKEP_SECRETS": " ".join(name for name in secrets if name not in files),
+        "SKEP_LIST": path_of(action.volume) if isinstance(action, restic.Confirm | restic.Retain) else "",
+    }
+
+
+def path_of(volume: str) -> str:
+    """The path of a volume in its snapshots."""
+    return f"{VOLUMES}/{volume}"
+
+
+def _mounts(helper: Helper) -> list[Json]:
+    mounts = [_volume(CACHE_VOLUME, "/cache")]
+    if helper.repository and helper.repository.folder:
+        mounts.append({"Type": "bind", "Source": literal(helper.repository.folder), "Target": _LOCAL})
+    match helper.order.action:
+        case restic.Backup(volume) | restic.Measure(volume) if helper.has_volume:
+            # Docker creates a missing volume, and only then reads its options. This one makes the creation fail.
+            mount = _volume(volume, path_of(volume), DriverConfig={"Options": {MUST_EXIST: "true"}})
+            mounts.append({**mount, "ReadOnly": True})
+        case restic.Restore(volume=volume, source=source, labels=labels):
+            mounts.append(_volume(volume, path_of(source), Labels={key: literal(one) for key, one in labels.items()}))
+    return [*mounts]
+
+
+def _volume(name: str, target: str, **options: Json) -> JsonObject:
+    options = {"NoCopy": True, **if_set(**options)}
+    return {"Type": "volume", "Source": literal(name), "Target": literal(target), "VolumeOptions": options}
+
+
+def _arguments(helper: Helper) -> Sequence[str]:  # noqa: PLR0911
+    action = helper.order.action
+
+    def own(volume: str, kind: SnapshotKind) -> list[str]:
+        tags = f"{KIND_TAGS[kind]},{VOLUME_TAG}{volume},{ORIGIN_TAG}{helper.origin}"
+        return [f"--host={helper.order.cluster}", f"--tag={tags}"]
+
+    match action:
+        case restic.Init():
+            return ["init"]
+        case restic.Backup(volume, read_all):
+            return ["backup", path_of(volume), *own(volume, SnapshotKind.DRAFT), *(["--force"] if read_all else [])]
+        case restic.Confirm(_, draft, kind):
+            return ["tag", draft, f"--add={KIND_TAGS[kind]}", f"--remove={KIND_TAGS[SnapshotKind.DRAFT]}"]
+        case restic.Discard(volume):
+            return ["forget", *own(volume, SnapshotKind.DRAFT), "--unsafe-allow-remove-all"]
+        case restic.Restore(snapshot=snapshot, read_all=read_all):
+            # No lock, so that none of a dead node holds a restore up. SELinux labels belong to the node.
+            options = ["--no-lock", "--delete", "--sparse", "--exclude-xattr=security.selinux"]
+            overwrite = f"--overwrite={'always' if read_all else 'if-changed'}"
+            return ["restore", f"{snapshot}:{VOLUMES}", f"--target={VOLUMES}", overwrite, *options]
+        case restic.ListSnapshots(volume):
+            return ["snapshots", "--no-lock", *([f"--path={path_of(volume)}"] if volume else [])]
+        case restic.Retain(volume, keep):
+            rules = [f"--keep-{rule}={count}" for rule, count in asdict(keep).items() if count]
+            return ["forget", *own(volume, SnapshotKind.BACKUP), *(rules or ["--keep-last=unlimited"])]
+        case restic.Prune():
+            return ["prune", "--cleanup-cache"]
+        case restic.Check(read_percent):
+            return ["check", *([f"--read-data-subset={read_percent}%"] if read_percent else [])]
+        case restic.Measure(volume):
+            return ["measure", path_of(volume)]
+        case _:
+            assert_never(action)

@@ -1,0 +1,250 @@
+"""A cluster of one node with restic's jobs, simulated or real, and what the checks of those jobs need of it."""
+
+import mmap
+import os
+import secrets
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+from random import Random
+
+from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.runs.jobs import Jobs
+from skep.docker.engine import DockerEngines
+from skep.docker.node_image import build_restic_image
+from skep.model.engine import StaticCluster
+from skep.model.images import alias
+from skep.model.restic import HELPER_IMAGE, Action, JobState, Order, Outcome, Repository
+from skep.ports import Clock, Engines
+from skep.store.memory import MemoryStore
+from skep.system.clock import SystemClock
+from tests.contract.engine_bed import WITHIN_S, name
+from tests.engines.host import NAME_SERVER, HostEngine, host_engine
+from tests.engines.restic import PASSWORD, RestServer, programs, rest_server
+from tests.fakes.restic import Content, SimSnapshot
+from tests.sim.loop import SimClock
+from tests.sim.world import World
+
+CLUSTER = "prod"
+
+
+class Bed(ABC):
+    """Each check gets the new repository `offsite`. `wrong` is the same with another password, and `cut` is dead."""
+
+    def __init__(self, engines: Engines, endpoint: str, clock: Clock, image: str, server: str, keys: Path) -> None:
+        self.engine, self.clock, self.repositories = engines.engine(endpoint), clock, dict[str, Repository]()
+        self._static = StaticClusters([StaticCluster(CLUSTER, (endpoint,))], engines, clock, lambda _: None)
+        self._clusters = ClusterRegistry(MemoryStore(), engines, clock, lambda _: None, self._static)
+        self._image, self._server, self.keys = image, server, keys
+        self.node, self.path, self.is_swarm = "", "", False
+        self.restart()
+
+    def restart(self) -> None:
+        """Forget all that a server has in memory."""
+        self.jobs = ResticJobs(Jobs(self._clusters, self._static, "skep"), self.repositories, self._image, self.clock)
+
+    async def begin(self) -> None:
+        self.path, node_id = name(), (await self.engine.info()).node_id
+        self.node, self.is_swarm = node_id or (await self._static.sight(CLUSTER)).engines[0].source, bool(node_id)
+        self.add("offsite", f"{self._server}/{self.path}")
+        self.add("wrong", f"{self._server}/{self.path}", RESTIC_PASSWORD_FILE="other")
+        self.add("cut", f"{self._server}1/{self.path}")
+
+    def add(self, repository: str, url: str, **more: str) -> None:
+        """`more` has the names of secrets, which are also the files in `keys`."""
+        named = {"RESTIC_PASSWORD_FILE": "password", **more}
+        files = {variable: str(self.keys / one) for variable, one in named.items()}
+        self.repositories[repository] = Repository(repository, url, named, files)
+
+    def order(self, action: Action, repository: str = "offsite", lane: str = "") -> Order:
+        return Order(name(), CLUSTER, self.node, repository, action, lane)
+
+    async def run(self, action: Action, repository: str = "offsite", lane: str = "") -> Outcome:
+        return await self.jobs.run(self.order(action, repository, lane), WITHIN_S)
+
+    async def until(self, order: Order, condition: Callable[[JobState], object]) -> JobState:
+        until_s = self.clock.monotonic_s() + WITHIN_S
+        while not ((state := await self.jobs.observe(order)) and condition(state)):
+            assert self.clock.monotonic_s() < until_s, state
+            assert not (state and state.outcome), state
+            await self.clock.sleep(0.2)
+        return state
+
+    async def stop(self, order: Order) -> None:
+        until_s = self.clock.monotonic_s() + WITHIN_S
+        while not await self.jobs.stop(order):
+            assert self.clock.monotonic_s() < until_s
+            await self.clock.sleep(0.2)
+
+    @abstractmethod
+    def write(self, volume: str, row: str) -> None:
+        """Add a row, and create the volume if it is missing."""
+
+    @abstractmethod
+    def write_mapped(self, volume: str, row: str) -> None:
+        """Add a row in a way that changes no time and no size."""
+
+    @abstractmethod
+    def rows(self, volume: str) -> list[str] | None:
+        """None if the volume does not exist."""
+
+    @abstractmethod
+    def make_endless(self, volume: str) -> None:
+        """Create a volume whose backup takes longer than any check."""
+
+    @abstractmethod
+    def make_tiny(self, volume: str) -> None:
+        """Create a volume that has no room for another's content."""
+
+    @abstractmethod
+    def signal(self, order: Order, signal: str) -> None:
+        """KILL a job, or STOP it so that it keeps its lock and uses no processor."""
+
+    @abstractmethod
+    def save_foreign(self, volume: str, cluster: str, *tags: str) -> None:
+        """Add a snapshot of the volume's path, as another cluster or a user would."""
+
+    @abstractmethod
+    def damage(self) -> None: ...
+
+
+class SimBed(Bed):
+    def __init__(self, world: World) -> None:
+        self.world, self.restic, self.host = world, world.restic, world.add_engine("node")
+        server = "rest:http://backups.test:800"
+        super().__init__(world.engines, "sim://node", world.kernel.clock, HELPER_IMAGE, server, Path("/etc"))
+
+    async def begin(self) -> None:
+        await super().begin()
+        self.repository = self.restic.repositories[self.repositories["offsite"].url]
+        self.restic.repositories[self.repositories["cut"].url].cut = True
+
+    def write(self, volume: str, row: str) -> None:
+        self.restic.write(self.host, volume, row)
+
+    def write_mapped(self, volume: str, row: str) -> None:
+        self.restic.write(self.host, volume, row, mapped=True)
+
+    def rows(self, volume: str) -> list[str] | None:
+        content = self.restic.content(self.host, volume)
+        return None if content is None else sorted(map(str, content.rows))
+
+    def make_endless(self, volume: str) -> None:
+        self.restic.put(self.host, volume, Content(size_bytes=2**40))
+        self.restic.pass_s = 3600
+
+    def make_tiny(self, volume: str) -> None:
+        self.restic.free_bytes[self.host.name] = 0
+
+    def signal(self, order: Order, signal: str) -> None:
+        if signal == "KILL" and self.host.swarm:
+            self.host.swarm.services.kill(self.host.swarm.services.named(order.name).tasks[0].container_id)
+        elif signal == "KILL":
+            self.host.end(next(one for one in self.host.containers.values() if one.shown.name == order.name))
+
+    def save_foreign(self, volume: str, cluster: str, *tags: str) -> None:
+        id, now_s = secrets.token_hex(32), self.clock.wall_s()
+        self.repository.snapshots.append(SimSnapshot(id, cluster, f"/volumes/{volume}", tags, now_s, Content()))
+
+    def damage(self) -> None:
+        self.repository.damaged = True
+
+
+async def sim_bed(kind: str) -> SimBed:
+    bed = SimBed(World(SimClock(), Random(1)))
+    if kind == "swarm":
+        await bed.engine.init_swarm(bed.host.address)
+        for secret in ("password", "other"):
+            await bed.engine.create_data("secret", {"Name": secret}, secret.encode())
+    await bed.begin()
+    return bed
+
+
+class RealBed(Bed):
+    """A row is a file, or a line in the file `mapped`."""
+
+    def __init__(self, engines: Engines, host: HostEngine, image: str, server: RestServer) -> None:
+        self.host, self.server, self._maps = host, server, dict[str, mmap.mmap]()
+        super().__init__(engines, host.endpoint, SystemClock(), image, server.url, host.folder / "keys")
+
+    def add_secret(self, secret: str, content: str) -> None:
+        self.keys.mkdir(exist_ok=True)
+        (self.keys / secret).touch(0o600)
+        (self.keys / secret).write_text(content)
+        if self.host.docker("info", "--format", "{{.Swarm.NodeID}}"):
+            self.host.docker("secret", "create", secret, str(self.keys / secret))
+
+    def folder(self, volume: str) -> Path:
+        return self.host.folder / "d/volumes" / volume / "_data"
+
+    def write(self, volume: str, row: str) -> None:
+        """A page that is dirty already gets no new time."""
+        if not self.folder(volume).exists():
+            self.host.docker("volume", "create", volume)
+            with (self.folder(volume) / "mapped").open("w+b") as file:
+                file.write(b" " * 2**16)
+                file.flush()
+                self._maps[volume] = mmap.mmap(file.fileno(), 0)
+        (self.folder(volume) / row).write_text(row)
+        if volume in self._maps:
+            self._maps[volume][0:1] = b" "
+
+    def write_mapped(self, volume: str, row: str) -> None:
+        """If the kernel has written the page meanwhile, the times are set back. Only the ctime then tells."""
+        before = (self.folder(volume) / "mapped").stat()
+        self._maps[volume].write(f" {row}".encode())
+        if (self.folder(volume) / "mapped").stat().st_mtime_ns != before.st_mtime_ns:
+            os.utime(self.folder(volume) / "mapped", ns=(before.st_atime_ns, before.st_mtime_ns))
+
+    def rows(self, volume: str) -> list[str] | None:
+        if not self.folder(volume).exists():
+            return None
+        return sorted(row for file in self.folder(volume).iterdir() for row in file.read_text().split())
+
+    def make_endless(self, volume: str) -> None:
+        self.host.docker("volume", "create", volume)
+        with (self.folder(volume) / "holes").open("wb") as file:
+            file.truncate(2**40)
+
+    def make_tiny(self, volume: str) -> None:
+        self.host.docker("volume", "create", "-o", "type=tmpfs", "-o", "device=tmpfs", "-o", "o=size=4k", volume)
+
+    def signal(self, order: Order, signal: str) -> None:
+        container = self.host.docker("ps", "--quiet", "--filter", f"label=skep.run={order.name}")
+        self.host.docker("kill" if signal == "KILL" else "pause", container)
+
+    def save_foreign(self, volume: str, cluster: str, *tags: str) -> None:
+        self.host.docker(
+            *("run", "--rm", "--env", f"RESTIC_PASSWORD={PASSWORD}", "--volume", f"{volume}:/volumes/{volume}"),
+            *(self._image, "--repo", self.repositories["offsite"].url, "backup", f"/volumes/{volume}"),
+            *("--host", cluster, "--tag", ",".join(tags)),
+        )
+
+    def damage(self) -> None:
+        next((self.server.folder / self.path / "data").glob("*/*")).unlink()
+
+    def on_network(self, network: str, url: str) -> None:
+        self.repositories["offsite"] = replace(self.repositories["offsite"], url=url, network=network)
+
+
+@asynccontextmanager
+async def real_bed(kind: str) -> AsyncIterator[RealBed]:
+    engines = DockerEngines()
+    with host_engine() as host, rest_server(host, host.folder / "repositories", port=800) as server:
+        try:
+            image = await build_restic_image(engines.engine(host.endpoint), str(programs()))
+            if kind == "swarm":
+                host.docker("swarm", "init", "--advertise-addr", NAME_SERVER)
+                host.docker("tag", image, alias(image))
+            bed = RealBed(engines, host, image, server)
+            bed.add_secret("password", f"{PASSWORD}\n")
+            bed.add_secret("other", "another password")
+            yield bed
+        finally:
+            if kind == "swarm":
+                await engines.engine(host.endpoint).leave_swarm()
+            await engines.close()

@@ -1,0 +1,83 @@
+"""Debian 13's restic and rclone: the image for backups, an image of rclone, and a server for repositories."""
+
+import os
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from skep.docker.node_image import RESTIC_IMAGE, SEARCH, Entry, example_entries, libraries, restic_entries, write_tar
+from tests.e2e.waiting import WITHIN_S, eventually
+from tests.engines.cache import cached
+from tests.engines.host import NAME_SERVER, HostEngine
+from tests.engines.newer import BUILD_WITHIN_S, RELEASE
+
+RCLONE_IMAGE = "skep/rclone:1"
+PASSWORD = "Zq7Xpassword"
+
+
+def _extract(folder: Path) -> None:
+    """Debian 12's restic is too old. The programs of Debian 13 run with its libraries too."""
+    command = ["mmdebstrap", "--variant=extract", "--include=restic,rclone", RELEASE, str(folder / "root")]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=BUILD_WITHIN_S)
+    assert not done.returncode, f"mmdebstrap failed:\n{done.stderr[-3000:]}"
+    for name in ("restic", "rclone"):
+        (folder / "root/usr/bin" / name).rename(folder / name)
+    shutil.rmtree(folder / "root")
+
+
+def programs() -> Path:
+    """A folder with only `restic` and `rclone`. With it on a server's PATH, `skep image restic` works."""
+    return cached("restic", RELEASE, _extract)
+
+
+def build_restic(engine: HostEngine) -> str:
+    """Import what `skep image restic` builds, and return its name."""
+    return _import(engine, RESTIC_IMAGE, restic_entries(f"{programs()}:{SEARCH}"), "restic")
+
+
+def build_rclone(engine: HostEngine) -> str:
+    """Import an image whose entrypoint is rclone, as in its makers' image, and return its name."""
+    rclone = programs() / "rclone"
+    needed = [Entry(path[1:], source) for path, source in libraries([rclone]).items()]
+    return _import(engine, RCLONE_IMAGE, [*example_entries(), Entry("usr/bin/rclone", rclone), *needed], "rclone")
+
+
+def _import(engine: HostEngine, image: str, entries: Sequence[Entry], program: str) -> str:
+    with tempfile.NamedTemporaryFile() as tar:
+        write_tar(entries, tar)
+        tar.flush()
+        engine.docker("import", "--change", f'ENTRYPOINT ["/usr/bin/{program}"]', tar.name, image)
+    return image
+
+
+@dataclass(frozen=True)
+class RestServer:
+    """Each path below `url` is a repository, and lies at that path in `folder`. `pid` is rclone's."""
+
+    url: str
+    folder: Path
+    pid: int
+
+    def restic(self, path: str, *arguments: str) -> str:
+        """The output of plain restic on the files of a repository that has PASSWORD."""
+        command = [programs() / "restic", "--no-cache", "--repo", self.folder / path, *arguments]
+        env = os.environ | {"RESTIC_PASSWORD": PASSWORD}
+        return subprocess.run(command, env=env, stdout=subprocess.PIPE, text=True, check=True, timeout=WITHIN_S).stdout
+
+
+@contextmanager
+def rest_server(engine: HostEngine, folder: Path, *options: str, port: int = 8000) -> Iterator[RestServer]:
+    """`rclone serve restic` in the engine's network, where its containers and those of its machines reach it."""
+    folder.mkdir(parents=True, exist_ok=True)
+    address = f"{NAME_SERVER}:{port}"
+    serve = [programs() / "rclone", "--config=", "--quiet", "serve", "restic", "--cache-objects=false", *options]
+    with subprocess.Popen(["nsenter", "--net", f"--target={engine.pid}", *serve, "--addr", address, folder]) as process:
+        try:
+            eventually(lambda: address in engine.inside("ss", "-ltn"), True)
+            yield RestServer(f"rest:http://{address}", folder, process.pid)
+        finally:
+            process.kill()

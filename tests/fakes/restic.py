@@ -1,0 +1,382 @@
+"""restic's jobs in the simulated world, with the repositories and the contents of volumes. It is `World.restic`.
+
+It reads the arguments that skep sends, takes virtual time, and prints what restic prints.
+"""
+
+import json
+from collections import defaultdict
+from collections.abc import Callable, Generator, Iterator
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from hashlib import sha256
+from itertools import count
+from typing import TYPE_CHECKING, Any
+
+from skep.model.engine import Volume
+from skep.model.logs import SECOND_NS, LogLine
+from skep.model.restic import HELPER_LABEL, Repository
+from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE
+from tests.fakes.kernel import Kernel
+
+if TYPE_CHECKING:
+    from tests.fakes.host import Host
+    from tests.fakes.swarm import SimSwarm
+
+SECRET = "backup-password"
+REPOSITORY = Repository(
+    "offsite",
+    "rest:http://backups.test:8000/skep",
+    secrets={"RESTIC_PASSWORD_FILE": SECRET},
+    files={"RESTIC_PASSWORD_FILE": f"/etc/{SECRET}"},
+)
+"""It works on a plain Engine, and on a Swarm that has SECRET."""
+
+TICK_S = 0.25
+LOCK_WAIT_S, RETRY_S, STALE_S = 60.0, 900.0, 1800.0
+_PERIODS = {"hourly": "%F %H", "daily": "%F", "weekly": "%G %V", "monthly": "%Y %m", "yearly": "%Y"}
+
+Steps = Generator[None, None, None]
+"""Yields at each tick."""
+
+
+@dataclass(frozen=True)
+class Content:
+    """What a volume or a snapshot holds. A `torn` copy is of no use. `stamp` stands for the times of its files."""
+
+    rows: tuple[object, ...] = ()
+    size_bytes: int = 0
+    torn: bool = False
+    stamp: int = 0
+
+
+@dataclass(frozen=True)
+class SimSnapshot:
+    id: str
+    hostname: str
+    path: str
+    tags: tuple[str, ...]
+    time_s: float
+    content: Content
+    original: str = ""
+
+
+@dataclass
+class SimLock:
+    hostname: str
+    exclusive: bool
+    killed_s: float | None = None
+
+
+@dataclass
+class SimRepository:
+    """Tests set the faults at any time. `password` is the name of the secret or file, and None until it is created."""
+
+    password: str | None = None
+    snapshots: list[SimSnapshot] = field(default_factory=list)
+    locks: list[SimLock] = field(default_factory=list)
+    cut: bool = False
+    wrong_password: bool = False
+    full: bool = False
+    damaged: bool = False
+
+    def tagged(self, tag: str = "skep.backup") -> list[SimSnapshot]:
+        return [one for one in self.snapshots if tag in one.tags]
+
+
+class FakeRestic:
+    """`calls` has the host's name and the arguments of each job that has started.
+
+    open_s: the time of each call. pass_s, last_pass_s: of a copy, and of one that reads every file.
+    free_bytes: by host. unreadable: volumes with a file that cannot be read.
+    """
+
+    def __init__(self, kernel: Kernel) -> None:
+        self.kernel = kernel
+        self.repositories: dict[str, SimRepository] = defaultdict(SimRepository)
+        self.open_s, self.pass_s, self.last_pass_s = 0.5, 10.0, 3.0
+        self.free_bytes: dict[str, int] = defaultdict(lambda: 100 * 2**30)
+        self.unreadable: set[str] = set()
+        self.calls: list[tuple[str, list[str]]] = []
+        self.logs: dict[str, tuple[Host, list[LogLine]]] = {}
+        self.numbers = count(1)
+        self._contents: dict[tuple[str, str], tuple[Volume, Content]] = {}
+
+    @property
+    def repository(self) -> SimRepository:
+        """The one at the URL of REPOSITORY."""
+        return self.repositories[REPOSITORY.url]
+
+    def add_secret(self, swarm: "SimSwarm", name: str = SECRET) -> None:
+        swarm.objects.create("secret", {"Name": name}, name.encode())
+
+    def content(self, host: "Host", volume: str) -> Content | None:
+        """None if the host has no such volume."""
+        if volume not in host.volumes:
+            return None
+        made, content = self._contents.get((host.name, volume), (None, Content()))
+        return content if made is host.volumes[volume] else Content()
+
+    def put(self, host: "Host", volume: str, content: Content) -> None:
+        made = host.volumes.setdefault(volume, Volume(volume, {}, self.kernel.clock.wall_s()))
+        self._contents[host.name, volume] = made, content
+
+    def write(self, host: "Host", volume: str, row: object, *, mapped: bool = False, size_bytes: int = 4096) -> None:
+        """Add a row. One that is `mapped` changes neither times nor sizes, like a write through mmap."""
+        old = self.content(host, volume) or Content()
+        new = old if mapped else replace(old, stamp=next(self.numbers), size_bytes=old.size_bytes + size_bytes)
+        self.put(host, volume, replace(new, rows=(*old.rows, row)))
+
+    def start(
+        self, id: str, host: "Host", container: Any, state: Callable[[], str], end: Callable[[int], None]
+    ) -> None:
+        """Run the job of a container's body or a task's ContainerSpec. `state` is running, stopped or killed."""
+        job = _Job(self, host, container)
+        self.logs[id] = host, job.log
+        self.calls.append((host.name, job.words))
+        steps, booted_s = job.steps(), host.started_s
+
+        def tick() -> None:
+            now = state() if host.alive else "running"
+            now = now if host.running and host.started_s == booted_s else "killed"
+            if now != "running":
+                job.release(killed=now == "killed")
+            elif next(steps, True) is None or not host.alive:
+                self.kernel.later(TICK_S, tick)
+            else:
+                end(job.code)
+
+        tick()
+
+
+def writers(host: "Host", volume: str) -> list[str]:
+    """The services and containers that run on the host and may write the volume, except restic's own jobs."""
+    running: list[tuple[str, Any]] = [
+        (one.shown.name, one.body) for one in host.containers.values() if one.shown.state == "running"
+    ]
+    running += host.swarm.services.running_on(host.node_id) if host.swarm else []
+    return [
+        name
+        for name, container in running
+        if HELPER_LABEL not in (container.get("Labels") or {})
+        and any(one.get("Source") == volume and not one.get("ReadOnly") for one in _mounts(container))
+    ]
+
+
+def _mounts(container: Any) -> list[Any]:
+    return list(container.get("Mounts") or (container.get("HostConfig") or {}).get("Mounts") or [])
+
+
+class _ExitError(Exception):
+    """Its arguments are the code and the message."""
+
+
+class _Job:
+    def __init__(self, restic: FakeRestic, host: "Host", container: Any) -> None:
+        self.restic, self.host, self.kernel = restic, host, restic.kernel
+        self.words: list[str] = list(container.get("Args") or container["Cmd"])
+        self.options = {name: value for name, _, value in (one.partition("=") for one in self.words)}
+        self.env = {name: value for name, _, value in (one.partition("=") for one in container["Env"])}
+        sources = {one["Target"]: one["Source"] for one in _mounts(container)}
+        sources |= {f"/run/secrets/{one['File']['Name']}": one["SecretName"] for one in container.get("Secrets", ())}
+        self.path = next((target for target in sources if target.startswith("/volumes/")), "")
+        self.volume = sources.get(self.path, "")
+        self.password = sources.get(self.env.get("RESTIC_PASSWORD_FILE", ""), "").rpartition("/")[2]
+        self.repository = restic.repositories[self.env.get("RESTIC_REPOSITORY", "")]
+        self.hostname = container["Hostname"]
+        self.log: list[LogLine] = []
+        self.lock: SimLock | None = None
+        self.code = 0
+
+    def steps(self) -> Steps:
+        try:
+            yield from getattr(self, f"_{self.words[0]}")()
+            if path := self.env.get("SKEP_LIST"):
+                self._list(path)
+        except _ExitError as error:
+            self.code, message = error.args
+            self._print({"message_type": "exit_error", "code": self.code, "message": message}, stderr=True)
+        self.release(killed=False)
+
+    def release(self, *, killed: bool) -> None:
+        if self.lock and (killed or self.repository.cut):
+            self.lock.killed_s = self.kernel.now_s()
+        elif self.lock:
+            self.repository.locks[:] = [one for one in self.repository.locks if one is not self.lock]
+        self.lock = None
+
+    def _print(self, value: object, *, stderr: bool = False) -> None:
+        text = value if isinstance(value, str) else json.dumps(value)
+        self.log.append(LogLine(int(self.kernel.clock.wall_s() * SECOND_NS), stderr, text))
+
+    def _wait(self, seconds: float) -> Steps:
+        for _ in range(round(seconds / TICK_S)):
+            yield
+
+    def _reach(self, call: str, *, writes: bool = False) -> Steps:
+        """restic tries again for 15 minutes, with pauses that double."""
+        until_s, pause_s = self.kernel.now_s() + RETRY_S, 1.0
+        while self.repository.cut or (writes and self.repository.full):
+            url = self.env["RESTIC_REPOSITORY"].removeprefix("rest:")
+            refused = f'Head "{url}": dial tcp 10.9.9.9:8000: connect: connection refused'
+            why = refused if self.repository.cut else "no space left on device"
+            if self.kernel.now_s() >= until_s:
+                raise _ExitError(1, f"Fatal: {why}")
+            self._print(f"{call} returned error, retrying after {pause_s}s: {why}", stderr=True)
+            yield from self._wait(pause_s)
+            pause_s = min(60.0, 2 * pause_s)
+
+    def _open(self) -> Steps:
+        yield from self._reach("Stat(<config/0000000000>)")
+        if self.repository.password is None:
+            raise _ExitError(10, "Fatal: repository does not exist: unable to open config file")
+        yield from self._wait(self.restic.open_s)
+        if self.repository.wrong_password or self.password != self.repository.password:
+            raise _ExitError(12, "Fatal: wrong password or no key found")
+
+    def _open_locked(self, *, exclusive: bool) -> Steps:
+        yield from self._open()
+        yield from self._reach("Save(<lock/0123456789>)", writes=True)
+        locks, now_s = self.repository.locks, self.kernel.now_s()
+        if any(exclusive or one.exclusive for one in locks):
+            locks[:] = [
+                one
+                for one in locks
+                if one.hostname != self.hostname and (one.killed_s is None or now_s - one.killed_s < STALE_S)
+            ]
+        while any(exclusive or one.exclusive for one in locks):
+            if self.kernel.now_s() >= now_s + LOCK_WAIT_S:
+                raise _ExitError(11, "unable to create lock in backend: repository is already locked")
+            yield from self._wait(5)
+        self.lock = SimLock(self.hostname, exclusive)
+        locks.append(self.lock)
+
+    def _copy(self, size_bytes: int, key: str, *, reads_all: bool) -> Generator[None, None, bool]:
+        """Returns whether a writer has run meanwhile."""
+        ticks = max(1, round((self.restic.last_pass_s if reads_all else self.restic.pass_s) / TICK_S))
+        is_shared = bool(writers(self.host, self.volume))
+        for done in range(ticks):
+            self._print({"message_type": "status", "total_bytes": size_bytes, key: size_bytes * done // ticks})
+            yield
+            is_shared = is_shared or bool(writers(self.host, self.volume))
+            yield from self._reach("Load(<data/0123456789>)", writes=key == "bytes_done")
+        return is_shared
+
+    def _content(self) -> Content:
+        return self.restic.content(self.host, self.volume) or Content()
+
+    def _new_id(self) -> str:
+        return sha256(str(next(self.restic.numbers)).encode()).hexdigest()
+
+    def _changed(self, what: str) -> None:
+        self.kernel.changed(f"restic on {self.host.name} {what}", by_us=True)
+
+    # --- Commands
+
+    def _measure(self) -> Steps:
+        yield
+        content, disk = self._content(), {"blocks": self.restic.free_bytes[self.host.name], "block": 1}
+        used = {"kib": -(-content.size_bytes // 1024), "entries": len(content.rows) or int(content.torn)}
+        self._print(disk | used if self.volume else disk)
+
+    def _init(self) -> Steps:
+        yield from self._reach("Stat(<config/0000000000>)")
+        if self.repository.password is not None:
+            yield from self._open()
+            return
+        yield from self._wait(2 * self.restic.open_s)
+        if self.repository.password is not None:
+            self.kernel.violations.append("two jobs have created one repository at once")
+        self.repository.password = self.password
+
+    def _backup(self) -> Steps:
+        if not self.volume:
+            raise _ExitError(NO_VOLUME_CODE, "")
+        time_s, host, force = self.kernel.clock.wall_s(), self.options["--host"], "--force" in self.options
+        yield from self._open_locked(exclusive=False)
+        before = content = self._content()
+        parents = [one.content for one in self.repository.snapshots if (one.hostname, one.path) == (host, self.path)]
+        if not force and parents and parents[-1].stamp == content.stamp:
+            content = parents[-1]
+        is_shared = yield from self._copy(content.size_bytes, "bytes_done", reads_all=force)
+        is_partial = self.volume in self.restic.unreadable
+        content = replace(content, torn=content.torn or is_shared or is_partial or self._content() != before)
+        saved = SimSnapshot(self._new_id(), host, self.path, tuple(self.options["--tag"].split(",")), time_s, content)
+        self.repository.snapshots.append(saved)
+        self._changed(f"saved {self.volume}")
+        self._print({"message_type": "summary", "snapshot_id": saved.id, **_shown(saved)["summary"]})
+        if is_partial:
+            raise _ExitError(3, "Warning: at least one source file could not be read")
+
+    def _restore(self) -> Steps:
+        yield from self._open()
+        found = self._find(self.words[1].partition(":")[0])
+        if found is None:
+            raise _ExitError(1, "Fatal: failed to find snapshot: no matching ID found")
+        assert found.path == self.path, "restic would write into the container, and empty the volume"
+        before, always = self._content(), self.options["--overwrite"] == "always"
+        content = before if not always and before.rows and before.stamp == found.content.stamp else found.content
+        self.restic.put(self.host, self.volume, replace(before, torn=True, stamp=-1))
+        self._changed(f"overwrites {self.volume}")
+        is_shared = yield from self._copy(content.size_bytes, "bytes_restored", reads_all=always)
+        if content.size_bytes - before.size_bytes >= self.restic.free_bytes[self.host.name]:
+            raise _ExitError(DISK_FULL_CODE, "")
+        self.restic.put(self.host, self.volume, replace(content, torn=content.torn or is_shared))
+        self._changed(f"restored {self.volume}")
+
+    def _find(self, id: str) -> SimSnapshot | None:
+        return next((one for one in self.repository.snapshots if one.id.startswith(id)), None)
+
+    def _tag(self) -> Steps:
+        yield from self._open_locked(exclusive=True)
+        if found := self._find(self.words[1]):
+            tags = (*(tag for tag in found.tags if tag != self.options["--remove"]), self.options["--add"])
+            tagged = replace(found, id=self._new_id(), tags=tags, original=found.original or found.id)
+            self.repository.snapshots[self.repository.snapshots.index(found)] = tagged
+            self._changed(f"tagged a snapshot of {found.path}")
+
+    def _forget(self) -> Steps:
+        yield from self._open_locked(exclusive=True)
+        host, tags, snapshots = self.options["--host"], {*self.options["--tag"].split(",")}, self.repository.snapshots
+        chosen = [one for one in snapshots if one.hostname == host and tags <= {*one.tags}]
+        chosen.sort(key=lambda one: -one.time_s)
+        gone = {one.id for one in chosen} - {*self._kept(chosen)}
+        snapshots[:] = [one for one in snapshots if one.id not in gone]
+        self._changed(f"forgot {len(gone)} snapshots")
+
+    def _kept(self, newest_first: list[SimSnapshot]) -> Iterator[str]:
+        """A rule that is not used up also keeps the oldest snapshot."""
+        last = self.options.get("--keep-last", "0")
+        yield from (one.id for one in newest_first[: None if last == "unlimited" else int(last)])
+        for rule, form in _PERIODS.items():
+            periods = {f"{datetime.fromtimestamp(one.time_s, UTC):{form}}": one.id for one in reversed(newest_first)}
+            ids = [*reversed(periods.values()), *(one.id for one in newest_first[-1:])]
+            yield from ids[: int(self.options.get(f"--keep-{rule}", 0))]
+
+    def _snapshots(self) -> Steps:
+        yield from self._open()
+        self._list(self.options.get("--path", ""))
+
+    def _list(self, path: str) -> None:
+        self._print([_shown(one) for one in self.repository.snapshots if path in ("", one.path)])
+
+    def _prune(self) -> Steps:
+        yield from self._open_locked(exclusive=True)
+        yield from self._wait(self.restic.pass_s)
+
+    def _check(self) -> Steps:
+        yield from self._prune()
+        if self.repository.damaged:
+            raise _ExitError(1, "Fatal: repository contains errors")
+
+
+def _shown(one: SimSnapshot) -> dict[str, Any]:
+    time, size = datetime.fromtimestamp(one.time_s, UTC).isoformat(), one.content.size_bytes
+    summary = {"backup_start": time, "total_bytes_processed": size, "data_added_packed": size // 2}
+    return {
+        "id": one.id,
+        "time": time,
+        "hostname": one.hostname,
+        "tags": one.tags,
+        "original": one.original,
+        "summary": summary,
+    }
