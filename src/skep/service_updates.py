@@ -1,11 +1,15 @@
-"""The only place that updates a Swarm service. `model/service_update.py` has the rules."""
+"""The only place that updates a Swarm service, also before its removal. `model/service_update.py` has the rules."""
 
 from collections.abc import Sequence
 
-from skep.model.engine import Service, Task
+from skep.model.engine import EXITED_STATES, LIVE, Service, Task, is_job
+from skep.model.errors import UnavailableError
 from skep.model.json import JsonObject
+from skep.model.service_stop import with_stop
 from skep.model.service_update import STORED_LOGIN, Login, guarded
-from skep.ports import Engine
+from skep.ports import Clock, Engine
+
+STOP_POLL_S, STOP_POLLS = 0.1, 100
 
 
 async def send_update(
@@ -27,3 +31,16 @@ async def send_update(
     if update is not None:
         await manager.update_service(live.id, live.version, update.spec, update.login)
     return update is not None
+
+
+async def send_removal(manager: Engine, live: Service, clock: Clock) -> None:
+    """Remove a service. A job is stopped first, because Engine 20.10 lets the tasks of a removed job run on."""
+    for poll in range(STOP_POLLS):
+        tasks = await manager.tasks({"service": [live.id]}) if is_job(live.spec) else ()
+        if not any(task.desired_state in LIVE and task.state not in EXITED_STATES for task in tasks):
+            await manager.remove_service(live.id)
+            return
+        if not poll:
+            await send_update(manager, live, with_stop(live.spec), may_rerun=True, tasks=tasks)
+        await clock.sleep(STOP_POLL_S)
+    raise UnavailableError(f"Swarm has not stopped the job {live.name}")

@@ -1,6 +1,5 @@
 """`skep run` and `skep job` on a plain Engine and on a Swarm."""
 
-import asyncio
 import json
 import signal
 import subprocess
@@ -10,18 +9,16 @@ from typing import Any
 
 import pytest
 
-from skep.docker.node_image import build_example_image
 from skep.model.runs import RUN_LABEL
 from tests.e2e.conftest import MakeSkep
 from tests.e2e.machine import docker
-from tests.e2e.proxied import IMAGE, ProxiedSkep
+from tests.e2e.proxied import IMAGE
 from tests.e2e.skep import SKEP
 from tests.e2e.specs import document, quickstart
-from tests.e2e.test_stacks_on_engine import Site
+from tests.e2e.test_stacks_on_engine import Site, open_site
 from tests.e2e.waiting import WITHIN_S, eventually
 from tests.e2e.world import World
 from tests.engines.host import HostEngine
-from tests.engines.machines import open_machines, spec
 
 pytestmark = pytest.mark.docker
 
@@ -50,22 +47,8 @@ secrets:
 
 @pytest.fixture(params=["engine", "swarm"])
 def site(request: pytest.FixtureRequest, host_engine: HostEngine, node_image: str, tmp_path: Path) -> Iterator[Site]:
-    with asyncio.Runner() as runner:
-        context = open_machines(host_engine, node_image)
-        machines = runner.run(context.__aenter__())
-        skep = ProxiedSkep(host_engine, "10.30.0")
-        try:
-            machine = runner.run(machines.plugin.provision(spec("box")))
-            runner.run(build_example_image(machines.inner(machine)))
-            skep.clusters = {"box": [machines.inner(machine).endpoint]}
-            site = Site(skep, machine, tmp_path)
-            if request.param == "swarm":
-                site.docker("swarm", "init")
-            skep.start()
-            yield site
-        finally:
-            skep.remove()
-            runner.run(context.__aexit__(None, None, None))
+    with open_site(host_engine, node_image, tmp_path, swarm=request.param == "swarm") as site:
+        yield site
 
 
 def history(site: Site, name: str) -> list[dict[str, Any]]:
@@ -102,6 +85,25 @@ def test_commands_and_jobs_run_once_and_leave_with_their_stack(site: Site) -> No
     assert json.loads(skep.run("status", "-o", "json"))["problems"] == []
     skep.run("stack", "rm", "--wait", "shop")
     eventually(lambda: site.docker("ps", "-aq"), "")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("site", ["swarm"], indirect=True)
+def test_running_jobs_end_with_their_stack_and_runs_with_skep_down(site: Site) -> None:
+    job = f"{{image: {IMAGE}, command: [sleep, '3600'], init: true, deploy: {{mode: %s-job, endpoint_mode: dnsrr}}}}"
+    file = site.folder / "jobs.yml"
+    file.write_text(f"services: {{one: {job % 'replicated'}, each: {job % 'global'}}}")
+    site.skep.run("stack", "deploy", "-c", str(file), "--resolve-image", "never", "--detach", "jobs")
+    eventually(lambda: len(site.docker("ps", "-q").split()), 2)
+    site.skep.run("stack", "rm", "--wait", "jobs")
+    assert site.docker("ps", "-q") == ""
+
+    site.skep.apply(f"{{Name: idle, Image: {IMAGE}, Count: 0, StopGrace: 1s}}")
+    site.skep.run("run", "--detach", "idle", "sleep", "3600")
+    eventually(lambda: len(site.docker("ps", "-q").split()), 1)
+    site.skep.kill()
+    site.skep.run("down")
+    eventually(lambda: site.docker("ps", "-q"), "")
 
 
 @pytest.mark.slow

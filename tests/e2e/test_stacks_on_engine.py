@@ -4,6 +4,7 @@ import asyncio
 import shutil
 import subprocess
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -90,8 +91,8 @@ class Site:
         self.skep.run("stack", "deploy", "-c", str(self.folder / "stack.yml"), "--wait", "shop")
 
 
-@pytest.fixture
-def site(host_engine: HostEngine, node_image: str, tmp_path: Path) -> Iterator[Site]:
+@contextmanager
+def open_site(host_engine: HostEngine, node_image: str, folder: Path, *, swarm: bool = False) -> Iterator[Site]:
     with asyncio.Runner() as runner:
         context = open_machines(host_engine, node_image)
         machines = runner.run(context.__aenter__())
@@ -100,11 +101,20 @@ def site(host_engine: HostEngine, node_image: str, tmp_path: Path) -> Iterator[S
             machine = runner.run(machines.plugin.provision(spec("box")))
             runner.run(build_example_image(machines.inner(machine)))
             skep.clusters = {"box": [machines.inner(machine).endpoint]}
+            site = Site(skep, machine, folder)
+            if swarm:
+                site.docker("swarm", "init")
             skep.start()
-            yield Site(skep, machine, tmp_path)
+            yield site
         finally:
             skep.remove()
             runner.run(context.__aexit__(None, None, None))
+
+
+@pytest.fixture
+def site(host_engine: HostEngine, node_image: str, tmp_path: Path) -> Iterator[Site]:
+    with open_site(host_engine, node_image, tmp_path) as site:
+        yield site
 
 
 def test_a_stack_is_deployed_rotated_and_removed(site: Site) -> None:

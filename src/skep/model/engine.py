@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from skep.model.json import JsonObject, value_at
+from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.lookups import Unresolved
 
 
@@ -105,6 +105,25 @@ class Node:
 def is_global(spec: JsonObject) -> bool:
     """Whether a service's spec asks for a task on each eligible node, as a job or not."""
     return any(value_at(spec, "Mode", mode) is not None for mode in ("Global", "GlobalJob"))
+
+
+def constraints_of(spec: JsonObject) -> list[str]:
+    """The placement constraints in a service's spec."""
+    return list(map(str, list_at(spec, "TaskTemplate", "Placement", "Constraints")))
+
+
+def with_constraints(spec: JsonObject, constraints: list[str]) -> JsonObject:
+    """A service's spec with exactly these constraints. It gains no empty part, for which Swarm would restart tasks."""
+    if constraints == constraints_of(spec):
+        return spec
+    template = object_at(spec, "TaskTemplate")
+    placement = {**object_at(template, "Placement"), "Constraints": constraints}
+    return {**spec, "TaskTemplate": {**template, "Placement": placement}}
+
+
+def is_job(spec: JsonObject) -> bool:
+    """Whether a service's spec has one of Swarm's job modes."""
+    return any(value_at(spec, "Mode", mode) is not None for mode in ("ReplicatedJob", "GlobalJob"))
 
 
 @dataclass(frozen=True, slots=True)

@@ -56,6 +56,7 @@ from skep.server.assembly import (
 from skep.server.shared_server import SharedServer
 from skep.server.store_commands import hold_for_teardown
 from skep.server.stores import close_local_store, lock_state_dir, open_sqlite
+from skep.service_updates import send_removal
 from skep.settings import Settings
 from skep.store.copy import documents_of, write_all
 from skep.store.documents import HOMES_PATH, SERVERS_PATH, decode, host_path, require_open
@@ -354,7 +355,7 @@ async def _remove_services(engine: Engine, controller: str) -> list[str]:
     """Called for each manager in turn. Later managers of the same Swarm find nothing left."""
     listed = await engine.services({"label": [f"{CONTROLLER_LABEL}={controller}"]})
     ours = [service for service in listed if {WORKLOAD_LABEL, RUN_LABEL} & service.labels.keys()]
-    await asyncio.gather(*(engine.remove_service(service.id) for service in ours))
+    await asyncio.gather(*(send_removal(engine, service, SystemClock()) for service in ours))
     return [f"service {service.name} through {engine.endpoint}" for service in ours]
 
 

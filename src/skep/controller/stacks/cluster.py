@@ -30,6 +30,7 @@ from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.planner.stacks.deploy import ClusterFacts
 from skep.planner.stacks.objects import owned
 from skep.ports import Clock, Engines, ObjectDriver, Store
+from skep.service_updates import send_removal
 from skep.store.documents import SpecDocument
 
 
@@ -144,7 +145,7 @@ class StackClusters:
         """Remove an unmanaged service. If it writes data, wait until it has stopped: a new one may take that over."""
         manager = await self._clusters.manager(cluster)
         with suppress(NotFoundError):
-            await manager.remove_service(service.id)
+            await send_removal(manager, service, clock)
         if written_mounts(service):
             await until_stopped(manager, service.name, clock)
 

@@ -57,7 +57,7 @@ from skep.planner.render.service_spec import (
 )
 from skep.planner.volumes.pins import ServicePins
 from skep.ports import Actuator, Advance, Clock, Engine
-from skep.service_updates import send_update
+from skep.service_updates import send_removal, send_update
 
 DOUBLED_S = 10.0
 """How long a replica may have two tasks before skep intervenes. A start-first update has two briefly."""
@@ -663,7 +663,7 @@ class ServiceActuator:
         except RecreateRequiredError:
             if not self._may_remove(found):
                 raise
-            await engine.remove_service(found.id)
+            await send_removal(engine, found, self._clock)
             await self._create(returned(spec, nodes_left(spec)), advance)
             return
         if is_sent and is_repair and workload.returning_drift:
@@ -692,7 +692,11 @@ class ServiceActuator:
             raise NotReadyError(f"cluster {workload.cluster} is unreachable")
         await advance(Phase.DESTROYED)
         await self._remove_canary(workload.engine)
-        await workload.engine.remove_service(member.id)
+        job = await service_named(workload.engine, workload.spec.name) if workload.spec.restart.once else None
+        if job and job.id == member.id:
+            await send_removal(workload.engine, job, self._clock)
+        else:
+            await workload.engine.remove_service(member.id)
         await until_stopped(workload.engine, workload.spec.name, self._clock)
 
     def _ready(self) -> tuple[Workload, Engine]:
