@@ -196,7 +196,7 @@ class FrontDouble:
         self.commands = self.dry_runs = self.status = self.stacks = self.logs = self.exec = self.event_log = self
         self.nodes = SimpleNamespace(list=self.list_nodes, drain=self.drain, activate=self.activate)
         self.clusters, self.lifecycle = _Clusters(self), SimpleNamespace(plan=self.of_verb, carry_out=self.carry_out)
-        self.runs = self.run_logs = self.schedules = SimpleNamespace()
+        self.runs = self.run_logs = self.schedules = self.service_changes = SimpleNamespace()
 
     async def test_receiver(self, name: str) -> ReceiverAnswer:
         self._ask()

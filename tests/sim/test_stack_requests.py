@@ -326,7 +326,7 @@ async def test_a_change_of_services_reports_all_faults_and_keeps_a_registry_port
     await p.deploy()
     wrong = [ServiceChange("wbe", "2"), ServiceChange("web", "a b"), ServiceChange("db", count=2)]
     with pytest.raises(InvalidError) as refused:
-        await p.core.stacks.changed_file("shop", wrong)
+        await p.core.service_changes.file("shop", wrong)
     assert [fault.path for fault in refused.value.faults] == ["services.wbe", "services.web.tag", "services.db.count"]
     assert with_tag(f"host:5000/team/web:1@sha256:{'a' * 64}", "2") == "host:5000/team/web:2"
     assert with_tag("host:5000/web", "2") == "host:5000/web:2"

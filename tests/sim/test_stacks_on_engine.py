@@ -196,7 +196,7 @@ def test_a_new_count_without_the_files_touches_no_other_container() -> None:
         await deploy(farm, web() + "  db: {image: 'web:1'}\n")
         core, before = farm.sim.core, running(farm)
         assert core is not None
-        file, _ = await core.stacks.changed_file("shop", [ServiceChange("web", count=2)])
+        file, _ = await core.service_changes.file("shop", [ServiceChange("web", count=2)])
         farm.watch.asked("shop_web", 2, None)
         [change] = await core.commands.apply([file], Caller("ann"))
         await farm.clock.sleep(120)

@@ -22,7 +22,6 @@ from skep.api.routes.events import events_router
 from skep.api.routes.exec import exec_router
 from skep.api.routes.files import files_router
 from skep.api.routes.health import health_router
-from skep.api.routes.jobs import jobs_router
 from skep.api.routes.leader import leader_router
 from skep.api.routes.lifecycle import lifecycle_router
 from skep.api.routes.logs import logs_router
@@ -31,7 +30,7 @@ from skep.api.routes.objects import changing_router, reading_router
 from skep.api.routes.overview import overview_router
 from skep.api.routes.receivers import receivers_router
 from skep.api.routes.revocations import revocations_router
-from skep.api.routes.runs import runs_router
+from skep.api.routes.runs import jobs_router, runs_router
 from skep.api.routes.service_changes import service_changes_router
 from skep.api.routes.session import session_router
 from skep.api.routes.stacks import deploy_router, services_router, unmanaged_router
@@ -101,7 +100,7 @@ def _routers(
     yield "/v1/workloads", runs_router(plane.runs, plane.run_logs)
     yield "/v1/stacks", deploy_router(commands, dry_runs, parser.turn)
     yield "/v1/stacks", services_router(plane.stacks, status, plane.logs)
-    yield "/v1/stacks", service_changes_router(plane.stacks, commands, dry_runs)
+    yield "/v1/stacks", service_changes_router(plane.service_changes, commands, dry_runs)
     yield "/v1/unmanaged-stacks", unmanaged_router(status)
     yield "/v1/clusters", clusters_router(plane.clusters, status)
     yield "/v1/nodes", nodes_router(plane.nodes)

@@ -352,7 +352,7 @@ def _run_commands() -> tuple[Command, ...]:
             passes_on="command",
             runs_command=True,
         ),
-        Command("job ls", "schedules:ls", [OUTPUT]),
+        Command("job ls", "jobs:ls", [OUTPUT]),
         Command("job run", "jobs:job_run", [name, wait, *starts]),
         Command("job history", "jobs:history", [name, OUTPUT]),
         Command("job logs", "jobs:logs", [name, run, failed, follow, *LOG_OPTIONS[1:]]),

@@ -102,7 +102,9 @@ def _stop_state(view: View) -> State | None:
         return None
     if view["converged"]:
         return State("Stopped", plain("; ".join(filter(None, (view["stopped"], reasons.get("Stopped"))))))
-    detail = reasons.get("FailedStop") or next(iter((*view["doing"], *view["waiting"])), "its containers still run")
+    detail = reasons.get("FailedStop") or next(
+        iter((*view["doing"], *view["waiting"])), "checking that no container runs"
+    )
     return State("Stopping", plain(detail)) if view["kind"] == "workload" else None
 
 

@@ -72,6 +72,7 @@ from skep.controller.runs.runs import Runs
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
+from skep.controller.stacks.service_changes import ServiceChanges
 from skep.controller.stacks.survey import Surveyor
 from skep.controller.status.overview.readers import Sources
 from skep.controller.status.schedule_views import ScheduleViews
@@ -293,7 +294,7 @@ class ControlPlane:
         self._kinds[Kind.GROUP] = GroupKind(parts, self._group_backend, self._homes, self._hosts)
         self._kinds[Kind.WORKLOAD] = WorkloadKind(parts, self._workload_backend)
         self._kinds[Kind.STACK] = stacks = self._stack_kind(world, parts)
-        self.stacks = stacks.requests
+        self.stacks, self.service_changes = stacks.requests, ServiceChanges(catalog)
         intake = Intake(self._kinds, checks, self._hosts)
         writer = SpecWriter(catalog, event_log, observations, predictor, clock, world.rng, self.status.spec_changed)
         self.commands = Commands(intake, writer, self._homes, self.volumes)

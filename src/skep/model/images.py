@@ -45,15 +45,19 @@ def is_of_tag(reference: str, image: str) -> bool:
 
 
 def repository(image: str) -> str:
-    """The normal name without tag and digest. A colon before the last slash is a registry's port."""
-    head, slash, last = normal(image).partition("@")[0].rpartition("/")
-    return head + slash + last.partition(":")[0]
+    """The normal name without tag and digest."""
+    return _untagged(normal(image))
 
 
 def with_tag(image: str, tag: str) -> str:
     """The name as it is written, with another tag and without a digest."""
+    return f"{_untagged(image)}:{tag}"
+
+
+def _untagged(image: str) -> str:
+    """A colon before the last slash is a registry's port."""
     head, slash, last = image.partition("@")[0].rpartition("/")
-    return f"{head}{slash}{last.partition(':')[0]}:{tag}"
+    return head + slash + last.partition(":")[0]
 
 
 def registry_host(image: str) -> str:

@@ -4,14 +4,15 @@ A stopped service has a constraint that no node meets. That stops global service
 keeps other tools from starting a task by scaling. Like a drain's, the constraint is no part of a workload's spec.
 """
 
-from skep.model.json import JsonObject, list_at, object_at, value_at
+from skep.model.engine import constraints_of, with_constraints
+from skep.model.json import JsonObject, value_at
 
 NO_NODE = "node.id==skep.stopped"
 
 
 def is_stopped(service: JsonObject) -> bool:
     """Whether skep has stopped the service with this spec."""
-    return NO_NODE in _constraints(service)
+    return NO_NODE in constraints_of(service)
 
 
 def wants_tasks(service: JsonObject) -> bool:
@@ -21,23 +22,17 @@ def wants_tasks(service: JsonObject) -> bool:
 
 def with_stop(service: JsonObject) -> JsonObject:
     """The spec that runs no task."""
-    return _changed(service, [*_constraints(without_stop(service, 0)), NO_NODE], 0)
+    return _changed(service, [*constraints_of(without_stop(service, 0)), NO_NODE], 0)
 
 
 def without_stop(service: JsonObject, count: int) -> JsonObject:
     """The spec as it would be if it were not stopped. A replicated service gets `count` replicas."""
     if not is_stopped(service):
         return service
-    return _changed(service, [one for one in _constraints(service) if one != NO_NODE], count)
-
-
-def _constraints(service: JsonObject) -> list[str]:
-    return list(map(str, list_at(service, "TaskTemplate", "Placement", "Constraints")))
+    return _changed(service, [one for one in constraints_of(service) if one != NO_NODE], count)
 
 
 def _changed(service: JsonObject, constraints: list[str], count: int) -> JsonObject:
-    template = object_at(service, "TaskTemplate")
-    placement = {**object_at(template, "Placement"), "Constraints": constraints}
     is_replicated = value_at(service, "Mode", "Replicated") is not None
     mode: JsonObject = {"Mode": {"Replicated": {"Replicas": count}}} if is_replicated else {}
-    return {**service, **mode, "TaskTemplate": {**template, "Placement": placement}}
+    return {**with_constraints(service, constraints), **mode}

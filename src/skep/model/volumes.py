@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import Literal
 
 from skep.model.backup_policy import BackupPolicy
-from skep.model.engine import Node, is_global
+from skep.model.engine import Node, constraints_of, is_global, with_constraints
 from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.spec import Mount, WorkloadSpec
 
@@ -26,8 +26,6 @@ CLOSED = "closed"
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 """Docker's rule for local volumes. It excludes templates, whose volumes differ from task to task."""
-
-_CONSTRAINTS = ("TaskTemplate", "Placement", "Constraints")
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,25 +171,17 @@ def with_volumes(node: Node, volumes: Iterable[str]) -> Node:
 
 def pins_of(service: JsonObject) -> tuple[str, ...]:
     """The volumes whose constraint a service's spec has."""
-    constraints = list_at(service, *_CONSTRAINTS)
+    constraints = constraints_of(service)
     return tuple(volume for volume in local_volumes(service) if constraint_of(volume) in constraints)
 
 
 def with_pins(service: JsonObject, volumes: Iterable[str]) -> JsonObject:
     """Add the constraints of those of the volumes that the spec mounts."""
     missing = sorted({*volumes}.intersection(local_volumes(service)).difference(pins_of(service)))
-    return _constrained(service, [*map(str, list_at(service, *_CONSTRAINTS)), *map(constraint_of, missing)])
+    return with_constraints(service, [*constraints_of(service), *map(constraint_of, missing)])
 
 
 def without_pins(service: JsonObject, volumes: Collection[str] | None = None) -> JsonObject:
     """Remove the constraints of these volumes, or of all that the spec mounts."""
     gone = {constraint_of(volume) for volume in pins_of(service) if volumes is None or volume in volumes}
-    return _constrained(service, [str(one) for one in list_at(service, *_CONSTRAINTS) if one not in gone])
-
-
-def _constrained(service: JsonObject, constraints: list[str]) -> JsonObject:
-    if constraints == list(list_at(service, *_CONSTRAINTS)):
-        return service
-    template = object_at(service, "TaskTemplate")
-    placement = {**object_at(template, "Placement"), "Constraints": constraints}
-    return {**service, "TaskTemplate": {**template, "Placement": placement}}
+    return with_constraints(service, [one for one in constraints_of(service) if one not in gone])

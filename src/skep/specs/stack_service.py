@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TypeVar, get_args
 
-from skep.model.engine import is_global
+from skep.model.engine import is_global, is_job
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import Json, JsonObject, RawJson, list_at, object_at, value_at
 from skep.model.placeholders import go_template_fields
@@ -66,8 +66,7 @@ def workload_of(
     """The workload that runs a stack's service. Raises InvalidError only for invalid `engine_only` fields."""
     body = service.body
     task, mode = object_at(body, "TaskTemplate"), object_at(body, "Mode")
-    is_job = any(mode.get(name) is not None for name in ("ReplicatedJob", "GlobalJob"))
-    restart = _restart(task.get("RestartPolicy"), is_job=is_job)
+    restart = _restart(task.get("RestartPolicy"), is_job=is_job(body))
     networks = [_network(one) for one in list_at(task, "Networks") or list_at(body, "Networks")]
     spec = replace(
         _container(_text(body, "Name") or f"{stack}_{service.name}", task.get("ContainerSpec"), service.options),

@@ -33,6 +33,12 @@ def test_runs_of_one_second_get_different_names() -> None:
     assert [one.run.name.removeprefix("web-20260102-023000") for one in runs.runs] == ["-2", "", "-1"]
 
 
+@pytest.mark.parametrize(("word", "program"), [("psql --password hunter2", "psql"), ("TOKEN=hunter2", "TOKEN")])
+def test_a_run_keeps_only_the_start_of_its_command(word: str, program: str) -> None:
+    new = new_run(RunRequest("web", "ann", command=(word,)), WorkloadSpec("web", "web:1", 0), StoredRuns("web"), DUE_S)
+    assert new.run.program == program
+
+
 def ended(number: int, state: RunState, program: str = "", due_s: float = DUE_S) -> StoredRun:
     return StoredRun(Run(str(number), "web", state, program=program, due_s=due_s, ended_s=number), Stage.CLOSED)
 

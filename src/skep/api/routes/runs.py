@@ -1,4 +1,4 @@
-"""The routes of a workload's runs. Viewers see neither a user's command nor its output, since both may hold secrets."""
+"""The routes of runs and schedules. Viewers see neither a user's command nor its output: both may hold secrets."""
 
 from typing import Annotated
 
@@ -14,8 +14,10 @@ from skep.api.routes.logs import LOG_STREAM, Since, Tail, log_options, log_respo
 from skep.api.schemas import Body, answer, answers
 from skep.controller.operations.logs.run_logs import RunLogs
 from skep.controller.runs.runs import Runs
+from skep.controller.status.schedule_views import ScheduleViews
 from skep.model.errors import Fault, InvalidError
 from skep.model.runs import Run, RunPlanView, RunRequest
+from skep.model.schedules import ScheduleView
 from skep.planner.runs.reports import for_viewers
 
 TIMEOUT_S_MAX = 366 * 86400
@@ -110,6 +112,18 @@ def runs_router(runs: Runs, logs: RunLogs) -> APIRouter:
         if (await runs.get(name, run)).program and not may_change(request):
             raise HTTPException(403, "the output of a user's command requires skep:admin")
         return await log_response(request, logs.open(name, run, options, last_event_id))
+
+    return router
+
+
+def jobs_router(schedules: ScheduleViews) -> APIRouter:
+    """The route /v1/jobs."""
+    router = APIRouter(tags=["workloads"], route_class=StrictRoute, responses=COMMON_ERRORS)
+
+    @router.get("", response_model=answers(ScheduleView), operation_id="list_jobs", name="jobs")
+    async def list_jobs() -> list[ScheduleView]:
+        """List the workloads that have a schedule, with their last result and their next run."""
+        return await schedules.list()
 
     return router
 

@@ -12,8 +12,7 @@ from skep.api.requests import who
 from skep.api.schemas import Body, answer, answers
 from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
-from skep.controller.stacks.requests import StackRequests
-from skep.controller.stacks.service_changes import ServiceChange, ServiceFieldsView
+from skep.controller.stacks.service_changes import ServiceChange, ServiceChanges, ServiceFieldsView
 from skep.model.spec import Kind
 from skep.model.views import ApplyOptions, Caller, ChangeView, PlanView
 
@@ -38,7 +37,7 @@ class StackChangeBody(Body):
         return [ServiceChange(one.name, one.tag, one.count) for one in self.services]
 
 
-def service_changes_router(stacks: StackRequests, commands: Commands, dry_runs: DryRuns) -> APIRouter:
+def service_changes_router(changes: ServiceChanges, commands: Commands, dry_runs: DryRuns) -> APIRouter:
     """GET and POST /v1/stacks/{name}/change, and POST /v1/stacks/{name}/change/plan."""
     router = APIRouter(tags=["stacks"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
     with_body = problems(415, 502)
@@ -46,12 +45,12 @@ def service_changes_router(stacks: StackRequests, commands: Commands, dry_runs: 
     @router.get("/{name}/change", response_model=answers(ServiceFieldsView), operation_id="list_stack_fields")
     async def fields(name: str) -> list[ServiceFieldsView]:
         """List the images and counts that a change starts from."""
-        return await stacks.service_fields(name)
+        return await changes.fields(name)
 
     @router.post("/{name}/change", response_model=answer(ChangeView), operation_id="change_stack", responses=with_body)
     async def change(name: str, body: StackChangeBody, request: Request) -> ChangeView:
         """Deploy the stack with other tags or counts. The next deploy of its files restores their values."""
-        file, generation = await stacks.changed_file(name, body.changes())
+        file, generation = await changes.file(name, body.changes())
         by = Caller(who(request), body.why, generation if body.if_generation is None else body.if_generation)
         return (await commands.apply([file], by, ApplyOptions(Kind.STACK)))[0]
 
@@ -60,7 +59,7 @@ def service_changes_router(stacks: StackRequests, commands: Commands, dry_runs: 
     )
     async def plan(name: str, body: StackChangeBody) -> PlanView:
         """Preview the change without storing anything."""
-        file, generation = await stacks.changed_file(name, body.changes())
+        file, generation = await changes.file(name, body.changes())
         (planned,) = await dry_runs.plan([file], ApplyOptions(Kind.STACK, cached_images=body.cached_images))
         return replace(planned, generation=generation, changed=(), fields=(), positions=())
 

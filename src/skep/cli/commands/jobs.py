@@ -1,15 +1,17 @@
-"""The commands that start runs and look at them: `run`, `job run`, `job cancel`, `job history` and `job logs`."""
+"""The commands that start runs and look at them: `skep run` and `skep job`."""
 
 import sys
 import time
 from collections.abc import Callable, Sequence
+from http import HTTPStatus
 from typing import Any
 
 from skep.cli.api_requests import path_of, quoted
 from skep.cli.client import Client, is_outage
 from skep.cli.commands.workload_logs import print_logs
-from skep.cli.errors import Failure
+from skep.cli.errors import Failure, Refusal
 from skep.cli.output import Table, emit, flush, moment, plain, show_whole
+from skep.cli.schedule_tables import jobs
 from skep.cli.tables import View
 from skep.model.durations import duration_text
 
@@ -19,6 +21,8 @@ POLL_MIN_S, POLL_MAX_S = 0.05, 1.0
 """Pauses between requests while a run starts."""
 
 LONG_POLL_S = 20
+
+NO_SCHEDULES = "No workload has a schedule. Give a service `x-skep: {schedule: …}`, or a workload `Schedule`."
 
 OUTAGE_S = 120.0
 """How long a command waits for a server to return. The run goes on without one."""
@@ -166,6 +170,8 @@ def _until(client: Client, run: View, is_reached: Callable[[View], bool]) -> Vie
             query = f"?wait_s={LONG_POLL_S}" if is_reached is _has_ended else ""
             run, answered_s = client.get(_path(run) + query, 3 * LONG_POLL_S), time.monotonic()
         except Failure as error:
+            if isinstance(error, Refusal) and error.status == HTTPStatus.NOT_FOUND:
+                raise Failure(f"run {run['name']} is no longer kept. For its outcome, see `skep events`") from error
             if not is_outage(error) or time.monotonic() - answered_s > OUTAGE_S:
                 where = f"`skep job history {run['workload']}`"
                 raise Failure(f"{error}\nThe outcome of run {run['name']} is unknown. See {where}") from error
@@ -186,7 +192,21 @@ def _notify(message: str) -> None:
     sys.stderr.write(f"skep: {plain(message)}\n")
 
 
-# --- Kept runs
+# --- Schedules and kept runs
+
+
+def ls(client: Client, form: str) -> None:
+    """List the workloads that have a schedule, with their last result and their next run.
+
+    ACTIVE counts the runs that have not ended. Times are local, and ZONE is the one in which the schedule is read.
+
+    \b
+    Examples:
+      skep job ls
+      skep job ls -o json
+    """
+    found = client.get("/v1/jobs")
+    emit(found, form, lambda: show_whole(jobs(found)) if found else [NO_SCHEDULES])
 
 
 def cancel(client: Client, name: str, run_name: str, why: str, form: str) -> None:

@@ -17,7 +17,6 @@ from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.outside_deploys import outside_revision
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
 from skep.controller.stacks.rollbacks import displaced, joining, restored
-from skep.controller.stacks.service_changes import ServiceChange, ServiceChanges, ServiceFieldsView
 from skep.controller.stacks.survey import Survey, Surveyor
 from skep.controller.workloads.backend import CONTAINERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
@@ -39,7 +38,6 @@ from skep.planner.stacks import compose_projects
 from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.objects import data_of
 from skep.specs.canonical import to_json
-from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument
 
 _NO_ACTION = frozenset({"unchanged", "orphaned", "differs"})
@@ -76,12 +74,6 @@ class StackRequests:
     services: ServicePreview
     volumes: VolumeChecks
     redeploy_reasons: Callable[[StackSpec], Awaitable[Sequence[str]]]
-
-    async def service_fields(self, stack: str) -> list[ServiceFieldsView]:
-        return await ServiceChanges(self.catalog).fields(stack)
-
-    async def changed_file(self, stack: str, changes: Sequence[ServiceChange]) -> tuple[SourceFile, int]:
-        return await ServiceChanges(self.catalog).file(stack, changes)
 
     async def deployed(self, stack: str, only: Sequence[str] = ()) -> list[str]:
         """The names of the stack's workloads, or of those among `only`. Raises NotFoundError without the stack."""

@@ -74,6 +74,7 @@ class ObjectFacts:
     blocked: only a user can end its hold.
     stable: all members have been healthy for long enough to end a crash loop.
     scaling: only its count has changed since it was last complete.
+    restarting: its generation is a restart.
     vanished: its service was removed together with the rest of its stack.
     has_sick_holder: a machine with pinned data is not healthy.
     release: its newest release, if that has begun and a rollback would undo it.
@@ -92,6 +93,7 @@ class ObjectFacts:
     stable: bool = False
     can_roll_back: bool = False
     scaling: bool = False
+    restarting: bool = False
     vanished: bool = False
     has_sick_holder: bool = False
     release: Release | None = None
@@ -423,6 +425,7 @@ def _words(facts: ObjectFacts) -> dict[str, object]:
     member = "machine" if view.kind == Kind.GROUP else "replica"
     short = listing([one.name for one in facts.shortfalls])
     count = f"{view.desired} {member}{'' if view.desired == 1 else 's'}"
+    rollout = "restarting" if facts.restarting else f"rolling out generation {view.generation}"
     return {
         "kind": view.kind,
         "name": view.name,
@@ -431,7 +434,7 @@ def _words(facts: ObjectFacts) -> dict[str, object]:
         "image": view.image,
         "generation": view.generation,
         "release": facts.release.generation if facts.release else view.generation,
-        "change": f"scaling to {count}" if facts.scaling else f"rolling out generation {view.generation}",
+        "change": f"scaling to {count}" if facts.scaling else rollout,
         "paused": view.paused,
         "stopped": view.stopped,
         "member": member,

@@ -130,7 +130,7 @@ class HostActuator:
             swarm, label = self._parts.swarm(self._cluster), time_label(desired.spec_ms)
             for address, record in (await self._parts.roster.of(self._cluster)).items():
                 node = self._parts.nodes.get(self._cluster, {}).get(record.node_id)
-                if node and address in self._group.hosts.keys() - self._labelled and not has_time(node):
+                if node and address in self._group.hosts and address not in self._labelled and not has_time(node):
                     await swarm.update(node, has_time, labels=lambda now: {**now.labels, **label})
                     self._labelled.add(address)
 

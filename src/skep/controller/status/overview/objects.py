@@ -136,6 +136,7 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
         vanished=record.vanished == document.generation,
         can_roll_back=0 < record.settled < document.generation and restored_by_rollback(state) is not None,
         scaling=is_scaling(state),
+        restarting=document.restarted is not None and document.restarted.generation == document.generation,
         release=undoable_release(state) if is_crashing else None,
         volume_trouble=seen.desired.volume_trouble if seen else None,
     )
