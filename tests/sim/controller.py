@@ -16,6 +16,7 @@ from skep.controller.loop.wakeups import Wakeups
 from skep.model.alerts import Receiver
 from skep.model.engine import StaticCluster
 from skep.model.errors import StaleTermError
+from skep.model.restic import Repository
 from skep.model.views import Caller, KeyView
 from skep.plugins.flavors.combo import ComboFlavor
 from skep.plugins.flavors.swarm import SwarmFlavor
@@ -101,6 +102,7 @@ class Simulation:
     shared_volumes: frozenset[str] = frozenset()
     resync_s: float = Options().resync_s
     receivers: tuple[Receiver, ...] = ()
+    repositories: dict[str, Repository] = field(default_factory=dict)
     senders: FakeSenders = field(default_factory=FakeSenders)
 
     def begin(self, crash_at: int = 0) -> Life:
@@ -137,7 +139,12 @@ class Simulation:
             logins=self.logins,
             mark_of_login=self._mark_of_login,
         )
-        return ControlPlane(ports, Options(resync_s=self.resync_s, overview=self.overview, receivers=self.receivers))
+        return ControlPlane(
+            ports,
+            Options(
+                resync_s=self.resync_s, overview=self.overview, receivers=self.receivers, repositories=self.repositories
+            ),
+        )
 
     async def _mark_of_login(self, image: str) -> str:
         return "".join(swarm.services.host_login for swarm in self.world.swarms())

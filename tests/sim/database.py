@@ -17,8 +17,8 @@ VOLUME = "shop_data"
 class Database(Project):
     """Tests edit `db` and `file`, and then deploy. The database prefers no node, but never runs on the manager."""
 
-    def __init__(self, seed: int) -> None:
-        super().__init__(seed, overview=True)
+    def __init__(self, seed: int, *, overview: bool = True) -> None:
+        super().__init__(seed, overview=overview)
         placement = {"placement": {"constraints": ["node.role==worker"]}}
         self.db = {"image": "web:1", "volumes": ["data:/data"], "deploy": placement}
         self.file = {"services": {"db": self.db}, "volumes": {"data": {}}}

@@ -11,6 +11,7 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Protocol
 
 from skep import __version__
@@ -24,6 +25,11 @@ from skep.controller.alerts.alerts import Alerts
 from skep.controller.alerts.courier import CourierParts
 from skep.controller.alerts.results import Results
 from skep.controller.automation.scheduler import Scheduler
+from skep.controller.backups.driver import Driver
+from skep.controller.backups.guard import TransferGuard, hold_of_run
+from skep.controller.backups.places import Places
+from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.backups.transfers import Transfers
 from skep.controller.clusters.event_watch import EventWatch
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
@@ -92,6 +98,7 @@ from skep.model.alerts import Message, Receiver, ReceiverAnswer
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.images import ImageName
 from skep.model.leadership import Host
+from skep.model.restic import HELPER_IMAGE, Repository
 from skep.model.spec import Key, Kind
 from skep.model.state import Limits
 from skep.model.views import (
@@ -127,6 +134,8 @@ class Options:
     host: Host | None = None
     overview: bool = True
     receivers: tuple[Receiver, ...] = ()
+    repositories: Mapping[str, Repository] = field(default_factory=dict)
+    backup_image: str = HELPER_IMAGE
     limits: Limits = field(default_factory=Limits)
 
 
@@ -205,6 +214,7 @@ class ControlPlane:
         self._kinds: dict[Kind, KindHandler] = {}
         self._build_state(world, options)
         self._build_operations(world, options)
+        self._build_volumes(world, options)
         self._build_commands(world)
         self.alerts = self._alerts(world, options)
         self._leader_tasks: dict[str, LeaderTask] = {
@@ -215,6 +225,7 @@ class ControlPlane:
             **({"alerts": self.alerts} if options.overview else {}),
             "runs": self.runs.runner,
             "schedules": Scheduler(world.store, self.catalog, self.runs, self.status, self.observations, world.clock),
+            "transfers": self._transfer_driver,
         }
         """They start in this order, on which the seeds of the simulation depend."""
 
@@ -241,7 +252,7 @@ class ControlPlane:
         self.client_logins = ClientLogins()
 
     def _build_operations(self, world: Dependencies, options: Options) -> None:
-        """The parts that run beside the reconcile loop: runs, status, logs, shells, drains and volumes."""
+        """The parts that run beside the reconcile loop: runs, status, logs, shells and drains."""
         store, clusters, static, clock = world.store, world.clusters, world.static, world.clock
         catalog, observations, event_log = self.catalog, self.observations, self.event_log
         endpoints, roster = world.node_endpoints, self._hosts.parts.roster
@@ -257,7 +268,8 @@ class ControlPlane:
         )
         self._run_records, name = RunRecords(store, observations), options.controller
         copies = Copies(catalog, observations, clusters, static, self.pins, self.client_logins, clock, name)
-        self.runs = Runs(self._run_records, copies, Jobs(clusters, static, name), event_log)
+        self._jobs, hold = Jobs(clusters, static, name), partial(hold_of_run, self.pins.transfers, catalog)
+        self.runs = Runs(self._run_records, copies, self._jobs, hold, event_log)
         sources = Sources(clusters, static, engines.of_node, clock, options.resync_s)
         self.schedules = ScheduleViews(catalog, self.runs, clock)
         self.status = Status(
@@ -281,7 +293,18 @@ class ControlPlane:
         )
         world.wakeups.listeners.append(self._drain_queue.cluster_changed)
         self.nodes = Nodes(clusters, static, self._drain_queue, self._groups_on, observations, clock)
-        self.volumes = Volumes(self.pins, self.nodes, clusters, engines.if_known, event_log, clock, observations)
+
+    def _build_volumes(self, world: Dependencies, options: Options) -> None:
+        """The parts that list, pin, back up, restore and move volumes."""
+        clusters, clock, pins, engine_of = world.clusters, world.clock, self.pins, self.node_engines.if_known
+        observations, event_log = self.observations, self.event_log
+        places = Places(
+            self.catalog, observations, clusters, world.static, pins, self._run_records, self._node_id, engine_of
+        )
+        self.restic_jobs = jobs = ResticJobs(self._jobs, options.repositories, options.backup_image, clock)
+        self._transfer_driver = Driver(pins.transfers, places, jobs, event_log, clock, world.wakeups.wake)
+        self.transfers = Transfers(places, jobs, event_log, clock, world.rng)
+        self.volumes = Volumes(pins, self.nodes, clusters, engine_of, event_log, clock, observations, places)
 
     def _build_commands(self, world: Dependencies) -> None:
         """The parts that change specs."""
@@ -399,7 +422,11 @@ class ControlPlane:
         )
         workloads = WorkloadBackend(self._topology, world.static, services, containers)
         problems = RunProblems(self._run_records, self.status.monitor.set_problems)
-        return RunGuard(workloads, self._run_records, self.runs.runner, problems)
+        guarded = TransferGuard(workloads, self.pins.transfers, self._topology, world.clock, world.wakeups.wake)
+        return RunGuard(guarded, self._run_records, self.runs.runner, problems)
+
+    async def _node_id(self, name: str, cluster: str) -> str:
+        return (await self.nodes.find_alive(name, cluster)).id
 
     async def _formed_clusters(self) -> frozenset[str]:
         return self._topology.formed(await self.catalog.list(Kind.GROUP))
@@ -461,7 +488,7 @@ class ControlPlane:
     async def _begin_term(self, term: int) -> tuple[RecordRepository, tuple[SpecDocument, ...]]:
         """Load everything that must be known before the first reconcile."""
         await self._world.clusters.begin(term)
-        self._hosts.parts.roster.term = self.pins.term = term
+        self._hosts.parts.roster.term = self.pins.term = self.pins.transfers.term = term
         await self._homes.begin()
         await self.event_log.load()
         self.alerts.begin()
@@ -469,6 +496,8 @@ class ControlPlane:
         records = RecordRepository(self._world.store, self._world.clock, term, self.status.cache.changed)
         documents = await self.catalog.take_over()
         keys = [document.key for document in documents]
+        is_restored, is_shared = await records.is_just_restored(), self._options.host is not None
+        await self._transfer_driver.begin(is_restored=is_restored, is_shared=is_shared)
         await records.recall(set(keys))
         self.status.monitor.begin(keys)
         await self._drain_queue.begin()

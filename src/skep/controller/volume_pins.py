@@ -11,10 +11,12 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.controller.repository.transfers import TransferRecords
 from skep.model import service_stop
 from skep.model.engine import Node, Volume
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, SkepError, UnavailableError
 from skep.model.json import JsonObject
+from skep.model.restic import HELPER_LABEL
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import VolumeTrouble
 from skep.model.volumes import (
@@ -105,6 +107,7 @@ class Pins:
         self._engine_of, self._machine_of, self.shared = engine_of, machine_of, shared
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.term: int | None = None
+        self.transfers = TransferRecords(store)
 
     # --- Reading
 
@@ -114,8 +117,11 @@ class Pins:
         return {pin.volume: pin for pin in pins}
 
     async def read(self, cluster: str, manager: Engine, volumes: Collection[str] | None = None) -> SwarmData:
-        """The whole Swarm, for `planner/volumes/sites.py`. With `volumes`, only their services' tasks are listed."""
-        services = await manager.services()
+        """The whole Swarm, for `planner/volumes/sites.py`. With `volumes`, only their services' tasks are listed.
+
+        restic's jobs are left out: they mount a volume also where it does not live.
+        """
+        services = [one for one in await manager.services() if HELPER_LABEL not in one.labels]
         if volumes is None:
             tasks = await manager.tasks({})
         else:
@@ -306,6 +312,8 @@ class Pins:
     async def _first_pin(
         self, user: VolumeUser, data: SwarmData, volume: str, specs: Sequence[WorkloadSpec]
     ) -> Pin | VolumeTrouble:
+        old = {one.node_id for one in self.transfers.document(user.cluster, volume).old_copies}
+        data = replace(data, nodes=[node for node in data.nodes if node.id not in old])
         seen = await self.look_for(user.cluster, volume, data.nodes)
         if seen.remote:
             node = next(node for node in data.nodes if node.id in seen.has)

@@ -272,7 +272,8 @@ class Desired:
     frees: the hosts of this deleted group stay in their Swarm.
     volume_trouble: why a service waits for a volume, or is not pinned to it.
     spec_ms: the spec's time, which new members carry.
-    stopped: a user has stopped the workload. Its members are stopped and kept, and nothing else is done.
+    stopped: the workload is stopped. Its members are stopped and kept, and nothing else is done.
+    halted: why it is `stopped`, if that is for one of its volumes and not a user's request.
     """
 
     key: Key
@@ -314,6 +315,7 @@ class Desired:
     spec_ms: int = 0
     unresolved: Unresolved | None = None
     stopped: bool = False
+    halted: str = ""
 
 
 class Phase(StrEnum):

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Literal
 
-While = Literal["stopped", "running"]
+from skep.model.backup_policy import While
 
 
 class TransferKind(StrEnum):
@@ -36,16 +36,20 @@ class Step(StrEnum):
 
     QUEUED = "queued"
     """It is stored, and nothing has been done."""
+    INIT = "init"
+    """Create the repository."""
     MEASURE = "measure"
-    """Read the size of the volume, and the free space of the target."""
-    FIND = "find"
-    """Choose the snapshot to restore."""
+    """Look for data on the target."""
     SAVE = "save"
     """Take a snapshot of the data that is about to be overwritten."""
+    KEEP = "keep"
+    """Confirm that snapshot."""
     FIRST_BACKUP = "first-backup"
     """Copy to the repository while the services run."""
     FIRST_RESTORE = "first-restore"
     """Copy to the target while the services run."""
+    WAIT = "wait"
+    """Wait for the runs, jobs and releases that a stop would interrupt."""
     STOP = "stop"
     BACKUP = "backup"
     """Take the snapshot that counts."""
@@ -54,6 +58,8 @@ class Step(StrEnum):
     """Return a half-restored copy to the snapshot of `save`."""
     PIN = "pin"
     START = "start"
+    CONFIRM = "confirm"
+    """Mark the snapshot as a backup."""
     TIDY = "tidy"
     """Discard the snapshots that do not count."""
     DONE = "done"
@@ -216,3 +222,104 @@ class TransferRecord:
     @property
     def active(self) -> Transfer | None:
         return next((one for one in self.transfers if one.is_active), None)
+
+
+# --- The store
+
+
+@dataclass(frozen=True, slots=True)
+class Cargo:
+    """One volume of a transfer.
+
+    home_id, home: the node that its pin named at the start, if any.
+    snapshot: the one that goes to the target. A backup or move replaces its draft with the confirmed one.
+    was_partial: the target's copy was incomplete before this transfer.
+    saved: the snapshot of the target's earlier data.
+    fill: the state of the target's copy. It is `partial` from before the first write until the pin names it.
+    is_done: the present step has nothing more to do for it.
+    """
+
+    volume: str
+    home_id: str = ""
+    home: str = ""
+    labels: tuple[tuple[str, str], ...] = ()
+    snapshot: str = ""
+    snapshot_s: float = 0.0
+    size_bytes: int | None = None
+    is_confirmed: bool = False
+    was_partial: bool = False
+    must_save: bool = False
+    saved: str = ""
+    fill: Literal["", "partial", "undone", "pinned"] = ""
+    is_done: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class StoredJob:
+    """A restic job, which is stored before it is created.
+
+    has_ended: its process was seen to end. is_sealed: it can never run again, and only keeps its name taken.
+    """
+
+    name: str
+    step: Step
+    volume: str
+    node: str
+    snapshot: str = ""
+    has_ended: bool = False
+    is_sealed: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class StoredTransfer:
+    """A transfer with the state of its steps. Times are wall times.
+
+    steps: those after the present one, which began at `since_s`.
+    jobs: those of the present step. `spent` are earlier ones, until they are removed. `serial` numbers them.
+    retry_s: no job starts before this time.
+    is_anywhere: jobs that need no volume run on any node, because theirs has failed.
+    stop_s: the limit on the stop. It began at `halted_s`, and is in force while `is_halted`.
+    deadline_s: the services start again at this time, or 0 if they must wait for the transfer.
+    marks: the tasks or containers that were seen stopped, in `term`. Any other one may have written since.
+    outcome: its state after the clean-up, if it has failed or was cancelled.
+    """
+
+    transfer: Transfer
+    cargo: tuple[Cargo, ...] = ()
+    on_swarm: bool = True
+    steps: tuple[Step, ...] = ()
+    since_s: float = 0.0
+    jobs: tuple[StoredJob, ...] = ()
+    spent: tuple[StoredJob, ...] = ()
+    serial: int = 0
+    retry_s: float = 0.0
+    is_anywhere: bool = False
+    has_drafts: bool = False
+    has_repository: bool = False
+    stop_s: float = 0.0
+    is_halted: bool = False
+    halted_s: float = 0.0
+    deadline_s: float = 0.0
+    marks: tuple[str, ...] = ()
+    term: int = 0
+    outcome: TransferState | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class StoredTransfers:
+    """The document of one volume, with the fields of its `TransferRecord`.
+
+    A transfer of several volumes is stored with the first one.
+    """
+
+    cluster: str
+    volume: str
+    transfers: tuple[StoredTransfer, ...] = ()
+    last_due_s: float = 0.0
+    last_good: Transfer | None = None
+    size_bytes: int | None = None
+    old_copies: tuple[OldCopy, ...] = ()
+    damage: str = ""
+
+    def named(self, id: str) -> StoredTransfer | None:
+        return next((one for one in self.transfers if one.transfer.id == id), None)

@@ -71,6 +71,8 @@ class VolumeState(StrEnum):
     """Several nodes each have their own copy."""
     REMOTE = "remote"
     """The data is not on the node's disk."""
+    LOCAL = "local"
+    """It is on a plain Engine, which has no pins."""
     UNKNOWN = "unknown"
 
 

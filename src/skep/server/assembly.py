@@ -202,5 +202,7 @@ def _options(settings: Settings, host: Host | None) -> Options:
         call_limit=settings.call_limit,
         host=host,
         receivers=settings.notify,
+        repositories=settings.repositories,
+        backup_image=settings.backup_image,
         limits=replace(Limits(), parallel=settings.parallel),
     )

@@ -23,6 +23,7 @@ from skep.model.schedules import ScheduleStart
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
 from skep.model.text_cache import while_kept
+from skep.model.transfers import StoredTransfers
 from skep.model.volumes import Pin
 from skep.ports import Store
 from skep.specs.canonical import from_json, to_json
@@ -220,6 +221,14 @@ def runs_path(workload: str) -> str:
     return f"runs/{workload}"
 
 
+TRANSFERS_PATH = "transfers/"
+
+
+def transfers_path(cluster: str, volume: str) -> str:
+    """The store path of a volume's `StoredTransfers`."""
+    return f"{TRANSFERS_PATH}{cluster}/{volume}"
+
+
 def host_path(cluster: str | None = None, address: str = "") -> str:
     """The store path of a `HostRecord`. With fewer arguments, the prefix of a cluster's records, or of all."""
     return "host/" if cluster is None else f"host/{cluster}/{address}"
@@ -303,6 +312,7 @@ def encode(
     | Pin
     | ScheduleStart
     | StoredRuns
+    | StoredTransfers
     | Closed,
 ) -> bytes:
     """The bytes that `decode` reads."""

@@ -16,6 +16,7 @@ from skep.model.nodes import Availability, drain_of
 from skep.model.plan import HostChange
 from skep.model.service_drain import OWN_LABELS
 from skep.model.state import HEALTH, Desired, Entry, Life, Member, Observed, Phase, Record, Role
+from skep.model.transfers import Transfer
 from skep.model.volumes import Pin, VolumeState, volumes_on
 from skep.node_drain import NodeDrain
 from skep.planner.volumes.sites import SwarmData
@@ -74,7 +75,8 @@ class _Guarded:
         observed = await self._inner.observe(desired)
         pins = await self._guard.pins.stored(self._cluster) if self._cluster else {}
         self._is_silent = HEALTH in observed.silent
-        return replace(observed, members=tuple(_with_volumes(one, pins) for one in observed.members))
+        busy = self._guard.pins.transfers.busy_nodes(self._cluster)
+        return replace(observed, members=tuple(_with_volumes(one, pins, busy) for one in observed.members))
 
     async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         """A removal that meets data is undone, and ends without an error. The next plan reports the hold."""
@@ -92,8 +94,14 @@ class _Guarded:
             await removal.undo()
 
 
-def _with_volumes(member: Member, pins: Mapping[str, Pin]) -> Member:
+def _in_transfer(member: Member, busy: Mapping[str, Transfer]) -> Sequence[str]:
+    """The volumes that are being copied from or to the machine."""
+    return busy[member.node.id].volumes if member.node and member.node.id in busy else ()
+
+
+def _with_volumes(member: Member, pins: Mapping[str, Pin], busy: Mapping[str, Transfer]) -> Member:
     volumes = _volumes_of(member, pins.values()).union(member.node.volumes if member.node else ())
+    volumes.update(_in_transfer(member, busy))
     return replace(member, volumes=tuple(sorted(volumes))) if volumes and member.life is not Life.GONE else member
 
 
@@ -113,6 +121,7 @@ class _Removal:
         async with self._pins.lock(self._cluster):
             labelled = await self._ask_swarm(phase)
             stored = _volumes_of(self._member, (await self._pins.stored(self._cluster)).values())
+            stored.update(_in_transfer(self._member, self._pins.transfers.busy_nodes(self._cluster)))
         if self._member.life is not Life.GONE and (labelled or stored):
             self.found = stored.union(labelled)
             raise RejectedError(f"machine {self._member.id} holds volume {', '.join(sorted(self.found))}")

@@ -42,7 +42,7 @@ from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, Observed, Phase, Record
 from skep.planner.explain.conditions import conditions, is_converged, is_deletion_done, is_rolled_out
-from skep.planner.explain.messages import STOPPED, STOPPING, events_between, explain_action
+from skep.planner.explain.messages import HALTED, STOPPED, STOPPING, events_between, explain_action
 from skep.planner.health import HealthTimers, is_unhealthy_too_long
 from skep.planner.invariants import check_plan
 from skep.planner.members import record_completions, remaining
@@ -398,7 +398,7 @@ class Reconciler:
             self._seen[key] = self._last_reconcile(resolved, state, plan)
             raise
         for one in events_between(record, updated, numbered=desired.numbered, now_s=self._clock.monotonic_s()):
-            was_stopped = any(condition.reason in (STOPPING, STOPPED) for condition in record.conditions)
+            was_stopped = any(condition.reason in (STOPPING, STOPPED, HALTED) for condition in record.conditions)
             is_asked = was_stopped or updated.observed_generation != record.observed_generation
             self._event_log.report(key, one.reason, one.message, is_expected=is_asked and one.reason == "Unavailable")
         if (settled.resume or begun) and await self._catalog.get(key) is None:

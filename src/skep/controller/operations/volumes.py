@@ -1,9 +1,11 @@
 """Serves the requests about volumes: list, pin and remove. `planner/volumes/changes.py` decides."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 
+from skep.controller.backups.places import TASK_LABEL, Places
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
 from skep.controller.operations.nodes import LIST_S, Nodes
@@ -20,8 +22,19 @@ from skep.model.errors import (
 )
 from skep.model.service_update import STORED_LOGIN, guarded
 from skep.model.spec import Key, Kind, Mount, WorkloadSpec
+from skep.model.transfers import OldCopy, StoredTransfers
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView, view_of
-from skep.model.volumes import VolumeSite, VolumeState, constraint_of, is_local, kept_volumes, with_pins
+from skep.model.volumes import (
+    VolumeSite,
+    VolumeState,
+    backup_policies,
+    constraint_of,
+    is_local,
+    kept_volumes,
+    with_pins,
+)
+from skep.planner.backups.plans import EngineVolumes, busy_refusal
+from skep.planner.backups.records import pinned, with_old_copy, without_old_copy
 from skep.planner.volumes import changes
 from skep.planner.volumes.changes import Survey
 from skep.planner.volumes.pins import Sightings
@@ -35,11 +48,9 @@ STOP_S = 45.0
 DESCRIBE_S = 2.0
 """A description waits this long for the state of its volumes, and then calls it unknown."""
 
-TASK_LABEL = "com.docker.swarm.task.id"
-
 
 class Volumes:
-    """The local volumes of all Swarms. Without `force`, a change that loses a service's data raises RefusedError."""
+    """The local volumes of all clusters. Without `force`, a change that loses a service's data raises RefusedError."""
 
     def __init__(
         self,
@@ -50,36 +61,84 @@ class Volumes:
         event_log: EventLog,
         clock: Clock,
         observations: Observations,
+        places: Places,
     ) -> None:
+        self._places, self._transfers = places, pins.transfers
         self._pins, self._nodes, self._clusters, self._engine_of = pins, nodes, clusters, engine_of
         self._event_log, self._clock, self._observations = event_log, clock, observations
 
     # --- Reading
 
     async def list(self, cluster: str = "") -> VolumeListView:
-        """The volumes of one Swarm, or of all."""
+        """The volumes of one cluster, or of all."""
         results = await asyncio.gather(*map(self._listed, await self._nodes.names(cluster)))
-        if why := self._nodes.why_no_swarm(cluster, "pinned volumes"):
+        if all(one is None for one in results) and (why := self._nodes.why_no_swarm(cluster, "pinned volumes")):
             raise RefusedError(why)
-        volumes = tuple(volume for one in results for volume in one.volumes)
-        return VolumeListView(volumes, tuple(error for one in results for error in one.errors))
+        found = [one for one in results if one]
+        volumes = tuple(volume for one in found for volume in one.volumes)
+        return VolumeListView(volumes, tuple(error for one in found for error in one.errors))
 
-    async def _listed(self, cluster: str) -> VolumeListView:
+    async def _listed(self, cluster: str) -> VolumeListView | None:
+        """None for a cluster that is neither a Swarm nor made of plain Engines."""
         try:
             async with asyncio.timeout(LIST_S):
+                if (engines := await self._places.engine_volumes(cluster)) is not None:
+                    return await self._on_engines(cluster, engines, await self._places.specs(cluster))
                 survey = await self._survey(cluster, await self._clusters.manager(cluster))
         except (SkepError, TimeoutError) as error:
             if self._nodes.why_no_swarm(cluster):
-                return VolumeListView()
+                return None
             return VolumeListView(
                 await self._last_seen(cluster),
                 (f"cannot list the volumes of cluster {cluster}: {str(error) or f'no response within {LIST_S:g} s'}",),
             )
-        return VolumeListView(tuple(view_of(site, cluster) for site in survey.sites.values()))
+        leftovers = (one.volume for one in self._transfers.all() if one.cluster == cluster and one.old_copies)
+        found = [survey.site(volume) for volume in sorted({*survey.sites, *leftovers})]
+        views = await self._with_transfers(cluster, [view_of(site, cluster) for site in found], survey.data.nodes)
+        return VolumeListView(tuple(one for one in views if one.name in survey.sites or one.old_copies))
+
+    async def _on_engines(
+        self, cluster: str, engines: Sequence[EngineVolumes], specs: Sequence[WorkloadSpec]
+    ) -> VolumeListView:
+        """The volumes that the workloads keep, and those that have had a transfer."""
+        copied = (one.volume for one in self._transfers.all() if one.cluster == cluster)
+        views = [
+            VolumeView(name, cluster, VolumeState.LOCAL, engine.name, engine.source, _users_of(name, specs))
+            for name in sorted({*copied}.union(*map(kept_volumes, specs)))
+            for engine in engines
+            if name in engine.volumes
+        ]
+        errors = (f"cannot list the volumes of engine {one.name}: {one.error}" for one in engines if one.error)
+        return VolumeListView(await self._with_transfers(cluster, views), tuple(errors))
+
+    async def _with_transfers(
+        self, cluster: str, views: Sequence[VolumeView], nodes: Sequence[Node] | None = None
+    ) -> tuple[VolumeView, ...]:
+        """Add what the store knows. An old copy is gone for skep once its node has left the `nodes`."""
+        if self._observations.is_standing_by:
+            await self._transfers.load()
+        policies = backup_policies(await self._places.specs(cluster)) if views else {}
+
+        def completed(view: VolumeView) -> VolumeView:
+            record, policy = self._transfers.of(cluster, view.name), policies.get(view.name)
+            target = record.active.target_id if record.active else ""
+            copies = (one for one in record.old_copies if nodes is None or _node_of(one, nodes))
+            return replace(
+                view,
+                size_bytes=record.size_bytes,
+                backup_s=record.last_good.snapshot_s if record.last_good else 0.0,
+                repository=policy.to if policy else "",
+                transfer=record.active,
+                old_copies=tuple(one for one in copies if one.node_id not in (view.node_id, target)),
+                damage=record.damage,
+            )
+
+        return tuple(map(completed, views))
 
     async def _last_seen(self, cluster: str) -> tuple[VolumeView, ...]:
         pins = (await self._pins.stored(cluster)).values()
-        return tuple(VolumeView(one.volume, cluster, VolumeState.UNKNOWN, one.node_name, one.node_id) for one in pins)
+        views = [VolumeView(one.volume, cluster, VolumeState.UNKNOWN, one.node_name, one.node_id) for one in pins]
+        return await self._with_transfers(cluster, views)
 
     async def of(self, key: Key, cluster: str) -> tuple[VolumeView, ...]:
         """The volumes of a workload or stack. This reads only its own services, and nothing if they have no volume."""
@@ -89,15 +148,19 @@ class Volumes:
             return ()
         try:
             async with asyncio.timeout(DESCRIBE_S):
+                if self._nodes.why_no_swarm(cluster):
+                    listed = await self._on_engines(cluster, await self._places.engine_volumes(cluster) or (), specs)
+                    return tuple(one for one in listed.volumes if one.name in names)
                 data = await self._read_own(cluster, {one.name for one in specs})
         except (SkepError, TimeoutError):
             return tuple(one for one in await self._last_seen(cluster) if one.name in names)
         found = changes.survey_of(data, specs, sites(data)).sites
-        return tuple(view_of(site, cluster) for site in found.values() if site.volume in names)
+        views = [view_of(site, cluster) for site in found.values() if site.volume in names]
+        return await self._with_transfers(cluster, views, data.nodes)
 
     async def _users(self, key: Key, cluster: str) -> Sequence[WorkloadSpec]:
-        """The object's workloads that may have pins in this cluster."""
-        if key.kind is Kind.GROUP or not cluster or cluster in self._pins.shared or self._nodes.why_no_swarm(cluster):
+        """The object's workloads that may keep volumes in this cluster."""
+        if key.kind is Kind.GROUP or not cluster or cluster in self._pins.shared:
             return ()
         specs = await self._pins.declared(cluster)
         return [one for one in specs if one.key == key or (one.stack and Key(Kind.STACK, one.stack.stack) == key)]
@@ -110,15 +173,15 @@ class Volumes:
 
     async def notes_on_free(self, key: Key) -> tuple[str, ...]:
         """What becomes of an object's pins when it is freed. This calls no engine."""
-        pinned = []
+        found = []
         for cluster in await self._nodes.names(""):
             names = {volume for one in await self._users(key, cluster) for volume in kept_volumes(one)}
             pins = (await self._pins.stored(cluster)).values() if names else ()
-            pinned += [f"{one.volume} to node {one.node_name}" for one in pins if one.labelled and one.volume in names]
-        if not pinned:
+            found += [f"{one.volume} to node {one.node_name}" for one in pins if one.labelled and one.volume in names]
+        if not found:
             return ()
         note = (
-            f"the pins stay: {', '.join(pinned)}. `docker stack deploy` drops a service's constraint "
+            f"the pins stay: {', '.join(found)}. `docker stack deploy` drops a service's constraint "
             f"({constraint_of('VOLUME')}) unless its file has it, and Swarm may then start it without its data"
         )
         return (note,)
@@ -130,7 +193,7 @@ class Volumes:
 
     async def _cluster_of(self, request: VolumeRequest) -> str:
         """The one Swarm that has the volume. Raises NotFoundError if none does."""
-        volume, found = request.volume, await self.list(request.cluster)
+        volume, found = request.volume, await self._on_swarms(request.cluster)
         clusters = [one.cluster for one in found.volumes if one.name == volume]
         if found.errors:
             advice = "" if request.cluster else ". If the volume is in another cluster, add --cluster"
@@ -138,27 +201,48 @@ class Volumes:
         if len(clusters) > 1:
             raise RefusedError(f"the clusters {', '.join(clusters)} each have a volume {volume}. Add --cluster")
         if not clusters:
+            for other in await self._nodes.names(request.cluster):
+                if (why := self._nodes.why_no_swarm(other, "pins")) and await self._places.is_used(other, volume):
+                    raise RefusedError(why)
             advice = did_you_mean(volume, (one.name for one in found.volumes)) or ": see `skep volume ls`"
             raise NotFoundError(f"skep keeps no volume named {volume}{advice}")
         return clusters[0]
+
+    async def _on_swarms(self, cluster: str) -> VolumeListView:
+        names = [one for one in await self._nodes.names(cluster) if not self._nodes.why_no_swarm(one)]
+        found = dict(zip(names, await asyncio.gather(*map(self._listed, names)), strict=True))
+        if why := self._nodes.why_no_swarm(cluster, "pinned volumes"):
+            raise RefusedError(why)
+        lists = [one for name, one in found.items() if one and not self._nodes.why_no_swarm(name)]
+        return VolumeListView(sum((one.volumes for one in lists), ()), sum((one.errors for one in lists), ()))
+
+    def _require_idle(self, cluster: str, volumes: Iterable[str]) -> None:
+        """Call this under the lock of the pins, without which no transfer starts."""
+        for volume in volumes:
+            if active := self._transfers.of(cluster, volume).active:
+                raise RefusedError(busy_refusal(active))
 
     # --- Pinning
 
     async def pin(self, request: VolumeRequest, node: str = "") -> VolumeChangeView:
         """Pin a volume to `node`, or else where it is. Without `force`, raises RefusedError if data is lost."""
         self._observations.require_started()
+        if not node and (accepted := await self._accept_damage(request)):
+            return accepted
         cluster, node_id = await self._place(request, node) if node else (await self._cluster_of(request), "")
         async with self._pins.lock(cluster):
             manager = await self._clusters.manager(cluster)
             survey = await self._survey(cluster, manager)
             self._require_pinnable(cluster, survey, request.volume)
             volumes = changes.together(survey, request.volume)
+            self._require_idle(cluster, volumes)
             seen = {volume: await self._look(cluster, survey, volume, node_id) for volume in volumes}
             site = survey.site(request.volume)
             target = survey.data.node(node_id) if node else changes.present_node(survey, site, seen[site.volume])
             if target is None:
                 raise NotFoundError(f"node {node} has just left the Swarm")
             plan = _pin_plan(cluster, survey, seen, target)
+            plan = replace(plan, losses=(*self._partial_copies(cluster, volumes, target), *plan.losses))
             if plan.losses and not (request.force or request.dry_run):
                 raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --force")
             if plan.steps and not request.dry_run:
@@ -166,12 +250,38 @@ class Volumes:
                 await self._announce(request, plan, "Pinned", f"is pinned to node {plan.node}")
         return plan
 
+    def _partial_copies(self, cluster: str, volumes: Sequence[str], node: Node) -> Iterator[str]:
+        for volume in volumes:
+            copies = self._transfers.document(cluster, volume).old_copies
+            if any(not one.is_whole and _node_of(one, [node]) for one in copies):
+                yield f"the copy of volume {volume} on node {node.name} is incomplete, from an interrupted transfer"
+
+    async def _accept_damage(self, request: VolumeRequest) -> VolumeChangeView | None:
+        """Let services start on a copy that a restore has left incomplete. None if the volume has no such copy."""
+        volume = request.volume
+        damaged = [one.cluster for one in self._transfers.open(request.cluster) if one.volume == volume and one.damage]
+        if not damaged:
+            return None
+        cluster = await self._places.cluster_of(volume, request.cluster)
+        if cluster not in damaged:
+            return None
+        loss = f"its services will run on a copy of volume {volume} that a restore has left incomplete"
+        plan = VolumeChangeView(volume, cluster, steps=(f"use volume {volume} as it is",), losses=(loss,))
+        async with self._pins.lock(cluster):
+            self._require_idle(cluster, [volume])
+            if not (request.force or request.dry_run):
+                raise RefusedError(f"{loss}. To go ahead, use --force")
+            if not request.dry_run:
+                await self._transfers.change(cluster, volume, lambda document: replace(document, damage=""))
+                await self._announce(request, plan, "Pinned", "is used as it is")
+        return plan
+
     async def _place(self, request: VolumeRequest, node: str) -> tuple[str, str]:
         """The cluster and the ID of the node. The volume need not exist yet."""
         if not is_local(Mount(type="volume", target="", source=request.volume)):
             raise NotFoundError(f"{request.volume!r} is not the name of a local volume")
         found = await self._nodes.find_alive(node, request.cluster)
-        others = {one.cluster for one in (await self.list(request.cluster)).volumes if one.name == request.volume}
+        others = {one.cluster for one in (await self._on_swarms(request.cluster)).volumes if one.name == request.volume}
         if others and found.cluster not in others:
             raise RefusedError(
                 f"volume {request.volume} is in cluster {min(others)}, but node {node} is in {found.cluster}. For a "
@@ -198,8 +308,19 @@ class Volumes:
         """The labels come first: a constraint without its label stops the service."""
         for volume in volumes:
             await self._pins.change(cluster, manager, volume, pin_to(volume, node, labelled=True))
+            await self._note_pin(cluster, survey.site(volume), node)
         for service in changes.to_constrain(survey, volumes):
             await _constrain(manager, service, volumes)
+
+    async def _note_pin(self, cluster: str, site: VolumeSite, node: Node) -> None:
+        """A return to an old copy makes the present one old. So does a pin away from a half-restored one."""
+        document, pin = self._transfers.document(cluster, site.volume), site.pin
+        old = next((one for one in document.old_copies if _node_of(one, [node])), None)
+        if old or (document.damage and changes.moves(site, node)):
+            before = OldCopy(pin.node_name, pin.node_id, self._clock.wall_s()) if pin else OldCopy("", "")
+            await self._transfers.change(
+                cluster, site.volume, lambda now: pinned(now, old.node_id if old else node.id, before)
+            )
 
     async def _announce(self, request: VolumeRequest, plan: VolumeChangeView, reason: str, text: str) -> None:
         asked = f"volume {plan.volume} {text}, by {request.who}" + (f": {request.why}" if request.why else "")
@@ -208,14 +329,22 @@ class Volumes:
 
     # --- Removing
 
-    async def remove(self, request: VolumeRequest) -> VolumeChangeView:
-        """Give a volume's data up. With `force`, its services start on an empty volume on another node."""
+    async def remove(self, request: VolumeRequest, node: str = "") -> VolumeChangeView:
+        """Give a volume's data up. With `force`, its services start on an empty volume on another node.
+
+        With `node`, delete only the old copy on that node.
+        """
         self._observations.require_started()
         cluster, volume = await self._cluster_of(request), request.volume
         async with self._pins.lock(cluster):
             manager = await self._clusters.manager(cluster)
             survey = await self._survey(cluster, manager)
+            self._require_idle(cluster, [volume])
+            if node:
+                return await self._remove_copy(request, cluster, survey, node)
             site, seen = survey.site(volume), await self._pins.look_for(cluster, volume, survey.data.nodes)
+            old = (_node_of(one, survey.data.nodes) for one in self._transfers.document(cluster, volume).old_copies)
+            seen = replace(seen, has=seen.has.union(one.id for one in old if one and one.id not in seen.lacks))
             if site.services and not (request.force or request.dry_run):
                 raise RefusedError(
                     f"{', '.join(site.services)} would lose all data of volume {volume}. Remove the service first, or "
@@ -231,7 +360,37 @@ class Volumes:
             else:
                 await self._pins.change(cluster, manager, volume, None)
             await self._announce(request, plan, "VolumeRemoved", "is given up")
-            return replace(plan, error=await self._delete(cluster, holder, volume) if holder else "")
+            error = await self._delete(cluster, holder, volume) if holder else ""
+            await self._transfers.change(
+                cluster, volume, partial(_given_up, site, is_deleted=bool(holder and not error))
+            )
+            return replace(plan, error=f"volume {volume} is given up, but not deleted: {error}" if error else "")
+
+    async def _remove_copy(self, request: VolumeRequest, cluster: str, survey: Survey, name: str) -> VolumeChangeView:
+        volume, data = request.volume, survey.data
+        site, node = survey.site(volume), data.node((await self._nodes.find_alive(name, cluster)).id)
+        if node is None:
+            raise NotFoundError(f"node {name} has just left the Swarm")
+        seen, copies = await self._pins.look_for(cluster, volume, [node]), self._transfers.document(cluster, volume)
+        old = next((one for one in copies.old_copies if _node_of(one, [node])), None)
+        if refusal := changes.copy_in_use(survey, site, node, is_known_old=old is not None):
+            raise RefusedError(refusal)
+        if old is None and node.id not in seen.has:
+            raise NotFoundError(f"skep knows no copy of volume {volume} on node {node.name}")
+        step = f"delete the old copy of volume {volume} on node {node.name}"
+        plan = VolumeChangeView(volume, cluster, site.pin.node_name if site.pin else "", steps=(step,))
+        if node.id not in seen.has | seen.lacks and not seen.errors and node.state != "down":
+            note = f"skep has no endpoint for node {node.name}, so the data stays. {_by_hand(volume, node.name)}"
+            plan = replace(plan, steps=(f"forget the old copy of volume {volume} on node {node.name}",), notes=(note,))
+        if request.dry_run:
+            return plan
+        if not plan.notes and node.id not in seen.lacks and (error := await self._delete(cluster, node, volume)):
+            return replace(plan, error=f"the old copy of volume {volume} is not deleted: {error}")
+        await self._transfers.change(
+            cluster, volume, lambda now: without_old_copy(now, old.node_id if old else node.id)
+        )
+        await self._announce(request, plan, "VolumeRemoved", f"has given up its old copy on node {node.name}")
+        return plan
 
     async def _delete(self, cluster: str, node: Node, volume: str) -> str:
         """Delete the volume on its node. Returns the error, if any."""
@@ -243,7 +402,7 @@ class Volumes:
                 await engine.remove_volume(volume)
         except (SkepError, TimeoutError) as error:
             why = str(error) or "its engine does not respond"
-            return f"volume {volume} is given up, but not deleted: {why}. {_by_hand(volume, node.name)}"
+            return f"{why}. {_by_hand(volume, node.name)}"
         return ""
 
     async def _clear(self, engine: Engine, volume: str) -> None:
@@ -256,6 +415,23 @@ class Volumes:
             if not tasks:
                 return
             await self._clock.sleep(1)
+
+
+def _users_of(volume: str, specs: Sequence[WorkloadSpec]) -> tuple[str, ...]:
+    return tuple(sorted(one.name for one in specs if volume in kept_volumes(one)))
+
+
+def _node_of(copy: OldCopy, nodes: Sequence[Node]) -> Node | None:
+    """A machine that has joined again has its copy under a new ID."""
+    same = [one for one in nodes if copy.node_id == one.id or copy.node == one.hostname]
+    return min(same, key=lambda one: (one.state == "down", one.id != copy.node_id), default=None)
+
+
+def _given_up(site: VolumeSite, document: StoredTransfers, *, is_deleted: bool) -> StoredTransfers:
+    """A half-restored copy that is still on its node must not be found again as the volume."""
+    if document.damage and site.pin and not is_deleted:
+        document = with_old_copy(document, OldCopy(site.pin.node_name, site.pin.node_id, is_whole=False))
+    return replace(document, damage="", size_bytes=None)
 
 
 def _mounts(container: Container, volume: str) -> bool:

@@ -134,6 +134,11 @@ class RecordRepository:
             self._restored |= {str(stack.key): stack.generation for stack in stacks}
             await self._write_restored()
 
+    async def is_just_restored(self) -> bool:
+        """Whether no term has run on the store since it was restored from a backup. Ask this before `recall`."""
+        restored = await self._store.get(RESTORED_PATH)
+        return restored is not None and isinstance(msgspec.json.decode(restored.value), int)
+
     async def is_restored(self, key: Key, generation: int) -> bool:
         """Whether this generation came from a backup, so that the members may be newer."""
         if self._restored.get(str(key), generation) != generation:

@@ -75,18 +75,22 @@ class _Work:
 
 
 class Runner:
-    """`make_job` builds the job of a run, with the errors of `copies.Copies`."""
+    """`make_job` builds the job of a run, with the errors of `copies.Copies`.
+
+    `hold` says why a run must not start yet, or returns "". It waits for as long as that takes.
+    """
 
     def __init__(
         self,
         records: RunRecords,
         jobs: Jobs,
         make_job: Callable[[StoredRun], Awaitable[Job]],
+        hold: Callable[[Run], Awaitable[str]],
         catalog: SpecCatalog,
         event_log: EventLog,
         clock: Clock,
     ) -> None:
-        self._records, self._jobs, self._make_job = records, jobs, make_job
+        self._records, self._jobs, self._make_job, self._hold = records, jobs, make_job, hold
         self._catalog, self._event_log, self._clock = catalog, event_log, clock
         self._work: dict[tuple[str, str], _Work] = {}
         self._tasks: asyncio.TaskGroup | None = None
@@ -250,6 +254,9 @@ class Runner:
         if work.is_fresh or await (await self._jobs.of(stored)).observe() is None:
             if late := progress.too_late(stored, self._clock.wall_s() - (self._clock.monotonic_s() - work.since_s)):
                 return await self._decide(stored, late)
+            if why := await self._hold(run):
+                await self._change(run.workload, run.name, lambda now: replace(now, run=replace(now.run, message=why)))
+                return POLL_MAX_S / 2
             if writer := next(earlier_writers(stored, self._records.claims()), ""):
                 raise NotReadyError(f"waiting until {writer} has ended, because it writes to the same volume")
             try:

@@ -1,7 +1,7 @@
 """Takes the requests about runs. A run is stored here, and `runner.py` then takes it to its end."""
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -22,10 +22,17 @@ from skep.specs.hidden_values import HiddenValues
 class Runs:
     """`listeners` are called with the name of each workload whose runs have changed."""
 
-    def __init__(self, records: RunRecords, copies: Copies, jobs: Jobs, event_log: EventLog) -> None:
+    def __init__(
+        self,
+        records: RunRecords,
+        copies: Copies,
+        jobs: Jobs,
+        hold: Callable[[Run], Awaitable[str]],
+        event_log: EventLog,
+    ) -> None:
         self._records, self._copies, self._event_log = records, copies, event_log
         self._catalog, self._clock = copies.catalog, copies.clock
-        self.runner = Runner(records, jobs, copies.job, self._catalog, event_log, self._clock)
+        self.runner = Runner(records, jobs, copies.job, hold, self._catalog, event_log, self._clock)
         self.listeners = records.listeners
         self._changed = asyncio.Event()
         self.listeners.append(self._note_change)

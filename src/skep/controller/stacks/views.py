@@ -10,6 +10,7 @@ from skep.planner.stacks.deploy import (
     ServiceStatus,
     StackFacts,
     StackPlan,
+    halt_of,
     ready_count,
     trouble,
     wanted_count,
@@ -31,6 +32,8 @@ def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dic
     waiting = (f"{row.slot} {row.detail}" for row in rows if row.life == ServiceState.WAITING and row.detail)
     is_over = plan.ready and (facts.succeeded or facts.awaits_start)
     converged = is_over and view.observed_generation >= view.generation and not view.waiting
+    halts = [f"{one.name} is {why}" for one in workloads if (why := halt_of(one))]
+    converged = converged and not halts
     if facts.stopped:  # also its orphans, and the services that its stop has yet to reach
         converged = converged and all(one.view.stopped and one.view.converged for one in facts.services if one.view)
     return replace(
@@ -44,7 +47,7 @@ def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dic
         unproven_s=max((one.unproven_s for one in workloads if converged), default=0.0),
         members=tuple(rows),
         doing=tuple(f"{row.slot}: {row.detail or row.life}" for row in active),
-        waiting=(*view.waiting, *waiting),
+        waiting=(*view.waiting, *waiting, *halts),
         observed_age_s=max((0.0, *(one.observed_age_s for one in workloads))),
     )
 

@@ -74,6 +74,8 @@ _TURNS = {
 def _with_stop(view: KeyView, document: SpecDocument, seen: LastReconcile | None) -> KeyView:
     """A stop or start has no generation, so the observation must show that it has been followed."""
     stop, was_stopped = document.stopped, seen is not None and seen.desired.stopped
+    if seen and seen.desired.halted:
+        view = replace(view, converged=False, ready=0, outdated=0, waiting=(seen.desired.halted, *view.waiting))
     if was_stopped != must_not_run(document):
         view = replace(view, converged=False)
     if stop and not stop.is_wanted:

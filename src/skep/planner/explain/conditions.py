@@ -21,6 +21,7 @@ from skep.model.state import (
 from skep.planner import members
 from skep.planner.explain.messages import (
     DEPLOYED_ELSEWHERE,
+    HALTED,
     REMOVING,
     STOPPED,
     STOPPING,
@@ -226,7 +227,9 @@ def _progressing(desired: Desired, census: Census, plan: Plan, settled: int) -> 
     if desired.stopped:
         reason = STOPPED if is_converged(desired, census.observed, census.ledger) else STOPPING
         unseen = next((m.detail for m in census.staying if desired.in_place), "")
-        return Condition(ConditionType.PROGRESSING, True, reason, unseen)
+        return Condition(
+            ConditionType.PROGRESSING, True, HALTED if desired.halted else reason, desired.halted or unseen
+        )
     refused = next((n for n in plan.notes if n.kind in _FINAL), None)
     if refused is not None:
         message = explain_note(refused, desired.key.name, desired.stack)

@@ -71,7 +71,7 @@ UNSEEN = "no service found"
 REMOVING = "Removing"
 """The reason of the Progressing condition during a deletion."""
 
-STOPPING, STOPPED = "Stopping", "Stopped"
+STOPPING, STOPPED, HALTED = "Stopping", "Stopped", "Halted"
 """The reasons of the Progressing condition while a stop is in force."""
 
 DEPLOYED_ELSEWHERE = "DeployedElsewhere"
@@ -352,7 +352,7 @@ def _next(failure: Failure, now_s: float) -> str:
 
 
 def _available(before: Record, after: Record) -> Iterator[EventText]:
-    if any(c.reason in (REMOVING, STOPPING, STOPPED) for c in after.conditions):
+    if any(c.reason in (REMOVING, STOPPING, STOPPED, HALTED) for c in after.conditions):
         return
     was = next((c for c in before.conditions if c.type is ConditionType.AVAILABLE), None)
     now = next((c for c in after.conditions if c.type is ConditionType.AVAILABLE), None)

@@ -244,6 +244,7 @@ SIDE_RULES = {
         NEVER, "rollouts paused {paused}", "Resume them when you are ready.", "skep {kind} resume {name}", ""
     ),
     "Stopped": Rule(NEVER, "stopped {stopped}", "Start it when you are ready.", "skep {kind} start {name}", ""),
+    "Halted": Rule(NEVER, "{halted}", "It starts again by itself once its volume is ready.", "skep volume ls", ""),
     "RollFailed": Rule(
         AT_ONCE, "skep rolled back a failed release", "Apply a corrected spec.", "skep {kind} history {name}", ""
     ),
@@ -312,6 +313,8 @@ def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
     view = facts.view
     if view.stack and "DeployedElsewhere" in stated:
         return ""  # the stack reports it once for all services
+    if "Halted" in stated and not stated.keys() & {"LookFailed", "SourceSilent"}:
+        return ""
     if view.converged and facts.blocked and "Held" in stated:
         return "Held"
     if view.converged:
@@ -363,6 +366,9 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
     if facts.view.stopped and not facts.is_stack_stopped:
         stopped = _problem(facts, "Stopped", SIDE_RULES["Stopped"], stated.get("Stopped"))
         yield replace(stopped, attention=Attention.ON_PURPOSE)
+    if "Halted" in stated:
+        halted = _problem(facts, "Halted", SIDE_RULES["Halted"], stated["Halted"])
+        yield replace(halted, attention=Attention.ON_PURPOSE, error="")
     if facts.view.paused and not facts.view.given_up:
         paused = _problem(facts, "Paused", SIDE_RULES["Paused"], None)
         waits = f"; generation {facts.view.generation} is waiting" if "Paused" in stated else ""
@@ -437,6 +443,7 @@ def _words(facts: ObjectFacts) -> dict[str, object]:
         "change": f"scaling to {count}" if facts.scaling else rollout,
         "paused": view.paused,
         "stopped": view.stopped,
+        "halted": next((one.message for one in view.conditions if one.reason == "Halted"), ""),
         "member": member,
         "short": short or f"a {member}",
         "repair": f"restoring {short}" if short else f"{member}s are being moved, updated or removed",

@@ -13,7 +13,7 @@ from skep.model.phrases import SERVICE_FAILED, without_advice
 from skep.model.stack import Dependency
 from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView, ObjectPlanView
-from skep.planner.explain.messages import DEPLOYED_ELSEWHERE, STOPPED, EventText
+from skep.planner.explain.messages import DEPLOYED_ELSEWHERE, HALTED, STOPPED, EventText
 
 DEPLOY_FAILED = "DeployFailed"
 REMOVED_ELSEWHERE = "RemovedElsewhere"
@@ -221,6 +221,11 @@ def _stopped_job(facts: StackFacts, service: ServiceFacts) -> str:
     return next((one.name for one in reached if one.is_untried), "")
 
 
+def halt_of(view: KeyView) -> str:
+    """Why the workload is stopped for one of its volumes, or ""."""
+    return next((one.message for one in view.conditions if one.reason == HALTED), "")
+
+
 def _stop_status(view: KeyView) -> ServiceStatus:
     if view.converged:
         return ServiceStatus(ServiceState.STOPPED, view.stopped)
@@ -239,6 +244,8 @@ def _unreached_status(facts: StackFacts, service: ServiceFacts, awaited: str, fa
 
 
 def _workload_status(facts: StackFacts, view: KeyView, written_s: float, wall_s: float) -> ServiceStatus:
+    if facts.succeeded and (why := halt_of(view)):  # an unfinished deploy waits until it has seen the service run
+        return ServiceStatus(ServiceState.STOPPED, why)
     unready = ServiceState.DEGRADED if facts.succeeded else ServiceState.DEPLOYING
     if error := next(_errors(view, written_s, wall_s), ""):
         is_taken = facts.succeeded and any(one.reason == DEPLOYED_ELSEWHERE for one in view.conditions)
@@ -374,7 +381,7 @@ def ready_count(facts: StackFacts, plan: StackPlan) -> int:
 
 def wanted_count(facts: StackFacts) -> int:
     """The number of services that should be ready."""
-    return sum(one.declared and not (one.view and one.view.stopped) for one in facts.services)
+    return sum(one.declared and not (one.view and (one.view.stopped or halt_of(one.view))) for one in facts.services)
 
 
 def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:

@@ -59,7 +59,7 @@ def present_node(survey: Survey, site: VolumeSite, seen: Sightings) -> Node:
     if site.state is VolumeState.REMOTE or seen.remote:
         raise RefusedError(f"volume {volume} needs no pin: its data is not on a node's disk")
     if pin and pin.strayed_to:
-        raise RefusedError(_two_copies(site))
+        raise RefusedError(two_copies(site))
     if site.node and site.state is not VolumeState.SPLIT:
         return site.node
     nodes = survey.data.nodes
@@ -78,7 +78,8 @@ def present_node(survey: Survey, site: VolumeSite, seen: Sightings) -> Node:
     )
 
 
-def _two_copies(site: VolumeSite) -> str:
+def two_copies(site: VolumeSite) -> str:
+    """The refusal for a volume that was left behind."""
     assert site.pin is not None
     volume, old, new = site.volume, site.pin.node_name, site.pin.strayed_to
     return (
@@ -91,12 +92,12 @@ def fresh_node(survey: Survey, site: VolumeSite, seen: Sightings) -> Node:
     """The node on which the services of a volume start anew. Its old node is left out, so that a group can take it."""
     volume, data = site.volume, survey.data
     if site.pin and site.pin.strayed_to:
-        raise RefusedError(_two_copies(site))
+        raise RefusedError(two_copies(site))
     if site.state is VolumeState.REMOTE:
         raise RefusedError(f"volume {volume} is mounted by {', '.join(site.services)}, and is not on a node's disk")
     volumes = together(survey, volume)
     taken = {*seen.has, *seen.errors, *([site.pin.node_id] if site.pin else [])}
-    nodes = [node for node in data.nodes if node.id not in taken and not _excluded(survey, volumes, node)]
+    nodes = [node for node in data.nodes if node.id not in taken and not excluded(survey, volumes, node)]
     service: JsonObject = next((without_pins(one.spec) for one in data.users(volume)), {})
     found = first_node(Newcomer(volume, service, (), (), was_deployed=False), replace(data, nodes=nodes), Sightings())
     if not isinstance(found, Node):
@@ -114,6 +115,20 @@ def fresh_node(survey: Survey, site: VolumeSite, seen: Sightings) -> Node:
 
 def _names(nodes: Sequence[Node]) -> str:
     return ", ".join(sorted(node.name for node in nodes))
+
+
+def copy_in_use(survey: Survey, site: VolumeSite, node: Node, *, is_known_old: bool) -> str:
+    """Why the volume's copy on this node is not an old one, or ""."""
+    volume, pin, data = site.volume, site.pin, survey.data
+    if volume in volumes_on(node) or (pin and pin.node_id == node.id) or successor(data, site) == node:
+        return f"the copy on node {node.name} is the one in use. To give the volume up, leave out --node"
+    if pin and pin.strayed_to == node.name:
+        return two_copies(site)
+    tasks = ((one, task) for one in data.users(volume) for task in data.tasks_of(one))
+    if user := next((one.name for one, task in tasks if task.runs and task.node_id == node.id), ""):
+        return f"{user} runs on the copy of volume {volume} on node {node.name}"
+    is_clear = is_known_old or site.state is VolumeState.PINNED
+    return "" if is_clear else f"volume {volume} is {site.state}, so the copy on {node.name} may be the one that counts"
 
 
 # --- Consequences
@@ -202,7 +217,7 @@ def service_steps(survey: Survey, volumes: Sequence[str], node: Node, jobs: Sequ
 def notes(survey: Survey, seen: Mapping[str, Sightings], node: Node, jobs: Sequence[Service]) -> Iterator[str]:
     """What else the user must know about the pins of these volumes."""
     name = node.name
-    for service, constraints in _excluded(survey, list(seen), node).items():
+    for service, constraints in excluded(survey, list(seen), node).items():
         yield f"{service} waits until you deploy it with other constraints: node {name} does not meet {constraints}"
     if node.state == "down" or node.availability != "active":
         yield f"no service starts on node {name} while it is {'down' if node.state == 'down' else 'not active'}"
@@ -215,7 +230,7 @@ def notes(survey: Survey, seen: Mapping[str, Sightings], node: Node, jobs: Seque
             yield f"skep cannot look on node {name}: if it has no volume {volume}, that starts empty"
 
 
-def _excluded(survey: Survey, volumes: Sequence[str], node: Node) -> dict[str, str]:
+def excluded(survey: Survey, volumes: Sequence[str], node: Node) -> dict[str, str]:
     """The services of these volumes whose own constraints exclude the node, with those constraints."""
     names = {name for volume in volumes for name in survey.site(volume).services}
     found = {one.name: _unmet(one, node) for one in survey.data.services if one.name in names}

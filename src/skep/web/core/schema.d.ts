@@ -743,7 +743,7 @@ export interface StatusBody {
   CurrentCount: number;
 }
 
-export type Step = "queued" | "measure" | "find" | "save" | "first-backup" | "first-restore" | "stop" | "backup" | "restore" | "undo" | "pin" | "start" | "tidy" | "done";
+export type Step = "queued" | "init" | "measure" | "save" | "keep" | "first-backup" | "first-restore" | "wait" | "stop" | "backup" | "restore" | "undo" | "pin" | "start" | "confirm" | "tidy" | "done";
 
 export interface Transfer {
   id: string;
@@ -812,7 +812,7 @@ export interface VolumeListView {
   errors: Array<string>;
 }
 
-export type VolumeState = "pinned" | "not-pinned" | "unavailable" | "lost" | "left-behind" | "split" | "remote" | "unknown";
+export type VolumeState = "pinned" | "not-pinned" | "unavailable" | "lost" | "left-behind" | "split" | "remote" | "local" | "unknown";
 
 export interface VolumeView {
   name: string;

@@ -66,7 +66,7 @@ def summarise(
         summary.groups = (GroupSummary(view.name, view.cluster, view.role, view.desired, view.ready),)
         summary.machines = tuple((m.id, m.healthy) for m in seen.observed.members) if seen else ()
         shortfalls = tuple(_missing_machines(state, now))
-    elif isinstance(spec, WorkloadSpec) and must_not_run(state.document):
+    elif isinstance(spec, WorkloadSpec) and (must_not_run(state.document) or (seen and seen.desired.halted)):
         summary.services = (_service(state, spec, ()),)
     elif isinstance(spec, WorkloadSpec) and is_unlisted and before.services:
         service, known = _service(state, spec, before.replicas), before.services[0]

@@ -1,0 +1,287 @@
+"""Takes each stored transfer to its end. `planner/backups/steps.py` decides.
+
+Every turn starts from the store, so a new leader just continues. A transfer has a task until its last job is removed.
+"""
+
+import asyncio
+import math
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from skep.controller.backups.places import Places
+from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.loop.late_calls import LATE_S
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.transfers import Progress, TransferRecords
+from skep.model.errors import NotReadyError, RejectedError, SkepError, StaleTermError, UnavailableError, shortened
+from skep.model.restic import Cause, Failure, JobState
+from skep.model.spec import Key, Kind
+from skep.model.transfers import Step, StoredJob, StoredTransfer, Transfer
+from skep.planner.backups import steps
+from skep.planner.backups.records import noted
+from skep.planner.backups.reports import end_event
+from skep.planner.backups.steps import Facts, Wait
+from skep.ports import Clock
+from skep.system.logs import log
+
+POLL_MIN_S, POLL_MAX_S = 0.05, 2.0
+"""A step is observed after a twentieth of its age, within these limits. No event reports the end of a task."""
+
+SIGHT_S = 2.0
+"""While a job runs, its volume's users are observed this often."""
+
+CLEANUP_MAX_S = 30.0
+"""The longest pause between attempts to remove the jobs of a transfer that has ended."""
+
+MESSAGE_MAX = 1000
+
+
+@dataclass(slots=True)
+class _Work:
+    """This server's work on one transfer. Times are monotonic.
+
+    stage, done_bytes: how far the transfer had come at `stage_s` and `progress_s`.
+    doubt_s: when a request to create a job may last have been sent without a response.
+    refused: the jobs that could not be created, with their outcomes.
+    """
+
+    woken: asyncio.Event = field(default_factory=asyncio.Event)
+    stage: object = None
+    stage_s: float = 0.0
+    done_bytes: int = 0
+    progress_s: float = 0.0
+    sight_s: float = -math.inf
+    doubt_s: float = -math.inf
+    error: str = ""
+    refused: dict[str, JobState] = field(default_factory=dict)
+
+
+class Driver:
+    """`wake` has a workload reconciled."""
+
+    def __init__(
+        self,
+        records: TransferRecords,
+        places: Places,
+        jobs: ResticJobs,
+        event_log: EventLog,
+        clock: Clock,
+        wake: Callable[[Key], None],
+    ) -> None:
+        self._records, self._places, self._jobs = records, places, jobs
+        self._event_log, self._clock, self._wake = event_log, clock, wake
+        self._work: dict[tuple[str, str, str], tuple[_Work, StoredTransfer]] = {}
+        self._tasks: asyncio.TaskGroup | None = None
+        self._is_shared = False
+        records.listeners.append(lambda cluster, volume: self._attend())
+
+    async def begin(self, *, is_restored: bool, is_shared: bool) -> None:
+        """Load the transfers. Those in a restored backup of the store have gone on since, and must not be resumed.
+
+        `is_shared`: the last leader may be another server, whose requests can still arrive.
+        """
+        self._is_shared = is_shared
+        await self._records.load()
+        why = "skep's state was restored from a backup that was taken during this transfer"
+        for stored in self._records.unfinished() if is_restored else ():
+            if stored.transfer.is_active:
+                await self._abandon(stored.transfer, why)
+
+    async def _abandon(self, transfer: Transfer, why: str) -> None:
+        await self._records.change_transfer(transfer, lambda now: steps.abandoned(now, why, self._clock.wall_s()))
+
+    async def run(self) -> None:
+        try:
+            async with asyncio.TaskGroup() as self._tasks:
+                self._attend()
+                await asyncio.Event().wait()
+        finally:
+            self._tasks = None
+
+    def _attend(self) -> None:
+        """Give each transfer a task, and wake it if its state has changed. During a shutdown, it is left alone."""
+        for stored in self._records.unfinished() if self._tasks else ():
+            key = (stored.transfer.cluster, stored.transfer.volume, stored.transfer.id)
+            work, known = self._work.get(key) or (_Work(), None)
+            if known is None and self._tasks:
+                work.doubt_s = self._clock.monotonic_s() if stored.serial and self._is_shared else -math.inf
+                following = self._follow(key, work)
+                try:
+                    self._tasks.create_task(following, name=f"transfer {' '.join(key)}")
+                except RuntimeError:
+                    following.close()
+                    return
+            if known != stored:
+                work.woken.set()
+            self._work[key] = (work, stored)
+
+    # --- The task of a transfer
+
+    async def _follow(self, key: tuple[str, str, str], work: _Work) -> None:
+        cluster, volume, id = key
+        try:
+            while stored := self._records.document(cluster, volume).named(id):
+                if not (stored.transfer.is_active or stored.spent):
+                    return
+                work.woken.clear()
+                if (stage := (stored.transfer.step, stored.transfer.state, stored.serial)) != work.stage:
+                    work.stage, work.done_bytes = stage, 0
+                    work.stage_s = work.progress_s = self._clock.monotonic_s()
+                await self._try_turn(stored, work)
+                most_s = POLL_MAX_S if stored.transfer.is_active else CLEANUP_MAX_S
+                least_s = POLL_MAX_S / 4 if work.error else POLL_MIN_S
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(min(most_s, max(least_s, self._since(work.stage_s) / 20))):
+                        await work.woken.wait()
+        finally:
+            del self._work[key]
+
+    def _since(self, then_s: float) -> float:
+        return self._clock.monotonic_s() - then_s
+
+    async def _try_turn(self, stored: StoredTransfer, work: _Work) -> None:
+        """No error of one transfer may end the term."""
+        try:
+            async with asyncio.timeout(steps.STALL_S):
+                await self._turn(stored, work)
+        except StaleTermError:
+            raise
+        except Exception as error:
+            is_expected = isinstance(error, SkepError | TimeoutError)
+            text = str(error) or "no response" if is_expected else "internal error; the log has the details"
+            if not work.error:
+                log.warning(
+                    "transfer will be retried", volume=stored.transfer.volume, error=text, exc_info=not is_expected
+                )
+            work.error = shortened(text, MESSAGE_MAX)
+            await self._after_error(stored, work)
+        else:
+            work.error = ""
+
+    async def _after_error(self, stored: StoredTransfer, work: _Work) -> None:
+        try:
+            if stored.transfer.is_active:
+                await self._decide(stored, work, Facts(0.0, error=work.error))
+        except StaleTermError:
+            raise
+        except SkepError as error:
+            log.debug("cannot store the state of a transfer", volume=stored.transfer.volume, error=str(error))
+
+    async def _turn(self, stored: StoredTransfer, work: _Work) -> None:
+        transfer = stored.transfer
+        if transfer.is_active and transfer.step is not Step.DONE and not await self._has_cluster(transfer):
+            await self._abandon(transfer, f"cluster {transfer.cluster} no longer exists")
+            return
+        if not transfer.is_active or transfer.step is Step.DONE:
+            stored = await self._sweep(stored, work)
+        if not transfer.is_active:
+            return
+        for cargo in stored.cargo:
+            document = self._records.document(transfer.cluster, cargo.volume)
+            if noted(stored, cargo, document) != document:
+                await self._records.change(transfer.cluster, cargo.volume, partial(noted, stored, cargo))
+        facts = await self._observe(stored, work)
+        if await self._decide(stored, work, facts):
+            await self._act(stored, work, facts)
+            await self._sweep(stored, work)
+
+    async def _has_cluster(self, transfer: Transfer) -> bool:
+        return transfer.cluster in await self._places.clusters.names()
+
+    async def _observe(self, stored: StoredTransfer, work: _Work) -> Facts:
+        jobs = {
+            job.name: work.refused.get(job.name) or await self._jobs.observe(steps.order_of(stored, job))
+            for job in stored.jobs
+        }
+        if (done := sum(one.done_bytes for one in jobs.values() if one)) > work.done_bytes:
+            work.done_bytes, work.progress_s = done, self._clock.monotonic_s()
+        is_running = bool(jobs) and all(one and not one.outcome for one in jobs.values())
+        if not steps.needs_sight(stored) or (is_running and self._since(work.sight_s) < SIGHT_S):
+            return Facts(0.0, jobs=jobs)
+        work.sight_s = self._clock.monotonic_s()
+        return Facts(0.0, jobs=jobs, sight=await self._places.sight(stored))
+
+    def _completed(self, stored: StoredTransfer, work: _Work, facts: Facts) -> Facts:
+        others = [one for one in self._records.unfinished() if one.transfer != stored.transfer]
+        idle_s, term = self._since(work.progress_s), self._records.term or 0
+        return replace(facts, now_s=self._clock.wall_s(), term=term, idle_s=idle_s, others=others)
+
+    async def _decide(self, stored: StoredTransfer, work: _Work, facts: Facts) -> bool:
+        """Store the next state. Returns True if there is none yet, so that the present one is to be carried out."""
+        transfer, waits = stored.transfer, list[Wait]()
+
+        def advanced(now: StoredTransfer) -> StoredTransfer:
+            turn = steps.advance(now, self._completed(now, work, facts)) if now == stored else now
+            if isinstance(turn, Wait):
+                waits.append(turn)
+                return now
+            return turn
+
+        after = await self._records.change_transfer(transfer, advanced)
+        if waits and waits[0].limit_s == math.inf:
+            work.progress_s = self._clock.monotonic_s()
+        self._records.show(transfer, _progress(transfer, waits[0], facts.jobs) if waits else None)
+        if after and not after.transfer.is_active:
+            await self._event_log.announce(f"cluster/{transfer.cluster}", *end_event(after.transfer))
+            self._places.clusters.announce(transfer.cluster)  # a group may have waited for one of its nodes
+        elif after and after.transfer.step is not transfer.step:
+            log.info("transfer", volume=transfer.volume, kind=transfer.kind.value, step=after.transfer.step.value)
+        return bool(waits)
+
+    async def _act(self, stored: StoredTransfer, work: _Work, facts: Facts) -> None:
+        for job in (job for job in stored.jobs if facts.jobs[job.name] is None):
+            try:
+                await self._jobs.create(steps.order_of(stored, job))
+            except RejectedError as error:
+                work.refused[job.name] = JobState(Failure(Cause.NOT_STARTED, str(error)))
+            except UnavailableError:
+                work.doubt_s = self._clock.monotonic_s()
+                raise
+        for user in facts.sight.users if facts.sight and stored.transfer.step is Step.STOP else ():
+            if user.is_unsettled:
+                self._wake(Key(Kind.WORKLOAD, user.name))
+        if pins := steps.due_pins(stored, self._completed(stored, work, facts)):
+            await self._places.pin(stored.transfer.cluster, pins)
+            work.woken.set()
+
+    # --- Spent jobs
+
+    async def _sweep(self, stored: StoredTransfer, work: _Work) -> StoredTransfer:
+        after = {job: await self._retire(stored, job, work) for job in stored.spent}
+        if all(job == left for job, left in after.items()):
+            return stored
+
+        def swept(now: StoredTransfer) -> StoredTransfer:
+            return replace(now, spent=tuple(left for job in now.spent if (left := after.get(job, job))))
+
+        return await self._records.change_transfer(stored.transfer, swept) or stored
+
+    async def _retire(self, stored: StoredTransfer, job: StoredJob, work: _Work) -> StoredJob | None:
+        """Stop and remove a job. Returns what is left of it.
+
+        One that writes to a volume stays until its end is certain, and until no late request can create it again.
+        """
+        transfer, order, writes = stored.transfer, steps.order_of(stored, job), job.step in steps.RESTORES
+        if not await self._has_cluster(transfer):
+            return None
+        is_overdue = not (writes or transfer.is_active) and self._clock.wall_s() - transfer.ended_s > steps.END_S
+        try:
+            if writes and self._since(work.doubt_s) < LATE_S:
+                is_sealed = job.is_sealed or (await self._jobs.stop(order) and bool(await self._jobs.observe(order)))
+                return replace(job, is_sealed=is_sealed)
+            if not (job.has_ended or is_overdue or await self._jobs.stop(order)):
+                return job
+            await self._jobs.remove(order)
+        except (UnavailableError, NotReadyError):
+            return job
+        except RejectedError as error:  # its engine has left the settings
+            log.warning("cannot remove a job", job=job.name, error=str(error))
+        return None
+
+
+def _progress(transfer: Transfer, wait: Wait, jobs: Mapping[str, JobState | None]) -> Progress:
+    states = [one for one in jobs.values() if one]
+    done, total = sum(one.done_bytes for one in states), sum(one.total_bytes for one in states)
+    return Progress(transfer.step, wait.why, done, total)

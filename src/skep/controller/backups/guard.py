@@ -1,0 +1,75 @@
+"""Keeps workloads stopped, and runs waiting, while a transfer needs their volumes.
+
+The stop is stored only in the transfer. So it holds for a workload that is deployed meanwhile, and it never touches a
+user's stop.
+"""
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from skep.controller.clusters.topology import Topology
+from skep.controller.loop.backend import Backend, Resolved
+from skep.controller.repository.revisions import must_not_run
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.transfers import TransferRecords
+from skep.model.lifecycle import Stop
+from skep.model.runs import Run
+from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.state import Record
+from skep.planner.backups.records import Halt, halt_of, run_hold
+from skep.planner.backups.steps import expired
+from skep.ports import Clock
+from skep.store.documents import SpecDocument, spec_of
+
+
+class TransferGuard:
+    """Implements `Backend` around that of workloads. It reads nothing while no transfer is active."""
+
+    def __init__(
+        self, backend: Backend, records: TransferRecords, topology: Topology, clock: Clock, wake: Callable[[Key], None]
+    ) -> None:
+        self._backend, self._records, self._topology, self._clock, self._wake = backend, records, topology, clock, wake
+        self._halted: dict[Key, tuple[str, WorkloadSpec, Halt]] = {}
+        records.listeners.append(self._wake_released)
+
+    async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
+        halt = await self._halt(document, record, world) if self._records.open() else None
+        if halt is None:
+            return await self._backend.resolve(document, record, world)
+        resolved = await self._backend.resolve(replace(document, stopped=Stop("", 0.0)), record, world)
+        left_s = max(0.0, halt.deadline_s - self._clock.wall_s()) if halt.deadline_s else None
+        poll_s = min(left_s, resolved.poll_s or math.inf) if left_s is not None else resolved.poll_s
+        return replace(resolved, desired=replace(resolved.desired, halted=halt.why), poll_s=poll_s)
+
+    async def _halt(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Halt | None:
+        """An expiry is stored before the workload starts, so the transfer cannot move the pin after that."""
+        spec, cluster = spec_of(document.spec), record.made_in or self._topology.cluster_of(document, world)
+        assert isinstance(spec, WorkloadSpec)
+        if document.removed or must_not_run(document) or not cluster or not self._halt_of(cluster, spec):
+            return None
+        for one in self._records.unfinished():
+            if expired(one, self._clock.wall_s()) != one:
+                await self._records.change_transfer(one.transfer, lambda now: expired(now, self._clock.wall_s()))
+        if halt := self._halt_of(cluster, spec):
+            self._halted[document.key] = (cluster, spec, halt)
+        return halt
+
+    def _halt_of(self, cluster: str, spec: WorkloadSpec) -> Halt | None:
+        return halt_of(spec, self._records.open(cluster))
+
+    def _wake_released(self, cluster: str, volume: str) -> None:
+        for key, (place, spec, halt) in list(self._halted.items()):
+            if self._halt_of(place, spec) != halt:
+                del self._halted[key]
+                self._wake(key)
+
+    async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
+        await self._backend.forgotten(document, world)
+
+
+async def hold_of_run(records: TransferRecords, catalog: SpecCatalog, run: Run) -> str:
+    """Why the run must not start now, or ""."""
+    document = await catalog.get(Key(Kind.WORKLOAD, run.workload)) if records.open(run.cluster) else None
+    spec = spec_of(document.spec) if document else None
+    return run_hold(spec, run.created_s, records.open(run.cluster)) if isinstance(spec, WorkloadSpec) else ""

@@ -1,0 +1,287 @@
+"""Takes the requests for backups, restores and moves. A transfer is stored here, and `driver.py` carries it out."""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from random import Random
+
+from skep.controller.backups.places import Places
+from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.revisions import attribution
+from skep.model import restic
+from skep.model.errors import NotFoundError, RefusedError, UnavailableError
+from skep.model.restic import Cause, Failure, Listing, Order, SnapshotKind, Space
+from skep.model.spec import Mount
+from skep.model.transfers import (
+    SnapshotView,
+    Step,
+    StoredTransfer,
+    StoredTransfers,
+    Transfer,
+    TransferKind,
+    TransferPlanView,
+    TransferRecord,
+    TransferRequest,
+    TransferState,
+    VolumeHistoryView,
+)
+from skep.model.volumes import backup_policy, is_local
+from skep.planner.backups import plans, steps
+from skep.planner.backups.records import with_transfer
+from skep.planner.backups.reports import end_event, start_event, subject_of
+from skep.ports import Clock
+
+PROBE_S = 45.0
+"""Time for a job that a request waits for: the list of snapshots, or the size of a volume."""
+
+
+class Transfers:
+    """An empty `cluster` stands for the one that has the volume."""
+
+    def __init__(self, places: Places, jobs: ResticJobs, event_log: EventLog, clock: Clock, rng: Random) -> None:
+        self._places, self._jobs, self._event_log, self._clock, self._rng = places, jobs, event_log, clock, rng
+        self.records, self._observations = places.pins.transfers, places.observations
+        self._changed = asyncio.Event()
+        self.records.listeners.append(self._note_change)
+
+    def _note_change(self, cluster: str, volume: str) -> None:
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+    # --- Plans
+
+    async def plan(self, request: TransferRequest, *, probe: bool = True) -> TransferPlanView:
+        """What `start` would do. Raises RefusedError with a line for each refusal.
+
+        A restore and a move run short jobs that only read. Without `probe`, a move does not measure the space.
+        """
+        return (await self._prepare(request, await self._cluster_for(request), probe=probe))[1]
+
+    async def _cluster_for(self, request: TransferRequest) -> str:
+        self._observations.require_started()
+        for name in filter(None, (request.volume, request.as_name)):
+            if not is_local(Mount(type="volume", target="", source=name)):
+                raise NotFoundError(f"{name!r} is not the name of a local volume")
+        if request.as_name == request.volume:
+            raise RefusedError(f"--as needs another name than {request.volume}")
+        return await self._places.cluster_of(request.volume, request.cluster)
+
+    async def _prepare(
+        self, request: TransferRequest, cluster: str, *, probe: bool = True
+    ) -> tuple[StoredTransfer, TransferPlanView]:
+        route = await self._places.route(request, cluster)
+        policy = backup_policy(await self._places.specs(cluster), request.volume)
+        repository = plans.repository_for(request, policy, self._jobs.repositories)
+        records = {one.volume: self.records.of(cluster, one.volume) for one in route.cargo}
+        bare = plans.bare_transfer(request, cluster, repository, self._clock.wall_s())
+        stored = plans.new_transfer(bare, request, route, policy, records)
+        if active := self._rival(stored.transfer):
+            raise RefusedError(plans.busy_refusal(active))
+        sight = await self._places.sight(stored)
+        if refusals := [*route.refusals, *plans.refusals(stored, sight, records, self._jobs.repositories[repository])]:
+            raise RefusedError("\n".join(refusals))
+        notes: list[str] = []
+        if request.kind is TransferKind.RESTORE:
+            stored, notes = await self._probe_restore(stored, request)
+        elif request.kind is TransferKind.MOVE and probe:
+            nodes = (stored.transfer.source_id, stored.transfer.target_id)
+            stored, notes = plans.with_space(stored, *await asyncio.gather(*(self._measure(stored, n) for n in nodes)))
+        return stored, plans.plan_view(stored, sight, notes)
+
+    def _rival(self, new: Transfer) -> Transfer | None:
+        records = (self.records.of(new.cluster, volume) for volume in (new.volume, *new.volumes))
+        return next((one.active for one in records if one.active), None)
+
+    async def _probe_restore(
+        self, stored: StoredTransfer, request: TransferRequest
+    ) -> tuple[StoredTransfer, list[str]]:
+        transfer = stored.transfer
+        names = (transfer.volume, *transfer.volumes[1:])
+        listings = (self._snapshots(transfer.cluster, transfer.repository, one, transfer.target_id) for one in names)
+        found, spaces = await asyncio.gather(asyncio.gather(*listings), self._measure(stored, transfer.target_id))
+        if failure := next((one for one in found if isinstance(one, Failure)), None):
+            kind = UnavailableError if failure.cause in (Cause.UNREACHABLE, Cause.OTHER) else RefusedError
+            raise kind(f"cannot read repository {transfer.repository}: {failure.message}")
+        stored, notes = plans.with_snapshots(stored, request, [one for one in found if isinstance(one, Listing)])
+        stored, more = plans.with_space(stored, (), spaces)
+        return stored, [*notes, *more]
+
+    async def _measure(self, stored: StoredTransfer, node: str) -> Sequence[Space | Failure]:
+        transfer = stored.transfer
+        actions = map(restic.Measure, transfer.volumes)
+        outcomes = await asyncio.gather(*(self._run(transfer.cluster, node, "", one) for one in actions))
+        return [one for one in outcomes if isinstance(one, Space | Failure)]
+
+    async def _snapshots(self, cluster: str, repository: str, volume: str, node: str = "") -> Listing | Failure:
+        outcome = await self._run(cluster, node, repository, restic.ListSnapshots(volume))
+        assert isinstance(outcome, Listing | Failure)
+        return Listing(()) if isinstance(outcome, Failure) and outcome.cause is Cause.NO_REPOSITORY else outcome
+
+    async def _run(self, cluster: str, node: str, repository: str, action: restic.Action) -> restic.Outcome:
+        name = f"skep-look-{self._rng.getrandbits(48):012x}"
+        return await self._jobs.run(Order(name, cluster, node, repository, action), PROBE_S)
+
+    # --- Starting and cancelling
+
+    async def start(self, request: TransferRequest) -> Transfer:
+        """Store a transfer. Its steps run in the background.
+
+        The refusal of a due time is recorded instead of raised. A due time or an ID gets no second transfer: the result
+        is then its first one, or the newest if that is no longer kept.
+        """
+        cluster = await self._cluster_for(request)
+        if known := _repeated(request, self.records.document(cluster, request.volume)):
+            return known
+        try:
+            stored, plan = await self._prepare(request, cluster)
+            if plan.losses and not request.force:
+                raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --yes")
+            async with self._places.pins.lock(cluster):
+                return await self._add(request, stored)
+        except (RefusedError, NotFoundError) as error:
+            if not request.due_s:
+                raise
+            if active := self.records.of(cluster, request.volume).active:
+                return await self._record(request, cluster, TransferState.SKIPPED, f"{subject_of(active)} was running")
+            return await self._record(request, cluster, TransferState.FAILED, "; ".join(str(error).splitlines()))
+
+    async def pass_over(self, cluster: str, volume: str, state: TransferState, due_s: float, message: str) -> None:
+        """Record a due time as missed or skipped, unless it has been dealt with."""
+        await self._record(TransferRequest(TransferKind.BACKUP, volume, "", due_s=due_s), cluster, state, message)
+
+    async def rewind(self, cluster: str, volume: str, to_s: float) -> None:
+        """Accept due times after `to_s` again, as is needed after a clock was far ahead."""
+        await self.records.change(cluster, volume, lambda one: replace(one, last_due_s=min(one.last_due_s, to_s)))
+
+    async def _record(self, request: TransferRequest, cluster: str, state: TransferState, why: str) -> Transfer:
+        """Store a due time that gets no steps."""
+        policy, now_s = backup_policy(await self._places.specs(cluster), request.volume), self._clock.wall_s()
+        bare = plans.bare_transfer(request, cluster, request.repository or (policy.to if policy else ""), now_s)
+        ended = replace(bare, state=state, step=Step.DONE, ended_s=now_s)
+        is_failed = state is TransferState.FAILED
+        ended = replace(ended, error=why, failed_step=Step.QUEUED) if is_failed else replace(ended, message=why)
+        return await self._add(request, StoredTransfer(ended))
+
+    async def _add(self, request: TransferRequest, stored: StoredTransfer) -> Transfer:
+        new, results = stored.transfer, list[tuple[Transfer, bool]]()
+
+        def added(document: StoredTransfers) -> StoredTransfers:
+            if known := _repeated(request, document):
+                results.append((known, False))
+                return document
+            if new.is_active and (active := self._rival(new)):
+                raise RefusedError(plans.busy_refusal(active))
+            id = plans.new_id(request, [one.transfer.id for one in document.transfers], new.created_s)
+            results.append((replace(new, id=id), True))
+            return with_transfer(document, replace(stored, transfer=results[0][0]))
+
+        await self.records.change(new.cluster, new.volume, added)
+        [(transfer, is_new)] = results
+        if is_new:
+            event = start_event(transfer) if transfer.is_active else end_event(transfer)
+            await self._event_log.announce(f"cluster/{transfer.cluster}", *event)
+        return transfer
+
+    async def cancel(self, volume: str, who: str, why: str = "", cluster: str = "", id: str = "") -> Transfer:
+        """Have a transfer take its way back. It stays active until that is done."""
+        self._observations.require_started()
+        transfer = await self.get(volume, id, cluster)
+        if not transfer.is_active:
+            raise RefusedError(f"{subject_of(transfer)} has ended already")
+
+        def cancelled(stored: StoredTransfer) -> StoredTransfer:
+            if stored.outcome:
+                return stored
+            if refusal := steps.why_not_cancellable(stored):
+                raise RefusedError(f"it is too late to cancel {subject_of(transfer)}: {refusal}")
+            error = f"cancelled {attribution(who, why)}"
+            return steps.failed(stored, error, self._clock.wall_s(), TransferState.CANCELLED)
+
+        stored = await self.records.change_transfer(transfer, cancelled)
+        return stored.transfer if stored else transfer
+
+    # --- Reading
+
+    async def _record_of(self, volume: str, cluster: str) -> TransferRecord:
+        if self._observations.is_standing_by:
+            await self.records.load()
+        return self.records.of(await self._places.cluster_of(volume, cluster), volume)
+
+    async def get(self, volume: str, id: str = "", cluster: str = "", wait_s: float = 0.0) -> Transfer:
+        """One transfer, or else the running or the last one. Waits up to `wait_s` for its end. This calls no engine."""
+        record = await self._record_of(volume, cluster)
+        found = self._find(record, id) if id else record.active or next(iter(self._transfers_of(record)), None)
+        if found is None:
+            what = f"transfer {id}" if id else "backup, restore or move"
+            raise NotFoundError(f"volume {volume} has no {what}: see `skep volume history {volume}`")
+        with suppress(TimeoutError):
+            async with asyncio.timeout(wait_s):
+                while wait_s and found.is_active:
+                    await self._changed.wait()
+                    found = self._find(self.records.of(found.cluster, found.volume), found.id) or found
+        return found
+
+    def _find(self, record: TransferRecord, id: str) -> Transfer | None:
+        own = next((one for one in record.transfers if one.id == id), None)
+        return own or next((one for one in self._transfers_of(record) if one.id == id), None)
+
+    def _transfers_of(self, record: TransferRecord) -> list[Transfer]:
+        """Also those that are stored with another volume, newest first."""
+        others = (each for each in self.records.all() if each.cluster == record.cluster and each != record)
+        joined = [one for each in others for one in each.transfers if record.volume in one.volumes]
+        return sorted(dict.fromkeys((*record.transfers, *joined)), key=lambda one: -one.created_s)
+
+    async def history(
+        self, volume: str, cluster: str = "", repository: str = "", *, stored: bool = False
+    ) -> VolumeHistoryView:
+        """The transfers from the store, and the snapshots from the repository. With `stored`, no job runs."""
+        record = await self._record_of(volume, cluster)
+        view = VolumeHistoryView(volume, record.cluster, tuple(self._transfers_of(record)))
+        if repository:
+            plans.repository_for(
+                TransferRequest(TransferKind.RESTORE, volume, "", repository=repository), None, self._jobs.repositories
+            )
+        policy = backup_policy(await self._places.specs(record.cluster), volume)
+        used = {one.repository for one in view.transfers} | ({policy.to} if policy else set())
+        names = (
+            [repository]
+            if repository
+            else sorted(used.intersection(self._jobs.repositories) or self._jobs.repositories)
+        )
+        known = _known_snapshots(record)
+        if stored:
+            return replace(view, snapshots=tuple(one for one in known if one.repository in names))
+        snapshots, errors = list[SnapshotView](), []
+        found = await asyncio.gather(*(self._snapshots(record.cluster, one, volume) for one in names))
+        for name, listing in zip(names, found, strict=True):
+            if isinstance(listing, Failure):
+                errors.append(f"cannot read repository {name}: {listing.message}")
+                snapshots += (one for one in known if one.repository == name)
+            else:
+                snapshots += _snapshot_views(listing, name, record.cluster)
+        return replace(view, snapshots=tuple(sorted(snapshots, key=lambda one: -one.time_s)), errors=tuple(errors))
+
+
+def _repeated(request: TransferRequest, document: StoredTransfers) -> Transfer | None:
+    transfers = [one.transfer for one in document.transfers]
+    if 0 < request.due_s <= document.last_due_s:
+        return next((one for one in transfers if one.due_s == request.due_s), transfers[0])
+    return next((one for one in transfers if one.id == request.id), None)
+
+
+def _known_snapshots(record: TransferRecord) -> list[SnapshotView]:
+    """Only the last backup is certain to have outlived the retention."""
+    good = record.last_good
+    return [SnapshotView(good.snapshot, good.snapshot_s, good.repository, "backup", good.size_bytes)] if good else []
+
+
+def _snapshot_views(listing: Listing, repository: str, cluster: str) -> list[SnapshotView]:
+    return [
+        SnapshotView(
+            one.id, one.time_s, repository, "backup" if one.kind is SnapshotKind.BACKUP else "saved", one.size_bytes
+        )
+        for one in listing.snapshots
+        if one.kind is not SnapshotKind.DRAFT and one.cluster == cluster
+    ]

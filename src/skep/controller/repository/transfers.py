@@ -1,0 +1,152 @@
+"""Stores the transfers of each volume in one document. The leader has them all in memory, so reads never wait."""
+
+import asyncio
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+
+from skep.model.errors import RefusedError, SkepError
+from skep.model.transfers import Step, StoredTransfer, StoredTransfers, Transfer, TransferRecord
+from skep.ports import Store, Versioned
+from skep.store.documents import TRANSFERS_PATH, decode, encode, transfers_path
+from skep.system.logs import log
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """How far a step has come. It is not stored."""
+
+    step: Step
+    message: str
+    bytes_done: int = 0
+    bytes_total: int = 0
+
+
+class TransferRecords:
+    """`listeners` are called with the cluster and the volume after each change, also of a transfer's progress."""
+
+    def __init__(self, store: Store) -> None:
+        self._store, self._lock = store, asyncio.Lock()
+        self._known: dict[tuple[str, str], tuple[int, StoredTransfers]] = {}
+        self._open: dict[tuple[str, str], StoredTransfers] = {}
+        self._progress: dict[tuple[str, str, str], Progress] = {}
+        self.listeners: list[Callable[[str, str], None]] = []
+        self.term: int | None = None
+
+    async def load(self) -> None:
+        """Catch up with the store. A follower does this before each read."""
+        for stored in await self._store.list(TRANSFERS_PATH):
+            try:
+                self._note(stored)
+            except RefusedError as error:
+                log.warning("cannot read the transfers of a volume", path=stored.key, error=str(error))
+
+    def _note(self, stored: Versioned) -> None:
+        cluster, _, volume = stored.key.removeprefix(TRANSFERS_PATH).rpartition("/")
+        key = (cluster, volume)
+        if key in self._known and self._known[key][0] == stored.version:
+            return
+        document = decode(StoredTransfers, stored.value)
+        self._known[key] = (stored.version, document)
+        if document.damage or any(one.transfer.is_active or one.spent for one in document.transfers):
+            self._open[key] = document
+        else:
+            self._open.pop(key, None)
+        self._tell(cluster, volume)
+
+    def _tell(self, cluster: str, volume: str) -> None:
+        for listener in self.listeners:
+            listener(cluster, volume)
+
+    # --- Writing
+
+    async def change(
+        self, cluster: str, volume: str, change: Callable[[StoredTransfers], StoredTransfers]
+    ) -> StoredTransfers:
+        """Store a change, and return the document. While `change` runs, no other document is about to change."""
+        path = transfers_path(cluster, volume)
+        async with self._lock:
+            if stored := await self._store.get(path):
+                self._note(stored)
+            before = self.document(cluster, volume)
+            if (after := change(before)) == before:
+                return before
+            value = encode(after)
+            try:
+                version = await self._store.put(path, value, version=stored.version if stored else 0, term=self.term)
+            except SkepError:  # a write without a response may have succeeded
+                if stored := await self._store.get(path):
+                    self._note(stored)
+                raise
+            self._note(Versioned(path, value, version))
+            return after
+
+    async def change_transfer(
+        self, transfer: Transfer, change: Callable[[StoredTransfer], StoredTransfer]
+    ) -> StoredTransfer | None:
+        """Like `change`, for one transfer. None if it is no longer kept."""
+
+        def changed(document: StoredTransfers) -> StoredTransfers:
+            each = (change(one) if one.transfer.id == transfer.id else one for one in document.transfers)
+            return replace(document, transfers=tuple(each))
+
+        return (await self.change(transfer.cluster, transfer.volume, changed)).named(transfer.id)
+
+    def show(self, transfer: Transfer, progress: Progress | None) -> None:
+        key = (transfer.cluster, transfer.volume, transfer.id)
+        before = self._progress.pop(key, None)
+        if progress:
+            self._progress[key] = progress
+        if progress != before:
+            self._tell(transfer.cluster, transfer.volume)
+
+    # --- Reading
+
+    def document(self, cluster: str, volume: str) -> StoredTransfers:
+        known = self._known.get((cluster, volume))
+        return known[1] if known else StoredTransfers(cluster, volume)
+
+    def open(self, cluster: str = "") -> list[StoredTransfers]:
+        """The documents that have an active transfer, a job or a damage."""
+        return [one for one in self._open.values() if cluster in ("", one.cluster)]
+
+    def unfinished(self) -> list[StoredTransfer]:
+        """The transfers that are active, or have jobs left."""
+        return [one for each in self._open.values() for one in each.transfers if one.transfer.is_active or one.spent]
+
+    def _active(self, cluster: str) -> Iterator[Transfer]:
+        transfers = (one.transfer for each in self.open(cluster) for one in each.transfers)
+        return (self._shown(one) for one in transfers if one.is_active)
+
+    def _shown(self, transfer: Transfer) -> Transfer:
+        now = self._progress.get((transfer.cluster, transfer.volume, transfer.id))
+        if now is None or now.step is not transfer.step or not transfer.is_active:
+            return transfer
+        message = now.message or transfer.message
+        return replace(transfer, message=message, bytes_done=now.bytes_done, bytes_total=now.bytes_total)
+
+    def of(self, cluster: str, volume: str) -> TransferRecord:
+        """Includes an active transfer that is stored with another volume. That hides the damage that it may mend."""
+        document = self.document(cluster, volume)
+        joined = [one for one in self._active(cluster) if volume in one.volumes and one.volume != volume]
+        transfers = (*joined, *(self._shown(one.transfer) for one in document.transfers))
+        is_written = any(one.is_active and volume in one.volumes for one in transfers)
+        return TransferRecord(
+            cluster,
+            volume,
+            transfers,
+            document.last_due_s,
+            document.last_good,
+            document.size_bytes,
+            document.old_copies,
+            "" if is_written else document.damage,
+        )
+
+    def all(self) -> list[TransferRecord]:
+        return [self.of(*key) for key in sorted(self._known)]
+
+    def clusters_of(self, volume: str) -> set[str]:
+        return {cluster for cluster, name in self._known if name == volume}
+
+    def busy_nodes(self, cluster: str) -> dict[str, Transfer]:
+        """An active transfer for each node that one needs, by the node's ID."""
+        return {id: one for one in self._active(cluster) for id in (one.source_id, one.target_id) if id}

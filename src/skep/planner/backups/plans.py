@@ -1,0 +1,488 @@
+"""Turns a request into a transfer and its plan: the nodes, the snapshot, the outage, and every refusal."""
+
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from itertools import count
+
+from skep.model.backup_policy import STOP_DEADLINE_S, BackupPolicy
+from skep.model.durations import duration_text
+from skep.model.engine import Node
+from skep.model.errors import NotFoundError, RefusedError, did_you_mean
+from skep.model.json import list_at, object_at
+from skep.model.restic import Failure, Listing, Repository, Snapshot, SnapshotKind, Space
+from skep.model.runs import RUN_LABEL
+from skep.model.service_stop import without_stop
+from skep.model.sizes import size_text
+from skep.model.spec import WorkloadSpec
+from skep.model.transfers import (
+    Cargo,
+    Step,
+    StoredTransfer,
+    Transfer,
+    TransferKind,
+    TransferPlanView,
+    TransferRecord,
+    TransferRequest,
+)
+from skep.model.volumes import (
+    VolumeState,
+    is_single,
+    local_volumes,
+    pins_of,
+    volumes_on,
+    without_pins,
+)
+from skep.planner.backups.records import mounted
+from skep.planner.backups.reports import ID_SHOWN, describe_step, subject_of
+from skep.planner.backups.steps import Sight, is_live, is_worth_saving, steps_of, unmanaged_refusal
+from skep.planner.explain.object_problems import listing
+from skep.planner.explain.scheduler import Scheduler
+from skep.planner.volumes import changes
+from skep.planner.volumes.changes import Survey
+
+BACKUP, RESTORE, MOVE = TransferKind.BACKUP, TransferKind.RESTORE, TransferKind.MOVE
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """The volumes of a request with their present nodes, and the node that gets them. A backup has no target."""
+
+    cargo: tuple[Cargo, ...]
+    target_id: str = ""
+    target: str = ""
+    on_swarm: bool = True
+    refusals: tuple[str, ...] = ()
+
+
+def repository_for(request: TransferRequest, policy: BackupPolicy | None, known: Collection[str]) -> str:
+    """The named repository, or that of the policy, or the only one."""
+    name = request.repository or (policy.to if policy else "")
+    if name and name not in known:
+        raise NotFoundError(f"the settings have no [repositories.{name}]{did_you_mean(name, known)}")
+    if not known:
+        raise RefusedError(f"a {request.kind} needs a repository. Add [repositories.NAME] to the server's settings")
+    if not name and len(known) > 1:
+        flag = "--from" if request.kind is RESTORE else "--to"
+        raise RefusedError(
+            f"volume {request.volume} has no backup policy. Add {flag} with {' or '.join(sorted(known))}"
+        )
+    return name or min(known)
+
+
+# --- Routes on a Swarm
+
+
+def closed_why(node: Node) -> str:
+    """Why the node takes no job, or ""."""
+    if node.state == "down":
+        return "is down"
+    return {"drain": "is drained", "pause": "is paused"}.get(node.availability, "")
+
+
+def route_on_swarm(request: TransferRequest, survey: Survey, named: Node | None) -> Route:
+    """`named` is the node of the request, if it has one."""
+    volume = request.as_name or request.volume
+    site = survey.site(volume)
+    if request.kind is not RESTORE and volume not in survey.sites:
+        advice = did_you_mean(volume, survey.sites) or ": see `skep volume ls`"
+        raise NotFoundError(f"skep keeps no volume named {volume}{advice}")
+    if request.kind is BACKUP:
+        return Route((_cargo(survey, volume),), refusals=tuple(_source_refusals(survey, volume)))
+    if request.as_name and site.services:
+        raise RefusedError(f"{listing(list(site.services))} mounts volume {volume}. Choose another name for --as")
+    target = named or _default_target(request, survey)
+    is_in_place = site.pin is None or site.pin.node_id == target.id
+    volumes = [volume] if request.kind is RESTORE and is_in_place else changes.together(survey, volume)
+    if request.kind is MOVE:
+        refusals = [why for one in volumes for why in _source_refusals(survey, one)]
+        refusals += _move_refusals(survey, volumes, target)
+    else:
+        refusals = list(filter(None, (_why_not_local(survey, one) for one in volumes)))
+    if why := closed_why(target):
+        refusals.append(f"node {target.name} {why}")
+    elif not (site.node and is_in_place):
+        refusals += _misfits(survey, volumes, target)
+    cargo = tuple(_cargo(survey, one) for one in volumes)
+    return Route(cargo, target.id, target.name, refusals=tuple(dict.fromkeys(refusals)))
+
+
+def _cargo(survey: Survey, volume: str) -> Cargo:
+    """A restored volume gets the labels with which its service would have created it."""
+    pin, labels = survey.site(volume).pin, _declared_labels(survey.specs, volume)
+    for service in survey.data.users(volume):
+        for mount in map(object_at, list_at(service.spec, "TaskTemplate", "ContainerSpec", "Mounts")):
+            if mount.get("Source") == volume:
+                labels |= {name: str(value) for name, value in object_at(mount, "VolumeOptions", "Labels").items()}
+    return Cargo(volume, pin.node_id if pin else "", pin.node_name if pin else "", tuple(sorted(labels.items())))
+
+
+def _declared_labels(specs: Sequence[WorkloadSpec], volume: str) -> dict[str, str]:
+    return {name: value for spec in specs for one in spec.mounts if one.source == volume for name, value in one.labels}
+
+
+def _why_not_local(survey: Survey, volume: str) -> str:
+    site = survey.site(volume)
+    if site.state is VolumeState.REMOTE:
+        return f"volume {volume} is not on a node's disk"
+    is_spread = site.pin is None and any(not is_single(one.spec) for one in survey.data.users(volume))
+    if site.state is VolumeState.SPLIT or (is_spread and site.state is not VolumeState.LOST):
+        return f"several nodes each have their own volume {volume}. Choose one with `skep volume pin {volume} NODE`"
+    return ""
+
+
+def _source_refusals(survey: Survey, volume: str) -> Iterator[str]:
+    site = survey.site(volume)
+    if why := _why_not_local(survey, volume):
+        yield why
+    elif site.pin and site.pin.strayed_to:
+        yield changes.two_copies(site)
+    elif site.state is VolumeState.LOST:
+        yield f"the node of volume {volume} has left the Swarm. Restore it with `skep volume restore {volume}`"
+    elif site.node is None:
+        yield f"the node of volume {volume} is unknown. Name it with `skep volume pin {volume} NODE`"
+    elif why := closed_why(site.node):
+        way = "" if site.node.state == "down" else f", and takes no job. Run `skep activate {site.node.name}` first"
+        yield f"volume {volume} is on node {site.node.name}, which {why}{way}"
+
+
+def _move_refusals(survey: Survey, volumes: Sequence[str], target: Node) -> Iterator[str]:
+    homes = {one: pin.node_id for one in volumes if (pin := survey.site(one).pin)}
+    if len({*homes.values()}) > 1:
+        yield f"the volumes {', '.join(volumes)} share their services, but are on different nodes"
+    elif target.id in homes.values():
+        yield f"volume {volumes[0]} is on node {target.name} already"
+    for service in survey.data.services:
+        loose = {*local_volumes(service.spec, written=True)}.intersection(volumes).difference(pins_of(service.spec))
+        if loose and not is_single(service.spec):
+            yield f"{service.name} writes volume {min(loose)} with several replicas and no pin, and would not follow it"
+
+
+def _misfits(survey: Survey, volumes: Sequence[str], node: Node) -> list[str]:
+    """Why the services of these volumes could not run on the node."""
+    excluded, data = changes.excluded(survey, volumes, node), survey.data
+    found = [f"node {node.name} does not meet {unmet} of {name}" for name, unmet in excluded.items()]
+    users = [one for one in data.services if {*local_volumes(one.spec)}.intersection(volumes) and is_single(one.spec)]
+    users = [one for one in users if one.name not in excluded and RUN_LABEL not in one.labels]
+    running = {task.service_id for task in data.tasks if task.desired_state == "running"}
+    others = [task for task in data.tasks if task.service_id not in {one.id for one in users}]
+    scheduler = Scheduler([node], data.services, others)
+    for service in (one for one in users if one.id in running):
+        if obstacle := scheduler.place(replace(service, spec=without_pins(without_stop(service.spec, 1))), {1}):
+            found.append(f"{service.name} does not fit on node {node.name}: {obstacle}")
+    return found
+
+
+def _default_target(request: TransferRequest, survey: Survey) -> Node:
+    """The volume's own node. If it has none, the node of its companions, or the best one for its services."""
+    volume, data = request.volume, survey.data
+    site, add = survey.site(volume), "Add --node with the node that shall get the data"
+    if request.kind is MOVE:
+        raise RefusedError("a move needs a node")
+    if request.as_name and (own := survey.site(request.as_name).node):
+        return own
+    if site.pin and site.pin.strayed_to:
+        raise RefusedError(f"volume {volume} has copies on {site.pin.node_name} and {site.pin.strayed_to}. {add}")
+    if site.node and (why := closed_why(site.node)):
+        raise RefusedError(f"volume {volume} is on node {site.node.name}, which {why}. {add}")
+    volumes = changes.together(survey, volume)
+    if beside := next((node for one in volumes if (node := survey.site(one).node)), None):
+        return beside
+    fitting = [node for node in data.nodes if not closed_why(node) and not _misfits(survey, volumes, node)]
+    if not fitting:
+        raise RefusedError(f"no node can run {listing(list(site.services)) or 'a job'}. Add a node first")
+    if len(fitting) > 1 and not site.services:
+        raise RefusedError(f"no service mounts volume {volume} yet, so skep cannot choose its node. {add}")
+    return min(fitting, key=lambda node: (len(volumes_on(node)), node.role == "manager", node.name))
+
+
+# --- Routes on plain Engines
+
+
+@dataclass(frozen=True, slots=True)
+class EngineVolumes:
+    """A plain Engine with the names of its volumes, or else the `error` that hides them."""
+
+    source: str
+    name: str
+    volumes: Collection[str] = ()
+    error: str = ""
+
+
+def route_on_engines(
+    request: TransferRequest, engines: Sequence[EngineVolumes], specs: Sequence[WorkloadSpec]
+) -> Route:
+    """Nothing pins a volume on plain Engines, so a restore goes to the engine that has the volume, if any does."""
+    volume = request.as_name or request.volume
+    if request.kind is MOVE:
+        raise RefusedError("only a Swarm's volumes can move. On plain Engines, back up and restore")
+    if request.as_name and (users := [one.name for one in specs if volume in mounted(one)]):
+        raise RefusedError(f"{listing(users)} mounts volume {volume}. Choose another name for --as")
+    engine = _engine_for(request, engines)
+    if request.kind is BACKUP and volume not in engine.volumes:
+        advice = did_you_mean(volume, engine.volumes)
+        raise NotFoundError(f"engine {engine.name} has no volume {volume}{advice}")
+    cargo = Cargo(volume, engine.source, engine.name, tuple(sorted(_declared_labels(specs, volume).items())))
+    return Route((cargo,), *((engine.source, engine.name) if request.kind is RESTORE else ("", "")), on_swarm=False)
+
+
+def _engine_for(request: TransferRequest, engines: Sequence[EngineVolumes]) -> EngineVolumes:
+    named = [one for one in engines if request.node in ("", one.source, one.name)]
+    if not named:
+        raise NotFoundError(f"there is no engine {request.node}{did_you_mean(request.node, (e.name for e in engines))}")
+    if silent := next((one for one in named if one.error), None):
+        raise RefusedError(f"cannot look for volume {request.volume} on engine {silent.name}: {silent.error}")
+    found = [one for one in named if request.volume in one.volumes] or named
+    if len(found) > 1:
+        has = "each have a" if request.volume in found[0].volumes else "have no"
+        raise RefusedError(
+            f"the engines {listing([one.name for one in found])} {has} volume {request.volume}. Add --node"
+        )
+    return found[0]
+
+
+# --- The transfer
+
+
+def new_id(request: TransferRequest, taken: Collection[str], now_s: float) -> str:
+    """`backup-20260102-030000`, in UTC."""
+    stem = f"{request.kind}-{datetime.fromtimestamp(request.due_s or now_s, UTC):%Y%m%d-%H%M%S}"
+    return request.id or next(id for n in count(1) if (id := stem if n == 1 else f"{stem}-{n}") not in taken)
+
+
+def bare_transfer(request: TransferRequest, cluster: str, repository: str, now_s: float) -> Transfer:
+    """The transfer of a request, without its ID and nodes."""
+    return Transfer(
+        "",
+        request.kind,
+        request.volume,
+        cluster,
+        repository,
+        volumes=(request.as_name or request.volume,),
+        as_name=request.as_name,
+        who=request.who,
+        why=request.why,
+        due_s=request.due_s,
+        created_s=now_s,
+    )
+
+
+def new_transfer(
+    bare: Transfer,
+    request: TransferRequest,
+    route: Route,
+    policy: BackupPolicy | None,
+    records: Mapping[str, TransferRecord],
+) -> StoredTransfer:
+    """`records` has the record of each volume of the route."""
+
+    def was_partial(cargo: Cargo) -> bool:
+        record, target = records[cargo.volume], route.target_id
+        is_damaged = bool(record.damage) and cargo.home_id in ("", target)
+        return is_damaged or any(one.node_id == target and not one.is_whole for one in record.old_copies)
+
+    first, during = route.cargo[0], request.during or (policy.while_ if policy else "stopped")
+    transfer = replace(
+        bare,
+        volumes=tuple(one.volume for one in route.cargo),
+        source=first.home,
+        source_id=first.home_id,
+        target=route.target,
+        target_id=route.target_id,
+    )
+    return StoredTransfer(
+        replace(transfer, message=describe_step(transfer)),
+        tuple(replace(one, was_partial=was_partial(one)) for one in route.cargo),
+        route.on_swarm,
+        steps_of(request.kind, stops=request.kind is not BACKUP or during == "stopped"),
+        since_s=bare.created_s,
+        stop_s=policy.stop_deadline_s if policy else STOP_DEADLINE_S,
+    )
+
+
+def busy_refusal(active: Transfer) -> str:
+    """The refusal of any change to a volume that has this transfer."""
+    volume = active.volume
+    return f"{subject_of(active)} is running. Run `skep volume wait {volume}` or `skep volume cancel {volume}` first"
+
+
+def refusals(
+    stored: StoredTransfer, sight: Sight, records: Mapping[str, TransferRecord], repository: Repository
+) -> Iterator[str]:
+    """The refusals that do not depend on the route."""
+    if stored.transfer.kind is not RESTORE:
+        yield from (one.damage for one in records.values() if one.damage)
+    if Step.STOP not in stored.steps:
+        return
+    if unmanaged := unmanaged_refusal(sight):
+        yield unmanaged + (", or add `--while running`" if stored.transfer.kind is BACKUP else "")
+    host = re.search(r"//(?:[^/]*@)?(?:tasks\.)?([^:/]+)", repository.url) if repository.network else None
+    for name in (one.name for one in sight.users if host and host[1] in (one.name, one.name.partition("_")[2])):
+        yield f"{name} serves repository {repository.name}, and would be stopped for the copy. Use another repository"
+
+
+# --- Snapshots and space
+
+
+def time_text(time_s: float) -> str:
+    """`2026-01-02 03:00:00 UTC`."""
+    return f"{datetime.fromtimestamp(time_s, UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
+def with_snapshots(
+    stored: StoredTransfer, request: TransferRequest, listings: Sequence[Listing]
+) -> tuple[StoredTransfer, list[str]]:
+    """Choose the snapshots of a restore from the listing of each volume. Also returns the notes on them."""
+    transfer = stored.transfer
+    first = _chosen(transfer, request, listings[0])
+    chosen: list[Snapshot | None] = [first]
+    for one in listings[1:]:
+        backups = _backups(transfer, one, request.at_s)
+        chosen.append(min(backups, key=lambda snapshot: abs(snapshot.time_s - first.time_s), default=None))
+    cargo = tuple(
+        replace(one, snapshot=found.id, snapshot_s=found.time_s, size_bytes=found.size_bytes) if found else one
+        for one, found in zip(stored.cargo, chosen, strict=True)
+    )
+    size = sum(one.size_bytes or 0 for one in cargo)
+    transfer = replace(transfer, snapshot=first.id, snapshot_s=first.time_s, size_bytes=size)
+    notes = []
+    if first.origin != listings[0].origin:
+        notes.append(f"another cluster named {first.cluster} took the snapshot, or this one before it was rebuilt")
+    if sum(map(bool, chosen)) > 1:
+        notes.append("the volumes were backed up one by one, so their snapshots may not match")
+    return replace(stored, transfer=transfer, cargo=cargo), notes
+
+
+def _backups(transfer: Transfer, found: Listing, at_s: float) -> list[Snapshot]:
+    """Those of a namesake count only if this cluster has none. A time is given in whole seconds."""
+    backups = [one for one in found.snapshots if one.kind is SnapshotKind.BACKUP and one.cluster == transfer.cluster]
+    backups = [one for one in backups if not at_s or int(one.time_s) <= at_s]
+    return [one for one in backups if one.origin == found.origin] or backups
+
+
+def _chosen(transfer: Transfer, request: TransferRequest, found: Listing) -> Snapshot:
+    volume, place = transfer.volume, f"repository {transfer.repository}"
+    usable = [one for one in found.snapshots if one.kind is not SnapshotKind.DRAFT]
+    if request.snapshot:
+        named = [one for one in usable if one.id.startswith(request.snapshot)]
+        if len(named) > 1:
+            raise RefusedError(f"{len(named)} snapshots start with {request.snapshot}. Give more of the ID")
+        if not named:
+            missing = f"{place} has no snapshot {request.snapshot} of volume {volume}"
+            raise NotFoundError(f"{missing}: see `skep volume history {volume}`")
+        return named[0]
+    if backups := _backups(transfer, found, request.at_s):
+        return max(backups, key=lambda one: one.time_s)
+    missing = f"{place} has no backup of volume {volume}"
+    if later := _backups(transfer, found, 0.0):
+        oldest = time_text(min(one.time_s for one in later))
+        raise NotFoundError(f"{missing} up to {time_text(request.at_s)}. The oldest is of {oldest}")
+    if foreign := [one for one in usable if one.kind is SnapshotKind.BACKUP]:
+        last = max(foreign, key=lambda one: one.time_s)
+        way = f"For the newest of cluster {last.cluster}, add --at {last.id[:ID_SHOWN]}"
+        raise NotFoundError(f"{missing} of cluster {transfer.cluster}. {way}")
+    raise NotFoundError(missing)
+
+
+def with_space(
+    stored: StoredTransfer, sources: Sequence[Space | Failure], targets: Sequence[Space | Failure]
+) -> tuple[StoredTransfer, list[str]]:
+    """Add the measures of each volume, and return notes. A restore has no `sources`. RefusedError if it cannot fit."""
+    transfer, cargo = stored.transfer, list(stored.cargo)
+    for number, source in enumerate(sources):
+        if isinstance(source, Space) and not source.exists:
+            raise RefusedError(f"node {transfer.source} has no volume {cargo[number].volume}: no service has run yet")
+        cargo[number] = replace(cargo[number], size_bytes=source.size_bytes if isinstance(source, Space) else None)
+    for number, target in enumerate(targets):
+        cargo[number] = replace(cargo[number], must_save=isinstance(target, Failure) or not _is_empty(target))
+    size = sum(one.size_bytes or 0 for one in cargo)
+    stored = replace(stored, cargo=tuple(cargo), transfer=replace(transfer, size_bytes=size))
+    if failure := next((one for one in (*sources, *targets) if isinstance(one, Failure)), None):
+        return stored, [f"skep has not checked the space on {transfer.target}: {failure.message}"]
+    spaces = [one for one in targets if isinstance(one, Space)]
+    needed, free = size - sum(one.size_bytes for one in spaces), min(one.free_bytes for one in spaces)
+    if needed > free:
+        raise RefusedError(f"{transfer.target} has {size_text(free)} free, and the data needs {size_text(needed)}")
+    return stored, [f"the data takes {size_text(size)}, and {transfer.target} has {size_text(free)} free"]
+
+
+def _is_empty(space: Space) -> bool:
+    return space.is_empty or not space.exists
+
+
+# --- The plan
+
+
+def plan_view(stored: StoredTransfer, sight: Sight, notes: Sequence[str]) -> TransferPlanView:
+    """The plan of a new transfer. `notes` are those on its snapshots and space."""
+    transfer, is_stopping = stored.transfer, Step.STOP in stored.steps
+    is_down = (one for one in sight.users if is_stopping and one.is_wanted)
+    stops = tuple(sorted(one.name for one in is_down if one.is_up or transfer.kind is not BACKUP))
+    return TransferPlanView(
+        transfer.kind,
+        transfer.volume,
+        transfer.cluster,
+        transfer.repository,
+        transfer.volumes,
+        transfer.source,
+        transfer.target,
+        transfer.snapshot,
+        transfer.snapshot_s,
+        steps=tuple(_steps(stored, ", ".join(stops))),
+        stops=stops,
+        stop_s=stored.stop_s if stops and transfer.kind is not RESTORE else 0.0,
+        losses=tuple(_losses(stored)),
+        notes=(*notes, *_notes(stored, sight)),
+    )
+
+
+def _steps(stored: StoredTransfer, services: str) -> Iterator[str]:
+    transfer, kind = stored.transfer, stored.transfer.kind
+    volumes = f"volume{'s' * (len(transfer.volumes) > 1)} {', '.join(transfer.volumes)}"
+    way = f"from {transfer.source} to " + (f"{transfer.target} through " if kind is MOVE else "")
+    way += f"repository {transfer.repository}"
+    saved = [one.volume for one in stored.cargo if one.must_save and is_worth_saving(stored, one)]
+    saves = [f"take a snapshot of the present data of {one} on {transfer.target}" for one in saved]
+    if kind is RESTORE:
+        yield from [f"stop {services}"] if services else ()
+        yield from saves
+        for one in (one for one in stored.cargo if one.snapshot):
+            snapshot = f"snapshot {one.snapshot[:ID_SHOWN]} of {time_text(one.snapshot_s)}"
+            yield f"restore {snapshot} into volume {one.volume} on {transfer.target}"
+    else:
+        yield from saves
+        yield f"copy {volumes} {way}" + (f" while {services} runs" if services else "")
+        if services:
+            yield f"stop {services} for at most {duration_text(stored.stop_s)}"
+            yield "read every file again, and copy the changes"
+    if stored.on_swarm and transfer.target_id not in ("", transfer.source_id):
+        yield f"pin {volumes} to node {transfer.target}"
+    if services:
+        yield f"start {services}" + (f" on {transfer.target}" if transfer.target else "")
+
+
+def _losses(stored: StoredTransfer) -> Iterator[str]:
+    target = stored.transfer.target
+    for one in stored.cargo if stored.transfer.kind is RESTORE else ():
+        volume, since = one.volume, time_text(one.snapshot_s)
+        if not one.snapshot:
+            copy = "its old copy" if one.must_save else "an empty volume"
+            yield f"volume {volume} has no backup, and its services will run on {copy} on {target}"
+        elif not is_live(stored, one):
+            yield f"volume {volume} returns to its state of {since}, without the newer data on {one.home}"
+        elif one.must_save:
+            yield f"the data of volume {volume} on {target} is replaced by that of {since}"
+
+
+def _notes(stored: StoredTransfer, sight: Sight) -> Iterator[str]:
+    transfer = stored.transfer
+    if Step.STOP not in stored.steps and (writers := [one.name for one in sight.users if one.is_up]):
+        yield f"{listing(writers)} goes on writing, so the snapshot of a database's files may be useless"
+    if busy := [one.name for one in sight.users if one.is_busy]:
+        yield f"it first waits until {listing(busy)} has ended"
+    if Step.STOP in stored.steps and transfer.kind is not RESTORE:
+        yield from (f"it first waits for the release of {one.name}" for one in sight.users if one.is_releasing)
+    for one in stored.cargo:
+        if transfer.target_id and one.home_id != transfer.target_id and one.home_id in sight.nodes:
+            yield f"the old copy stays until `skep volume rm {one.volume} --node {one.home}`"

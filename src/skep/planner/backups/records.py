@@ -1,0 +1,135 @@
+"""Keeps the document of a volume: its transfers, its old copies, and the mark of a half-restored copy."""
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from skep.model.durations import duration_text
+from skep.model.spec import WorkloadSpec
+from skep.model.transfers import (
+    Cargo,
+    OldCopy,
+    Step,
+    StoredTransfer,
+    StoredTransfers,
+    TransferKind,
+    TransferState,
+)
+from skep.planner.backups.reports import ID_SHOWN, subject_of
+from skep.planner.backups.steps import is_live
+
+KEPT = 5
+"""Ended transfers of each kind and state that a volume's history keeps."""
+
+
+def with_transfer(document: StoredTransfers, new: StoredTransfer) -> StoredTransfers:
+    """Add a transfer, and drop the oldest ones that have no job left."""
+    seen: Counter[object] = Counter()
+    kept = []
+    for one in (new, *document.transfers):
+        seen[sort := (one.transfer.kind, one.transfer.state)] += 1
+        if seen[sort] <= KEPT or one.spent:
+            kept.append(one)
+    return replace(document, transfers=tuple(kept), last_due_s=max(document.last_due_s, new.transfer.due_s))
+
+
+def noted(stored: StoredTransfer, cargo: Cargo, document: StoredTransfers) -> StoredTransfers:
+    """The document of one of an active transfer's volumes, with all that follows from the transfer's state."""
+    transfer = stored.transfer
+    if cargo.fill == "partial" and is_live(stored, cargo):
+        document = replace(document, damage=document.damage or _damage(stored, cargo))
+    elif cargo.fill == "partial":
+        document = with_old_copy(document, OldCopy(transfer.target, transfer.target_id, transfer.created_s, False))
+    elif cargo.fill == "undone":
+        document = replace(document, damage="")
+    elif cargo.fill == "pinned":
+        document = pinned(document, transfer.target_id, OldCopy(cargo.home, cargo.home_id, stored.halted_s))
+    if transfer.step is not Step.DONE:
+        return document
+    if cargo.size_bytes is not None and (cargo.fill == "pinned" or transfer.kind is not TransferKind.RESTORE):
+        document = replace(document, size_bytes=cargo.size_bytes)
+    if not cargo.is_confirmed or stored.outcome:
+        return document
+    good = replace(transfer, state=TransferState.SUCCEEDED, volume=cargo.volume, size_bytes=cargo.size_bytes)
+    return replace(document, last_good=replace(good, snapshot=cargo.snapshot, snapshot_s=cargo.snapshot_s))
+
+
+def _damage(stored: StoredTransfer, cargo: Cargo) -> str:
+    transfer, volume = stored.transfer, cargo.volume
+    again = (
+        f"skep volume restore {transfer.volume} --as {volume}" if transfer.as_name else f"skep volume restore {volume}"
+    )
+    back = f"`skep volume restore {volume} --at {cargo.saved[:ID_SHOWN]} --yes`"
+    return (
+        f"a restore has left volume {volume} on {transfer.target} incomplete, so no service starts on it. Run "
+        f"`{again} --at {cargo.snapshot[:ID_SHOWN]} --yes` again"
+        + (f", or return to the earlier data with {back}" if cargo.saved else "")
+        + f". To use the copy as it is, run `skep volume pin {volume} --force`"
+    )
+
+
+def with_old_copy(document: StoredTransfers, copy: OldCopy) -> StoredTransfers:
+    """Add an old copy, or replace that of its node."""
+    others = (one for one in document.old_copies if one.node_id != copy.node_id)
+    return replace(document, old_copies=tuple(sorted((*others, copy), key=lambda one: (one.node, one.node_id))))
+
+
+def without_old_copy(document: StoredTransfers, node_id: str) -> StoredTransfers:
+    """Forget the old copy on this node."""
+    return replace(document, old_copies=tuple(one for one in document.old_copies if one.node_id != node_id))
+
+
+def pinned(document: StoredTransfers, node_id: str, before: OldCopy) -> StoredTransfers:
+    """The document after the copy on this node has become the one that counts. `before` has no ID if there was none."""
+    known = {"", node_id, *(one.node_id for one in document.old_copies)}
+    if before.node_id not in known:
+        document = with_old_copy(document, replace(before, is_whole=not document.damage))
+    return replace(without_old_copy(document, node_id), damage="")
+
+
+# --- Workloads
+
+
+@dataclass(frozen=True, slots=True)
+class Halt:
+    """Why a workload is stopped although no user has stopped it. `deadline_s` is a wall time, or 0 for none."""
+
+    why: str
+    deadline_s: float = 0.0
+
+
+def mounted(spec: WorkloadSpec, *, written: bool = False) -> frozenset[str]:
+    """The workload's named volumes, whatever their marks and options."""
+    mounts = (one for one in spec.mounts if one.type == "volume" and not (written and one.read_only))
+    return frozenset(one.source for one in mounts)
+
+
+def concerns(stored: StoredTransfer, spec: WorkloadSpec) -> bool:
+    """Whether the transfer must not run beside the workload's containers. Readers do not disturb a backup."""
+    return not mounted(spec, written=stored.transfer.kind is TransferKind.BACKUP).isdisjoint(stored.transfer.volumes)
+
+
+def halt_of(spec: WorkloadSpec, documents: Iterable[StoredTransfers]) -> Halt | None:
+    """The stop that the documents of its cluster's volumes ask of a workload."""
+    if spec.mode == "replicated" and not spec.count:
+        return None
+    documents = list(documents)
+    halting = [one for each in documents for one in each.transfers if one.is_halted and concerns(one, spec)]
+    if halting:
+        first = min(halting, key=lambda one: (not one.deadline_s, one.deadline_s))
+        limit = f", for at most {duration_text(first.stop_s)}" if first.deadline_s else ""
+        return Halt(f"stopped for {subject_of(first.transfer)}{limit}", first.deadline_s)
+    damaged = (one.volume for one in documents if one.damage and one.volume in mounted(spec))
+    return next((Halt(f"stopped because volume {volume} is not completely restored") for volume in damaged), None)
+
+
+def run_hold(spec: WorkloadSpec, created_s: float, documents: Iterable[StoredTransfers]) -> str:
+    """Why a run of the workload must not start now, or "". The transfer waits for runs that came before it."""
+    for document in documents:
+        for one in (one for one in document.transfers if one.transfer.is_active and concerns(one, spec)):
+            step = one.transfer.step
+            if one.is_halted or step is Step.BACKUP or (step is Step.WAIT and created_s > one.since_s):
+                return f"waiting for {subject_of(one.transfer)}"
+        if document.damage and document.volume in mounted(spec):
+            return f"waiting until volume {document.volume} is completely restored"
+    return ""

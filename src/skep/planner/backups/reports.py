@@ -1,0 +1,69 @@
+"""The words for a transfer: the sentence of its step, and its events."""
+
+from skep.model.durations import duration_text
+from skep.model.sizes import size_text
+from skep.model.transfers import Step, Transfer, TransferKind, TransferState
+from skep.planner.explain.object_problems import listing
+
+ID_SHOWN = 8
+"""Characters of a snapshot's ID, as restic shows them."""
+
+_STEPS = {
+    Step.QUEUED: "about to start",
+    Step.INIT: "creating repository {repository}",
+    Step.MEASURE: "looking for data on {target}",
+    Step.SAVE: "saving the present data on {target}",
+    Step.KEEP: "confirming the snapshot of the present data",
+    Step.FIRST_BACKUP: "copying to {repository} before the stop",
+    Step.FIRST_RESTORE: "copying to {target} before the stop",
+    Step.WAIT: "looking for runs and releases",
+    Step.STOP: "stopping {services}",
+    Step.BACKUP: "copying to {repository}",
+    Step.RESTORE: "copying to {target}",
+    Step.UNDO: "returning to the earlier data on {target}",
+    Step.PIN: "setting the pin",
+    Step.START: "starting {services}",
+    Step.CONFIRM: "confirming the snapshot",
+    Step.TIDY: "discarding drafts",
+    Step.DONE: "",
+}
+
+
+def describe_step(transfer: Transfer) -> str:
+    """What the present step does: `copying to offsite`."""
+    services = listing(list(transfer.services)) or "its services"
+    return _STEPS[transfer.step].format(repository=transfer.repository, target=transfer.target, services=services)
+
+
+def subject_of(transfer: Transfer) -> str:
+    """`the move of volume shop_data`."""
+    return f"the {transfer.kind} of volume {transfer.volume}"
+
+
+def _title(transfer: Transfer) -> str:
+    name = f" as {transfer.as_name}" if transfer.as_name else ""
+    way = {
+        TransferKind.BACKUP: f" to {transfer.repository}" if transfer.repository else "",
+        TransferKind.MOVE: f" from {transfer.source} to {transfer.target}",
+        TransferKind.RESTORE: f"{name} on {transfer.target} from snapshot {transfer.snapshot[:ID_SHOWN]}",
+    }
+    return subject_of(transfer) + way[transfer.kind]
+
+
+def start_event(transfer: Transfer) -> tuple[str, str]:
+    """The reason and message."""
+    why = f": {transfer.why}" if transfer.why else ""
+    return f"{transfer.kind.title()}Started", f"{_title(transfer)} was started by {transfer.who}{why}"
+
+
+def end_event(transfer: Transfer) -> tuple[str, str]:
+    """The reason and message."""
+    state = transfer.state
+    facts = [transfer.error or transfer.message]
+    if state is TransferState.SUCCEEDED:
+        facts = [size_text(transfer.size_bytes or 0)]
+        if transfer.outage_s:
+            facts.append(f"{listing(list(transfer.services))} stopped for {duration_text(round(transfer.outage_s, 1))}")
+    verb = f"has {state}" if state in (TransferState.SUCCEEDED, TransferState.FAILED) else f"was {state}"
+    details = "; ".join(filter(None, (*facts, transfer.warning)))
+    return f"{transfer.kind.title()}{state.title()}", f"{_title(transfer)} {verb}: {details}"

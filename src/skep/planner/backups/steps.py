@@ -1,0 +1,555 @@
+"""The state machine of a backup, restore or move. `controller/backups/driver.py` observes, stores and acts for it.
+
+Each state is stored before anything is done for it, and all that is done can be repeated. Three rules keep the data:
+
+- A snapshot counts only if the services were seen stopped from before its start until after its end.
+- The pin moves only to a copy that was seen complete, and on which no job can still write.
+- A copy is marked as partial before the first write. No service starts on it while it has that mark.
+"""
+
+import hashlib
+import math
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from skep.model import restic
+from skep.model.durations import duration_text
+from skep.model.restic import Cause, Failure, JobState, Order, Snapshot, SnapshotKind, Space
+from skep.model.transfers import Cargo, Step, StoredJob, StoredTransfer, TransferKind, TransferState
+from skep.planner.backups.reports import describe_step
+from skep.planner.explain.object_problems import listing
+
+STALL_S = 600.0
+"""A step fails after this time without progress."""
+
+STUCK_S = 60.0
+"""The same for a job that reports errors while services wait for it, or that only cleans up."""
+
+WAIT_S = 1800.0
+"""The longest wait for runs, jobs and releases before the stop."""
+
+END_S = 180.0
+"""The longest wait for the end of a job that has written to the target."""
+
+LOCKED_S = 2400.0
+"""A step is repeated for this long while the repository is locked. restic gives a lock up after 30 minutes."""
+
+RETRY_S = 10.0
+
+UP_S = 3.0
+"""The services must run this long on a new copy."""
+
+BACKUPS = frozenset({Step.SAVE, Step.FIRST_BACKUP, Step.BACKUP})
+RESTORES = frozenset({Step.FIRST_RESTORE, Step.RESTORE, Step.UNDO})
+EXCLUSIVE = frozenset({Step.INIT, Step.KEEP, Step.CONFIRM, Step.TIDY})
+"""The steps that need the repository for themselves, and no volume."""
+
+_ORDERS = {
+    TransferKind.BACKUP: "first-backup wait stop backup start confirm tidy",
+    TransferKind.MOVE: "measure save keep first-backup first-restore wait stop backup restore pin start confirm tidy",
+    TransferKind.RESTORE: "wait stop measure save keep restore pin start tidy",
+}
+
+
+def steps_of(kind: TransferKind, *, stops: bool = True) -> tuple[Step, ...]:
+    """The steps of a transfer in which nothing fails."""
+    return tuple(map(Step, (_ORDERS[kind] if stops else "wait backup confirm tidy").split()))
+
+
+# --- Facts
+
+
+@dataclass(frozen=True, slots=True)
+class User:
+    """A service, run or container that mounts a volume of the transfer. A backup minds only those that write.
+
+    is_active: it has a container on the transfer's nodes, or is about to get one.
+    is_up: it runs where the pin says.
+    is_wanted: it should run all the time, apart from this transfer.
+    is_busy: it is a job that runs, and would run again after a stop.
+    is_releasing: a start would finish or repeat a release.
+    is_unsettled: its workload has not yet taken notice of the stop, or is being deleted. A removed service shows no
+        tasks while its containers stop.
+    """
+
+    name: str
+    is_managed: bool = True
+    is_active: bool = False
+    is_up: bool = False
+    is_wanted: bool = False
+    is_busy: bool = False
+    is_releasing: bool = False
+    is_unsettled: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Sight:
+    """The cluster as it concerns one transfer.
+
+    marks: the tasks or containers that the users have had on the transfer's nodes.
+    nodes: by ID, why a node takes no containers, or "". A node that has left the Swarm is missing.
+    pins, labels: by volume, the node that its pin names, and the one that has its label.
+    """
+
+    users: Sequence[User] = ()
+    marks: Collection[str] = ()
+    nodes: Mapping[str, str] = field(default_factory=dict)
+    pins: Mapping[str, str] = field(default_factory=dict)
+    labels: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """The inputs of a decision. The `sight` is taken after the `jobs` were observed, and only if `needs_sight`.
+
+    idle_s: the time since the step last made progress.
+    others: the other transfers that are active, or have jobs left.
+    error: why nothing could be observed.
+    """
+
+    now_s: float
+    term: int = 0
+    idle_s: float = 0.0
+    jobs: Mapping[str, JobState | None] = field(default_factory=dict)
+    sight: Sight | None = None
+    others: Sequence[StoredTransfer] = ()
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    """Nothing changes yet. The step fails with `why` after `limit_s` without progress."""
+
+    why: str = ""
+    limit_s: float = math.inf
+
+
+Turn = StoredTransfer | Wait
+
+
+def needs_sight(stored: StoredTransfer) -> bool:
+    """Whether the present step depends on the volume's users, nodes or pins."""
+    return stored.transfer.step not in (*EXCLUSIVE, Step.QUEUED, Step.MEASURE, Step.DONE)
+
+
+def advance(stored: StoredTransfer, facts: Facts) -> Turn:
+    """The next state of an active transfer."""
+    step, now_s = stored.transfer.step, facts.now_s
+    if (late := expired(stored, now_s)) != stored:
+        return late
+    if facts.error:  # without its pin, no service could start anyway
+        turn: Turn = Wait(facts.error, math.inf if step in (Step.PIN, Step.DONE) else STALL_S)
+    else:
+        turn = _STEPS.get(step, _work)(stored, facts)
+    if isinstance(turn, Wait) and facts.idle_s >= turn.limit_s:
+        return failed(stored, f"gave up after {duration_text(turn.limit_s)}: {turn.why}", now_s)
+    return turn
+
+
+# --- From step to step
+
+
+def _next(stored: StoredTransfer, now_s: float) -> StoredTransfer:
+    """Enter the next step that has work."""
+    step, *rest = stored.steps or (Step.DONE,)
+    stored = replace(
+        _with(stored, step=step),
+        steps=tuple(rest),
+        since_s=now_s,
+        retry_s=0.0,
+        jobs=(),
+        spent=(*stored.spent, *stored.jobs),
+        cargo=tuple(replace(one, is_done=False) for one in stored.cargo),
+    )
+    if step not in _STEPS and not _pending(stored):
+        return _next(stored, now_s)
+    if step is Step.START:
+        stored = replace(stored, is_halted=False, deadline_s=0.0)
+    elif step is Step.PIN:
+        stored = replace(stored, deadline_s=0.0)
+    elif step is Step.DONE:
+        stored = _with(stored, ended_s=now_s)
+    return _with(stored, message=describe_step(stored.transfer))
+
+
+def _with(stored: StoredTransfer, **fields: object) -> StoredTransfer:
+    return replace(stored, transfer=replace(stored.transfer, **fields))  # type: ignore[arg-type]
+
+
+def _with_cargo(stored: StoredTransfer, volume: str, **fields: object) -> StoredTransfer:
+    cargo = (replace(one, **fields) if one.volume == volume else one for one in stored.cargo)  # type: ignore[arg-type]
+    return replace(stored, cargo=tuple(cargo))
+
+
+def failed(
+    stored: StoredTransfer, error: str, now_s: float, state: TransferState = TransferState.FAILED
+) -> StoredTransfer:
+    """Take the way back. A step that only cleans up is skipped with a warning."""
+    transfer, step = stored.transfer, stored.transfer.step
+    is_kept = step is Step.START and transfer.kind is TransferKind.BACKUP and state is TransferState.FAILED
+    if stored.outcome or is_kept or step is Step.TIDY or (step is Step.CONFIRM and transfer.kind is TransferKind.MOVE):
+        warning = "; ".join(filter(None, (transfer.warning, f"{transfer.message}: {error}")))
+        return _next(_with(stored, warning=warning), now_s)
+    return _next(replace(_with(stored, error=error, failed_step=step), outcome=state, steps=_way_back(stored)), now_s)
+
+
+def _way_back(stored: StoredTransfer) -> tuple[Step, ...]:
+    step = stored.transfer.step
+    if step is Step.START and stored.transfer.kind is not TransferKind.BACKUP:
+        return stored.steps  # the services may have written to the target by now
+    if step is Step.PIN or any(is_live(stored, one) and one.fill for one in stored.cargo):
+        return (Step.UNDO, Step.PIN, Step.START, Step.TIDY)
+    return (Step.START, Step.TIDY) if stored.is_halted else (Step.TIDY,)
+
+
+def expired(stored: StoredTransfer, now_s: float) -> StoredTransfer:
+    """The transfer after its stop has reached its deadline, or else unchanged."""
+    if not stored.deadline_s or now_s < stored.deadline_s:
+        return stored
+    limit = duration_text(stored.stop_s)
+    return failed(stored, f"the stop reached its deadline of {limit} while {stored.transfer.message}", now_s)
+
+
+def why_not_cancellable(stored: StoredTransfer) -> str:
+    """Why it is too late to cancel an active transfer, or ""."""
+    transfer = stored.transfer
+    if transfer.kind is TransferKind.BACKUP:
+        return "its snapshot is confirmed" if transfer.step in (Step.TIDY, Step.DONE) else ""
+    is_late = transfer.step is Step.PIN or Step.PIN not in stored.steps
+    return f"the copy on {transfer.target} is complete, and its services start there" if is_late else ""
+
+
+def abandoned(stored: StoredTransfer, error: str, now_s: float) -> StoredTransfer:
+    """End a transfer whose stored state cannot be trusted. Nothing more is done for it but to remove its jobs."""
+    transfer = stored.transfer
+    stored = _with(stored, error=transfer.error or error, failed_step=transfer.failed_step or transfer.step)
+    return _next(replace(stored, outcome=TransferState.FAILED, steps=(), is_halted=False, deadline_s=0.0), now_s)
+
+
+def is_live(stored: StoredTransfer, cargo: Cargo) -> bool:
+    """Whether the transfer writes to the very copy that the volume's services use."""
+    return stored.transfer.kind is TransferKind.RESTORE and cargo.home_id in ("", stored.transfer.target_id)
+
+
+def is_worth_saving(stored: StoredTransfer, cargo: Cargo) -> bool:
+    """False for the remains of an interrupted move, which no service has ever used."""
+    return is_live(stored, cargo) or not cargo.was_partial
+
+
+def watched_nodes(stored: StoredTransfer) -> dict[str, str]:
+    """The names of the nodes on which the transfer reads or writes, by ID."""
+    transfer = stored.transfer
+    source = {} if transfer.kind is TransferKind.RESTORE else {transfer.source_id: transfer.source}
+    return source | ({transfer.target_id: transfer.target} if transfer.target_id else {})
+
+
+# --- Steps without jobs
+
+
+def _seen(facts: Facts) -> Sight:
+    assert facts.sight is not None
+    return facts.sight
+
+
+def _names(users: Iterable[User]) -> str:
+    return listing(sorted(one.name for one in users))
+
+
+def _node_trouble(sight: Sight, id: str, name: str) -> str:
+    why = sight.nodes.get(id, "has left the Swarm")
+    return f"node {name} {why}" if why else ""
+
+
+def unmanaged_refusal(sight: Sight) -> str:
+    """Why skep cannot stop all users, or ""."""
+    names = _names(one for one in sight.users if one.is_active and not one.is_managed)
+    return f"skep does not manage {names}, and cannot stop it for the copy. Stop it, or adopt it" if names else ""
+
+
+def _obstacle(stored: StoredTransfer, sight: Sight) -> str:
+    """Why the services must not be stopped, or need not stay so."""
+    troubles = [_node_trouble(sight, id, name) for id, name in watched_nodes(stored).items()]
+    return next(filter(None, (*troubles, _repinned(stored, sight), unmanaged_refusal(sight))), "")
+
+
+def _repinned(stored: StoredTransfer, sight: Sight) -> str:
+    target = stored.transfer.target_id
+    moved = (one for one in stored.cargo if sight.pins.get(one.volume, "") not in ("", one.home_id or target))
+    return next((f"volume {one.volume} was pinned to another node meanwhile" for one in moved), "")
+
+
+def _begin(stored: StoredTransfer, facts: Facts) -> Turn:
+    return _next(stored, facts.now_s)
+
+
+def _wait(stored: StoredTransfer, facts: Facts) -> Turn:
+    sight, kind, stops = _seen(facts), stored.transfer.kind, Step.STOP in stored.steps
+    if stops and (obstacle := _obstacle(stored, sight)):
+        return failed(stored, obstacle, facts.now_s)
+    if busy := _names(one for one in sight.users if one.is_busy):
+        return Wait(f"waiting until {busy} has ended", WAIT_S)
+    if not stops:
+        return _next(stored, facts.now_s)
+    if kind is not TransferKind.RESTORE and (releasing := _names(one for one in sight.users if one.is_releasing)):
+        return Wait(f"waiting until the release of {releasing} has succeeded or is rolled back", WAIT_S)
+    if rival := _rival(stored, facts.others):
+        return Wait(rival)
+    services = (one.name for one in sight.users if one.is_wanted and (one.is_up or kind is not TransferKind.BACKUP))
+    deadline_s = 0.0 if kind is TransferKind.RESTORE else facts.now_s + stored.stop_s
+    halted = replace(stored, is_halted=True, halted_s=facts.now_s, deadline_s=deadline_s)
+    return _next(_with(halted, services=tuple(sorted(services))), facts.now_s)
+
+
+def _stop(stored: StoredTransfer, facts: Facts) -> Turn:
+    sight = _seen(facts)
+    if obstacle := _obstacle(stored, sight):
+        return failed(stored, obstacle, facts.now_s)
+    if awaited := _names(one for one in sight.users if one.is_active or one.is_unsettled):
+        return Wait(f"waiting for {awaited} to stop", stored.stop_s)
+    return _next(replace(stored, marks=tuple(sorted(sight.marks)), term=facts.term), facts.now_s)
+
+
+def _home_of(stored: StoredTransfer, cargo: Cargo) -> tuple[str, str]:
+    """The ID and name of the node on which the volume's services start."""
+    transfer = stored.transfer
+    has_moved = cargo.fill == "pinned" or is_live(stored, cargo) or (transfer.target_id and not stored.outcome)
+    return (transfer.target_id, transfer.target) if has_moved else (cargo.home_id, cargo.home)
+
+
+def due_pins(stored: StoredTransfer, facts: Facts) -> dict[str, str]:
+    """The node to which each volume must be pinned now."""
+    if stored.transfer.step is not Step.PIN or not stored.on_swarm or _pin_blocker(stored, facts):
+        return {}
+    sight, homes = _seen(facts), {one.volume: _home_of(stored, one)[0] for one in stored.cargo}
+    return {volume: id for volume, id in homes.items() if id in sight.nodes and sight.labels.get(volume) != id}
+
+
+def _pin_blocker(stored: StoredTransfer, facts: Facts) -> Wait | None:
+    is_used = not stored.outcome or any(one.fill == "undone" for one in stored.cargo)
+    return _earlier_writer(stored, facts.others) if is_used else None
+
+
+def _pin(stored: StoredTransfer, facts: Facts) -> Turn:
+    transfer = stored.transfer
+    can_return = not stored.outcome and not any(is_live(stored, one) for one in stored.cargo)
+    if can_return and (trouble := _node_trouble(_seen(facts), transfer.target_id, transfer.target)):
+        return failed(stored, trouble, facts.now_s)
+    if blocker := _pin_blocker(stored, facts):
+        return blocker
+    if due_pins(stored, facts):
+        return Wait()
+    if not stored.outcome:
+        stored = replace(stored, cargo=tuple(replace(one, fill="pinned") for one in stored.cargo))
+    return _next(stored, facts.now_s)
+
+
+def _start(stored: StoredTransfer, facts: Facts) -> Turn:
+    sight, transfer = _seen(facts), stored.transfer
+    awaited = _names(one for one in sight.users if one.name in transfer.services and one.is_wanted and not one.is_up)
+    if not awaited:
+        return (
+            _stay_up(stored, facts)
+            if any(one.is_up and one.name in transfer.services for one in sight.users)
+            else _next(stored, facts.now_s)
+        )
+    if transfer.outage_s:
+        return _with(stored, outage_s=0.0)
+    id, name = _home_of(stored, stored.cargo[0])
+    if trouble := _node_trouble(sight, id, name):
+        return failed(stored, f"{awaited} waits for its data, because {trouble}", facts.now_s)
+    return Wait(f"waiting for {awaited} to run on {name}, which has its data", STALL_S)
+
+
+def _stay_up(stored: StoredTransfer, facts: Facts) -> Turn:
+    """A database that rejects its new copy runs for a moment too."""
+    transfer, age_s = stored.transfer, facts.now_s - stored.halted_s
+    services = listing(list(transfer.services))
+    if not transfer.outage_s or not set(_seen(facts).marks) <= set(stored.marks):
+        restarted = _with(replace(stored, marks=tuple(sorted(_seen(facts).marks))), outage_s=age_s)
+        return restarted if facts.idle_s < STALL_S else Wait(f"{services} keeps restarting", STALL_S)
+    if transfer.kind is TransferKind.BACKUP or stored.outcome or not 0 <= age_s - transfer.outage_s < UP_S:
+        return _next(stored, facts.now_s)
+    return Wait(f"checking that {services} stays up", STALL_S + UP_S)
+
+
+def _end(stored: StoredTransfer, facts: Facts) -> Turn:
+    return _with(stored, state=stored.outcome or TransferState.SUCCEEDED)
+
+
+_STEPS: Mapping[Step, Callable[[StoredTransfer, Facts], Turn]] = {
+    Step.QUEUED: _begin,
+    Step.WAIT: _wait,
+    Step.STOP: _stop,
+    Step.PIN: _pin,
+    Step.START: _start,
+    Step.DONE: _end,
+}
+
+# --- Steps with jobs
+
+
+def _pending(stored: StoredTransfer) -> list[Cargo]:
+    """The volumes for which the present step has yet to succeed."""
+
+    def has_work(one: Cargo) -> bool:
+        work = {
+            Step.INIT: not stored.has_repository,
+            Step.MEASURE: bool(one.snapshot or stored.transfer.kind is TransferKind.MOVE)
+            and is_worth_saving(stored, one),
+            Step.SAVE: one.must_save and is_worth_saving(stored, one),
+            Step.KEEP: bool(one.saved),
+            Step.FIRST_RESTORE: bool(one.snapshot),
+            Step.RESTORE: bool(one.snapshot),
+            Step.UNDO: is_live(stored, one) and one.fill == "partial" and bool(one.saved) and not one.was_partial,
+            Step.TIDY: stored.has_drafts,
+        }
+        return work.get(stored.transfer.step, True)
+
+    return [one for one in stored.cargo if not one.is_done and has_work(one)]
+
+
+def _work(stored: StoredTransfer, facts: Facts) -> Turn:
+    step, now_s = stored.transfer.step, facts.now_s
+    if facts.sight and (breach := _breach(stored, facts.sight, facts.term)):
+        # A service may have written since the data was saved, so a return to that snapshot would lose more.
+        is_touched = step is Step.RESTORE and stored.transfer.kind is TransferKind.RESTORE
+        cargo = tuple(replace(one, was_partial=one.was_partial or is_touched) for one in stored.cargo)
+        return failed(replace(stored, cargo=cargo), breach, now_s)
+    for job in stored.jobs:
+        if (state := facts.jobs.get(job.name)) and state.outcome:
+            jobs = tuple(one for one in stored.jobs if one != job)
+            stored = replace(stored, jobs=jobs, spent=(*stored.spent, replace(job, has_ended=not state.may_run)))
+            if isinstance(state.outcome, Failure):
+                return _after_failure(stored, job, state.outcome, now_s)
+            stored = _after_success(stored, job, state.outcome)
+            return stored if _pending(stored) else _next(stored, now_s)
+    return _watch(stored, facts) if stored.jobs else _launch(stored, facts)
+
+
+def _breach(stored: StoredTransfer, sight: Sight, term: int) -> str:
+    """Why the copy that is being made cannot count, or ""."""
+    if moved := _repinned(stored, sight):
+        return moved
+    if not stored.is_halted:
+        return ""
+    active = _names(one for one in sight.users if one.is_active)
+    if active or not set(sight.marks) <= set(stored.marks):
+        return f"{active or 'a service'} was started during the copy, and may have written to the volume"
+    is_unseen = not stored.on_swarm and stored.transfer.step is Step.BACKUP and term != stored.term
+    return "the server restarted during the copy, so skep has not seen its containers stay stopped" if is_unseen else ""
+
+
+def _watch(stored: StoredTransfer, facts: Facts) -> Wait:
+    states = [state for job in stored.jobs if (state := facts.jobs.get(job.name))]
+    troubled = next((one for one in states if one.detail), None)
+    is_urgent = bool(stored.deadline_s) or stored.transfer.step is Step.TIDY
+    limit_s = STUCK_S if troubled and troubled.has_started and is_urgent else STALL_S
+    message = stored.transfer.message
+    return Wait(f"{message}: {troubled.detail}" if troubled else message, limit_s)
+
+
+def _launch(stored: StoredTransfer, facts: Facts) -> Turn:
+    step, pending = stored.transfer.step, _pending(stored)
+    if not pending:
+        return _next(stored, facts.now_s)
+    if 0 < stored.retry_s - facts.now_s <= RETRY_S:
+        return Wait(f"{stored.transfer.message}: about to try again")
+    if (step in RESTORES or step is Step.SAVE) and (writer := _earlier_writer(stored, facts.others)):
+        return writer
+    if (step in BACKUPS or step in EXCLUSIVE) and (rival := _rival(stored, facts.others)):
+        return Wait(rival)
+    pending = pending[:1] if step in EXCLUSIVE else pending
+    jobs = tuple(_job(stored, one, stored.serial + number) for number, one in enumerate(pending, 1))
+    for one in pending if step in RESTORES else ():
+        stored = _with_cargo(stored, one.volume, fill="partial")
+    return replace(stored, jobs=jobs, serial=stored.serial + len(jobs), has_drafts=stored.has_drafts or step in BACKUPS)
+
+
+def _earlier_writer(stored: StoredTransfer, others: Sequence[StoredTransfer]) -> Wait | None:
+    """A job that was given up may still write to the target, for as long as its node is cut off."""
+    transfer = stored.transfer
+    spent = (job for one in (stored, *others) if one.transfer.cluster == transfer.cluster for job in one.spent)
+    for job in (job for job in spent if not job.is_sealed):
+        if job.step in RESTORES and job.node == transfer.target_id and job.volume in transfer.volumes:
+            return Wait(f"waiting until job {job.name} on {transfer.target} has certainly ended", END_S)
+    return None
+
+
+def _rival(stored: StoredTransfer, others: Sequence[StoredTransfer]) -> str:
+    """Why the transfer must wait for its repository, or "". No job waits for restic's lock during an outage."""
+    repository, is_exclusive = stored.transfer.repository, stored.transfer.step in EXCLUSIVE
+    for one in (one for one in others if one.transfer.repository == repository):
+        step = one.transfer.step
+        shares = (step in BACKUPS and bool(one.jobs)) or (bool(one.deadline_s) and step in (Step.STOP, Step.BACKUP))
+        if (step in EXCLUSIVE and one.jobs) or (is_exclusive and shares):
+            return f"waiting for the {one.transfer.kind} of volume {one.transfer.volume} in repository {repository}"
+    return ""
+
+
+def _job(stored: StoredTransfer, cargo: Cargo, serial: int) -> StoredJob:
+    transfer, step = stored.transfer, stored.transfer.step
+    is_on_target = step in (*RESTORES, Step.MEASURE, Step.SAVE, Step.KEEP) or transfer.kind is TransferKind.RESTORE
+    node = transfer.target_id if is_on_target else transfer.source_id
+    digest = hashlib.sha256(repr((transfer.cluster, transfer.volume, transfer.id, transfer.created_s)).encode())
+    return StoredJob(
+        f"skep-{transfer.kind}-{digest.hexdigest()[:10]}-{serial}",
+        step,
+        cargo.volume,
+        "" if stored.is_anywhere and step in EXCLUSIVE else node,
+        cargo.saved if step in (Step.KEEP, Step.UNDO) else cargo.snapshot,
+    )
+
+
+def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
+    """The order of one of the transfer's jobs. It never changes."""
+    transfer, volume, step = stored.transfer, job.volume, job.step
+    labels = dict(next(one.labels for one in stored.cargo if one.volume == volume))
+    source = transfer.volume if transfer.as_name and step is Step.RESTORE else volume
+    action: restic.Action
+    if step in BACKUPS:
+        action = restic.Backup(volume, read_all=step is not Step.FIRST_BACKUP)
+    elif step in RESTORES:
+        action = restic.Restore(volume, job.snapshot, source, read_all=step is not Step.FIRST_RESTORE, labels=labels)
+    elif step in (Step.KEEP, Step.CONFIRM):
+        action = restic.Confirm(
+            volume, job.snapshot, SnapshotKind.REPLACED if step is Step.KEEP else SnapshotKind.BACKUP
+        )
+    elif step is Step.INIT:
+        action = restic.Init()
+    else:
+        action = restic.Measure(volume) if step is Step.MEASURE else restic.Discard(volume)
+    return Order(job.name, transfer.cluster, job.node, transfer.repository, action, lane=volume)
+
+
+def _after_success(stored: StoredTransfer, job: StoredJob, outcome: restic.Outcome) -> StoredTransfer:
+    step, volume = job.step, job.volume
+    stored, is_first = _with_cargo(stored, volume, is_done=True), volume == stored.cargo[0].volume
+    if isinstance(outcome, Space):
+        return _with_cargo(stored, volume, must_save=outcome.exists and not outcome.is_empty)
+    if not isinstance(outcome, Snapshot):
+        stored = _with_cargo(stored, volume, fill="undone") if step is Step.UNDO else stored
+        return replace(stored, has_repository=True)
+    if step in (Step.SAVE, Step.KEEP):
+        stored = _with_cargo(stored, volume, saved=outcome.id)
+        return _with(stored, saved_snapshot=outcome.id) if is_first and step is Step.KEEP else stored
+    if step is Step.CONFIRM:
+        stored = _with_cargo(stored, volume, snapshot=outcome.id, is_confirmed=True)
+        return _with(stored, snapshot=outcome.id, snapshot_s=stored.cargo[0].snapshot_s) if is_first else stored
+    stored = _with_cargo(stored, volume, snapshot=outcome.id, snapshot_s=outcome.time_s, size_bytes=outcome.size_bytes)
+    return _with(stored, size_bytes=sum(one.size_bytes or 0 for one in stored.cargo))
+
+
+def _after_failure(stored: StoredTransfer, job: StoredJob, failure: Failure, now_s: float) -> StoredTransfer:
+    step, cause, age_s = job.step, failure.cause, now_s - stored.since_s
+    if cause is Cause.NO_REPOSITORY and step in BACKUPS and not stored.has_repository:
+        return _next(replace(stored, steps=(Step.INIT, step, *stored.steps)), now_s)
+    if cause is Cause.INCOMPLETE and step is Step.FIRST_BACKUP:  # its files come and go, and it only saves time
+        return _with_cargo(stored, job.volume, is_done=True)
+    if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and step in EXCLUSIVE and job.node and stored.on_swarm:
+        return replace(stored, is_anywhere=True)
+    is_needed = step is not Step.TIDY and not (step is Step.CONFIRM and stored.transfer.kind is TransferKind.MOVE)
+    if (cause is Cause.LOCKED and is_needed and age_s < LOCKED_S) or (step is Step.UNDO and age_s < STALL_S):
+        return replace(stored, retry_s=now_s + RETRY_S)
+    if cause in (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY):
+        stored = replace(stored, has_drafts=False)  # the next backup discards them
+    return failed(stored, failure.message, now_s)
