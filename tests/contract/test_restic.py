@@ -415,6 +415,7 @@ def on_real_bed(request: pytest.FixtureRequest) -> Iterator[Callable[[Any], None
         for check in (*CHECKS, *REAL_CHECKS)
     ],
     indirect=["on_real_bed"],
+    scope="module",
 )
 def test_real(on_real_bed: Callable[[Any], None], check: Any) -> None:
     on_real_bed(check)
