@@ -5,6 +5,7 @@ import json
 import os
 import stat
 import struct
+import subprocess
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -37,8 +38,9 @@ from skep.model.restic import (
 )
 from tests.contract.engine_bed import WITHIN_S, name
 from tests.contract.restic_beds import CLUSTER, Bed, RealBed, real_bed, sim_bed
+from tests.engines.certificates import Authority
 from tests.engines.host import NAME_SERVER
-from tests.engines.restic import build_rclone, rest_server
+from tests.engines.restic import build_rclone, rclone_serve, rest_server
 from tests.sim.loop import run
 
 DRAFT, BACKUP, REPLACED = SnapshotKind
@@ -349,6 +351,36 @@ async def a_login_comes_from_secrets_and_stays_text(bed: RealBed) -> None:
         assert ("401" in failure.message, NAME_SERVER in failure.message) == (True, False), failure
 
 
+async def a_repository_may_have_a_private_ca(bed: RealBed) -> None:
+    files = Authority(bed.keys / bed.path).issue("server", NAME_SERVER)
+    bed.add_secret("ca", _text(files.ca))
+    with rest_server(bed.host, bed.server.folder, f"--cert={files.cert}", f"--key={files.key}", port=803):
+        bed.add("offsite", f"rest:https://{NAME_SERVER}:803/{bed.path}", RESTIC_CACERT="ca")
+        assert await bed.run(Init()) == Done()
+
+
+def _text(path: Path | str) -> str:
+    return Path(path).read_text()
+
+
+def _ssh_key(path: Path) -> Path:
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", path], check=True)
+    return path
+
+
+async def a_repository_may_be_reached_by_sftp(bed: RealBed) -> None:
+    host, user = _ssh_key(bed.keys / "host-key"), _ssh_key(bed.keys / "user-key")
+    bed.add_secret("ssh-key", _text(user))
+    bed.add_secret("known-hosts", f"[{NAME_SERVER}]:804 {_text(f'{host}.pub')}")
+    bed.add_secret("mistaken-hosts", f"[{NAME_SERVER}]:804 {_text(f'{user}.pub')}")
+    url = f"sftp://backup@{NAME_SERVER}:804/{bed.path}"
+    with rclone_serve(bed.host, 804, "sftp", f"--key={host}", f"--authorized-keys={user}.pub", str(bed.server.folder)):
+        bed.add("offsite", url, SSH_KEY_FILE="ssh-key", SSH_KNOWN_HOSTS_FILE="mistaken-hosts")
+        assert cause(await bed.run(Init())) is Cause.UNREACHABLE
+        bed.add("offsite", url, SSH_KEY_FILE="ssh-key", SSH_KNOWN_HOSTS_FILE="known-hosts")
+        assert (await back_up(bed, await new_volume(bed))).id in bed.server.restic(bed.path, "snapshots", "--json")
+
+
 async def a_repository_may_be_a_folder(bed: RealBed) -> None:
     (bed.server.folder / bed.path).mkdir()
     bed.add("offsite", str(bed.server.folder / bed.path))
@@ -370,6 +402,8 @@ REAL_CHECKS: list[Callable[[RealBed], Awaitable[None]]] = [
     plain_restic_gets_the_data_out,
     a_long_listing_arrives_whole,
     a_login_comes_from_secrets_and_stays_text,
+    a_repository_may_have_a_private_ca,
+    a_repository_may_be_reached_by_sftp,
     a_repository_may_be_a_folder,
     a_repository_may_run_in_the_cluster,
 ]

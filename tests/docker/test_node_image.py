@@ -20,6 +20,7 @@ from skep.docker.node_image import (
     find_programs,
     libraries,
     node_entries,
+    restic_entries,
     tar_stream,
 )
 from skep.model.engine import EngineInfo, Image
@@ -171,6 +172,15 @@ async def test_a_file_that_cant_be_read_is_told(tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
         async for _ in tar_stream([Entry("f", tmp_path / "none")]):
             pass
+
+
+def test_the_image_for_backups_needs_a_recent_restic(tmp_path: Path) -> None:
+    with pytest.raises(RejectedError, match="restic not found"):
+        restic_entries(str(tmp_path))
+    (tmp_path / "restic").write_text("#!/bin/sh\necho restic 0.14.0 compiled with go1.19.8")
+    (tmp_path / "restic").chmod(0o755)
+    with pytest.raises(RejectedError, match=r"is not restic 0\.18 or newer"):
+        restic_entries(str(tmp_path))
 
 
 @pytest.mark.docker

@@ -71,13 +71,20 @@ class RestServer:
 
 @contextmanager
 def rest_server(engine: HostEngine, folder: Path, *options: str, port: int = 8000) -> Iterator[RestServer]:
-    """`rclone serve restic` in the engine's network, where its containers and those of its machines reach it."""
+    """`rclone serve restic` for the repositories in `folder`."""
     folder.mkdir(parents=True, exist_ok=True)
+    with rclone_serve(engine, port, "restic", "--cache-objects=false", *options, str(folder)) as pid:
+        yield RestServer(f"rest:http://{NAME_SERVER}:{port}", folder, pid)
+
+
+@contextmanager
+def rclone_serve(engine: HostEngine, port: int, *arguments: str) -> Iterator[int]:
+    """Listen in the engine's network, where its containers and those of its machines reach it. Yields the PID."""
     address = f"{NAME_SERVER}:{port}"
-    serve = [programs() / "rclone", "--config=", "--quiet", "serve", "restic", "--cache-objects=false", *options]
-    with subprocess.Popen(["nsenter", "--net", f"--target={engine.pid}", *serve, "--addr", address, folder]) as process:
+    serve = [programs() / "rclone", "--config=", "--quiet", "serve", *arguments, "--addr", address]
+    with subprocess.Popen(["nsenter", "--net", f"--target={engine.pid}", *serve]) as process:
         try:
-            eventually(lambda: address in engine.inside("ss", "-ltn"), True)
-            yield RestServer(f"rest:http://{address}", folder, process.pid)
+            eventually(lambda: address in engine.inside("ss", "-ltn").split(), True)
+            yield process.pid
         finally:
             process.kill()

@@ -35,7 +35,7 @@ _LOG: Mapping[str, Json] = {"max-size": "64m", "max-file": "2"}
 SCRIPT = f"""
 trap 'kill $! 2>/dev/null; wait; exit 130' TERM INT
 for name in $SKEP_SECRETS; do export "$name=$(cat "{_SECRETS}/$name")"; done
-call() {{ restic --json "$@" & wait $!; }}
+call() {{ restic --json ${{SKEP_SSH:+"--option=sftp.args=-oBatchMode=yes $SKEP_SSH"}} "$@" & wait $!; }}
 locking() {{
     call "$@"; code=$?
     [ $code = 11 ] || return $code
@@ -122,15 +122,13 @@ def _secret_file(variable: str) -> Json:
 
 
 def _container(helper: Helper, secrets: Mapping[str, str], entrypoint: str, arguments: str) -> JsonObject:
-    options = [f"{option}{_SECRETS}/{name}" for name, option in _SSH_OPTIONS.items() if name in secrets]
-    ssh = ["--option", f"sftp.args=-oBatchMode=yes {' '.join(options)}"] if options else []
     return {
         "Image": helper.image,
         "Labels": helper.labels,
         "Hostname": _hostname(helper),
         "User": "0:0",
         entrypoint: ["sh", "-c", SCRIPT, "restic"],
-        arguments: [*_arguments(helper), *ssh],
+        arguments: _arguments(helper),
         "Env": [f"{name}={literal(value)}" for name, value in _variables(helper, secrets).items()],
         "Healthcheck": {"Test": ["NONE"]},
     }
@@ -156,6 +154,7 @@ def _variables(helper: Helper, secrets: Mapping[str, str]) -> dict[str, str]:
         "RESTIC_CACHE_DIR": "/cache",
         "RESTIC_PROGRESS_FPS": "1",
         "SKEP_SECRETS": " ".join(name for name in secrets if name not in files),
+        "SKEP_SSH": " ".join(option + files[name] for name, option in _SSH_OPTIONS.items() if name in files),
         "SKEP_LIST": path_of(action.volume) if isinstance(action, restic.Confirm | restic.Retain) else "",
     }
 
