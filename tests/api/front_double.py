@@ -48,6 +48,7 @@ from skep.model.views import (
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView
 from skep.ports import Attach
 from skep.specs.parse import SourceFile, parse
+from tests.api.transfers_double import TransfersDouble
 from tests.fakes.logs import LogCluster
 from tests.fakes.process import EchoProcess
 
@@ -135,8 +136,8 @@ class VolumesDouble:
         self.requests.append((request, node))
         return self.change
 
-    async def remove(self, request: VolumeRequest) -> VolumeChangeView:
-        return await self.pin(request)
+    async def remove(self, request: VolumeRequest, node: str = "") -> VolumeChangeView:
+        return await self.pin(request, node)
 
 
 class _Clusters:
@@ -187,7 +188,7 @@ class FrontDouble:
         self.logins: dict[str, Mapping[str, str]] = {}
         self.processes: list[EchoProcess] = []
         self.containers = LogCluster()
-        self.volumes = VolumesDouble()
+        self.volumes, self.transfers = VolumesDouble(), TransfersDouble()
         self.alerts = SimpleNamespace(test=self.test_receiver)
         self.node_lists = deque([NodeListView((NODE,))])
         self.drain_effects: tuple[DrainEffectView, ...] = ()

@@ -62,9 +62,19 @@ def test_a_viewer_lists_volumes_and_cannot_change_them(tmp_path: Path) -> None:
     with tls_running(front, tmp_path) as server:
         viewer = server.authority.issue(Subject("eve", units=["skep:viewer"]))
         assert server.ask(viewer, "GET", "/v1/volumes").status == 200
-        for action in ("pin", "remove"):
+        for action in ("pin", "remove", "backup", "restore", "move", "move/plan", "transfers/latest/cancel"):
             assert server.ask(viewer, "POST", f"/v1/volumes/data/{action}", b"{}").status == 403
-    assert not front.volumes.requests
+    assert not (front.volumes.requests or front.transfers.started or front.transfers.cancels)
+
+
+def test_a_viewer_reads_the_history_of_a_volume_without_starting_a_job(tmp_path: Path) -> None:
+    front = FrontDouble()
+    with tls_running(front, tmp_path) as server:
+        for role in ("viewer", "admin"):
+            pair = server.authority.issue(Subject(role, units=[f"skep:{role}"]))
+            errors = json.loads(server.ask(pair, "GET", "/v1/volumes/data/history").body)["errors"]
+            assert bool(errors) == (role == "viewer")
+    assert front.transfers.read_only_the_store == [True, False]
 
 
 def test_a_viewer_sees_neither_the_command_of_a_run_nor_its_output(tmp_path: Path) -> None:

@@ -241,6 +241,7 @@ class Witness:
         await self._sim.clock.sleep(after_s)
         names = {f"{kind}s": [one.key.name for one in await self._core.catalog.list(kind)] for kind in Kind}
         names["clusters"] = [one.name for one in await self._core.status.clusters()]
+        names["volumes"] = ["data", "shop_v1"]
         for route in ROUTES:
             path = route.removeprefix("GET ")
             for name in names[path.split("/")[2]] if "{" in path else [""]:

@@ -73,6 +73,8 @@ VIEWER_ROUTES = (
     "GET /v1/nodes",
     "GET /v1/jobs",
     "GET /v1/volumes",
+    "GET /v1/volumes/{name}/history",
+    "GET /v1/volumes/{name}/transfers/{transfer}",
     "GET /v1/events",
     "GET /v1/events/stream",
     "GET /v1/groups",

@@ -36,6 +36,7 @@ from skep.api.routes.session import session_router
 from skep.api.routes.stacks import deploy_router, services_router, unmanaged_router
 from skep.api.routes.state_manager import reference_status_router, submit_router
 from skep.api.routes.status import images_router, status_router
+from skep.api.routes.transfers import transfers_router
 from skep.api.routes.volumes import volumes_router
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import Fault, InvalidError
@@ -106,6 +107,7 @@ def _routers(
     yield "/v1/nodes", nodes_router(plane.nodes)
     yield "/v1/jobs", jobs_router(plane.schedules)
     yield "/v1/volumes", volumes_router(plane.volumes)
+    yield "/v1/volumes", transfers_router(plane.transfers)
     yield "/v1/receivers", receivers_router(plane.alerts)
     yield "/v1/revocations", revocations_router(plane.event_log, revocations)
     yield "/v1/images", images_router(plane.server)

@@ -40,3 +40,10 @@ def path_of(kind: str, name: str) -> str:
     if not name:
         raise Failure(f"the name of the {kind} is empty")
     return f"/v1/{kind}s/{quoted(name)}"
+
+
+def volume_path(name: str, rest: str) -> str:
+    """An API path below a volume. Rejects a name that would lead to another route."""
+    if not name.strip(".") or "/" in name:
+        raise Failure(f"{name!r} is not a volume's name. List the volumes with `skep volume ls`")
+    return f"/v1/volumes/{quoted(name)}/{rest}"

@@ -3,7 +3,7 @@
 import click
 
 from skep.cli.parameters import Command, argument, option, switch
-from skep.cli.values import count, days, duration, log_start, since, tail
+from skep.cli.values import count, days, duration, given_name, log_start, node_name, restore_point, since, tail
 
 CONNECTION = (
     option(
@@ -316,11 +316,59 @@ def _volume_commands() -> tuple[Command, ...]:
     moves = switch("force", "--force", help="Pin it even if data stays behind on another node.")
     yes = switch("confirmed", "--yes", help="Give the data up. [default: only show the plan]")
     in_use = switch("force", "--force", help="Like --yes, even if services mount the volume.")
+    old_copy = option(
+        "node", "--node", metavar="NODE", convert=node_name, completes="node", help="Delete only the old copy there."
+    )
     common = (NODE_CLUSTER, WHY_FOR_EVENT, DRY_RUN)
     return (
         Command("volume ls", "volumes:ls", [NODE_CLUSTER, OUTPUT]),
         Command("volume pin", "volumes:pin", [volume, node, *common, moves, OUTPUT]),
-        Command("volume rm", "volumes:rm", [volume, *common, yes, in_use, OUTPUT]),
+        Command("volume rm", "volumes:rm", [volume, old_copy, *common, yes, in_use, OUTPUT]),
+        *_transfer_commands(volume),
+    )
+
+
+def _repository_option(*flags: str) -> click.Parameter:
+    text = "Repository. [default: that of the volume's policy, or the only one]"
+    return option("repository", *flags, metavar="REPOSITORY", default="", completes="repository", help=text)
+
+
+def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
+    to, source = _repository_option("--to"), _repository_option("--from", "--to")
+    during = click.Option(
+        ["--while", "during"],
+        type=click.Choice(("stopped", "running")),
+        help="State of the volume's writers. [default: as in its policy, or stopped]",
+    )
+    at = option(
+        "at",
+        "--at",
+        metavar="TIME|DURATION|ID",
+        convert=restore_point,
+        completes="snapshot",
+        help="Take the newest backup up to this time or this long ago, or a snapshot from the history.",
+    )
+    node = option("node", "--node", metavar="NODE", convert=node_name, completes="node", help="Restore on this node.")
+    as_name = option("as_name", "--as", metavar="NAME", convert=given_name, help="Restore into a new volume.")
+    target = argument("node", metavar="NODE", convert=node_name, completes="node")
+    transfer = argument("transfer_id", metavar="[ID]", convert=given_name, required=False)
+    yes = switch("confirmed", "--yes", "--force", help="Go ahead even if data is replaced.")
+    timeout = option(
+        "timeout_s",
+        "--timeout",
+        metavar="DURATION",
+        convert=duration,
+        default=0.0,
+        help="Stop waiting after this time. The copy continues. [default: 0, no limit]",
+    )
+    changes = (NODE_CLUSTER, WHY, DRY_RUN, WAITS[0], timeout, OUTPUT)
+    return (
+        Command("volume backup", "transfers:backup", [volume, to, during, *changes]),
+        Command("volume history", "transfers:history", [volume, source, NODE_CLUSTER, OUTPUT]),
+        Command("volume restore", "transfers:restore", [volume, at, node, as_name, source, yes, *changes]),
+        Command("volume move", "transfers:move", [volume, target, to, *changes]),
+        Command("volume wait", "transfers:wait", [volume, transfer, NODE_CLUSTER, timeout, OUTPUT]),
+        Command("volume cancel", "transfers:cancel", [volume, *changes]),
     )
 
 
@@ -544,7 +592,7 @@ SECTIONS = {
     "stack": "Deploy and manage stacks from Docker stack files.",
     "job": "Run jobs, and show their schedules, results and output.",
     "node": "List the nodes of Swarms.",
-    "volume": "List, pin and remove the local volumes of Swarms.",
+    "volume": "List, pin, back up, restore, move and remove local volumes.",
     "cluster": "Show the clusters that workloads run on.",
     "plugin": "Manage external plugins, and find their leftovers.",
     "certs": "Create, renew, revoke and list TLS certificates.",

@@ -1,16 +1,17 @@
-"""The names that a shell offers: of objects, replicas, nodes, volumes and clusters."""
+"""The names that a shell offers: of objects, replicas, nodes, volumes, snapshots, repositories and clusters."""
 
 import re
 from collections.abc import Mapping
 from contextlib import closing
 from typing import Any
 
-from skep.cli.api_requests import quoted
+from skep.cli.api_requests import quoted, volume_path
 from skep.cli.client import Client
 from skep.cli.errors import Failure
 from skep.cli.find_server import find_client
 from skep.cli.output import plain
 from skep.cli.tables import objects
+from skep.cli.volume_tables import short_id
 
 ASK_S = 0.5
 """Timeout for completing names. It is short because the user is waiting at the prompt."""
@@ -28,6 +29,8 @@ def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
             if kind == "service":
                 stacks = [view for view in client.get("/v1/stacks", ASK_S) if view["name"] == values.get("name")]
                 names = [plain(member["slot"]) for view in stacks for member in view["members"]]
+            elif kind == "snapshot":
+                names = _snapshot_ids(client, values.get("name") or "", values.get("cluster") or "")
             else:
                 names = _replica_names(client, begun) if kind == "replica" else _names(client, kind)
         return sorted(name for name in names if name.startswith(begun))
@@ -38,9 +41,17 @@ def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
 def _names(client: Client, kind: str) -> list[str]:
     if kind in ("node", "volume"):
         return [plain(one["name"]) for one in client.get(f"/v1/{kind}s", ASK_S)[f"{kind}s"]]
+    if kind == "repository":
+        return [*{plain(one.get("repository", "")) for one in client.get("/v1/volumes", ASK_S)["volumes"]} - {""}]
     if kind == "key":
         return [view["key"] for view in objects(client.get("/v1/status", ASK_S))]
     return [view["name"] for view in client.get(f"/v1/{kind}s", ASK_S)]
+
+
+def _snapshot_ids(client: Client, volume: str, cluster: str) -> list[str]:
+    """The last backup. Reading the repository would take too long."""
+    found = client.get(volume_path(volume, f"history?stored=true&cluster={quoted(cluster)}"), ASK_S)
+    return [plain(short_id(one["id"])) for one in found["snapshots"]]
 
 
 def _replica_names(client: Client, begun: str) -> list[str]:

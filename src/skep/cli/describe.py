@@ -8,6 +8,7 @@ from skep.cli.errors import Failure
 from skep.cli.last_output import last_output
 from skep.cli.output import Table
 from skep.cli.tables import View
+from skep.cli.volume_tables import volume_lines
 
 
 def failure_output(client: Client, view: View) -> list[str]:
@@ -22,9 +23,18 @@ def failure_output(client: Client, view: View) -> list[str]:
 def description(view: View, whole: Callable[[Table], list[str]], advice: str = "") -> list[str]:
     """The output of `describe`. `whole` formats a table without truncation."""
     lines = tables.facts(view, advice)
-    for table in (tables.conditions(view), tables.volumes(view.get("volumes", ())), tables.replicas(view)):
-        lines += ["", *whole(table)] if table.rows else []
-    return lines
+    return (
+        lines + _below(tables.conditions(view), whole) + volumes_of(view, whole) + _below(tables.replicas(view), whole)
+    )
+
+
+def _below(table: Table, whole: Callable[[Table], list[str]]) -> list[str]:
+    return ["", *whole(table)] if table.rows else []
+
+
+def volumes_of(view: View, whole: Callable[[Table], list[str]]) -> list[str]:
+    """The part of a description with the object's volumes, if it has any."""
+    return ["", *volume_lines(view["volumes"], whole)] if view.get("volumes") else []
 
 
 def fetch_advice(client: Client, view: View) -> str:

@@ -348,13 +348,6 @@ def _drain_detail(node: View) -> str:
     return "; ".join(filter(None, (_words(author, node["why"]), node["detail"])))
 
 
-def volumes(found: Sequence[View]) -> Table:
-    """A line for each volume. The cluster is shown if there are several."""
-    columns = 5 if len({one["cluster"] for one in found}) > 1 else 4
-    rows = ((one["name"], one["node"], one["state"], ",".join(one["services"]), one["cluster"]) for one in found)
-    return Table(("VOLUME", "NODE", "STATE", "SERVICES", "CLUSTER")[:columns], tuple(row[:columns] for row in rows))
-
-
 def conditions(view: View) -> Table:
     """A line for each condition."""
     rows = tuple(

@@ -1,6 +1,7 @@
 """Parses the values of options: durations, times and counts."""
 
 import re
+import time
 from datetime import datetime
 
 from skep.model.durations import GO_UNITS_S, is_decimal, parse_duration
@@ -40,6 +41,41 @@ def log_start(text: str) -> tuple[int, float | None]:
         return (0, duration(text)) if text[-1:].islower() else (parse_time_ns(text), None)
     except ValueError:
         raise ValueError(f"{text!r} is neither a duration such as 10m nor a time such as 2026-01-02T15:04:05") from None
+
+
+def restore_point(text: str) -> dict[str, object]:
+    """Parse a snapshot's ID, a time or a duration ago into the field of a request, or raise ValueError.
+
+    Nine or ten digits are a Unix time.
+    """
+    if re.fullmatch(r"[0-9a-f]{8,64}", text) and not re.fullmatch(r"[0-9]{9,10}", text):
+        return {"snapshot": text}
+    try:
+        at_ns, ago_s = log_start(text)
+    except ValueError:
+        at_ns, ago_s = 0, None
+    at_s = at_ns / 10**9 if ago_s is None else time.time() - ago_s
+    if at_s < RESTORE_S_MIN:
+        raise ValueError(
+            f"{text!r} is not a snapshot's ID, a time such as 2026-01-02T15:04:05 or a duration such as 2h"
+        )
+    return {"atSeconds": at_s}
+
+
+RESTORE_S_MIN = 10**8
+"""A time in 1973. A smaller number is part of an ID, or a year."""
+
+
+def given_name(text: str) -> str:
+    """Reject an empty name, as from an unset shell variable. It would select the default, and so other data."""
+    if not text:
+        raise ValueError("the name is empty")
+    return text
+
+
+def node_name(text: str) -> str:
+    """Parse a node's name, with or without its kind, or raise ValueError."""
+    return given_name(text.removeprefix("node/"))
 
 
 DAYS_MAX = 36_500

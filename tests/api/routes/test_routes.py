@@ -455,6 +455,11 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/volumes",
         "/v1/volumes/{name}/pin",
         "/v1/volumes/{name}/remove",
+        *(f"/v1/volumes/{{name}}/{verb}{plan}" for verb in ("backup", "restore", "move") for plan in ("", "/plan")),
+        *(
+            f"/v1/volumes/{{name}}/{rest}"
+            for rest in ("history", "transfers/{transfer}", "transfers/{transfer}/cancel")
+        ),
         "/v1/events",
         "/v1/events/stream",
         "/v1/overview",

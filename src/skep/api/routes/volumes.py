@@ -1,6 +1,9 @@
 """The routes of the local volumes of Swarms."""
 
+from typing import Annotated
+
 from fastapi import APIRouter, Request
+from pydantic import Field
 
 from skep.api.bodies import StrictRoute, Why
 from skep.api.errors import COMMON_ERRORS, problems
@@ -9,10 +12,12 @@ from skep.api.schemas import Body, answer
 from skep.controller.operations.volumes import Volumes
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest
 
+Name = Annotated[str, Field(min_length=1, max_length=255)]
+"""Not empty, because leaving a name out selects other data."""
+
 
 class VolumeBody(Body):
-    """cluster: the volume's cluster; defaults to searching all. why: a reason, shown in events. force: go ahead even
-    if services lose data. dryRun: only report the plan."""
+    """The fields that a pin and a removal share."""
 
     cluster: str = ""
     why: Why = ""
@@ -27,6 +32,13 @@ class PinBody(VolumeBody):
     """node: any name of the node; defaults to the one that has the volume. The other fields are as for a removal."""
 
     node: str = ""
+
+
+class RemovalBody(VolumeBody):
+    """node: delete only the old copy on this node. cluster: the volume's cluster; defaults to searching all. why: a
+    reason, shown in events. force: go ahead even if services lose data. dryRun: only report the plan."""
+
+    node: Name | None = None
 
 
 def volumes_router(volumes: Volumes) -> APIRouter:
@@ -46,8 +58,9 @@ def volumes_router(volumes: Volumes) -> APIRouter:
         return await volumes.pin(body.about(name, request), body.node)
 
     @router.post("/{name}/remove", response_model=change, operation_id="remove_volume", responses=with_body)
-    async def remove(name: str, request: Request, body: VolumeBody | None = None) -> VolumeChangeView:
+    async def remove(name: str, request: Request, body: RemovalBody | None = None) -> VolumeChangeView:
         """Give a volume's data up, and delete it on its node."""
-        return await volumes.remove((body or VolumeBody()).about(name, request))
+        body = body or RemovalBody()
+        return await volumes.remove(body.about(name, request), body.node or "")
 
     return router

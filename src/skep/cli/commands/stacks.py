@@ -8,7 +8,7 @@ from skep.cli.api_requests import path_of, quoted, with_query, with_reason
 from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
 from skep.cli.commands.workload_logs import print_logs
-from skep.cli.describe import fetch_advice
+from skep.cli.describe import fetch_advice, volumes_of
 from skep.cli.errors import Failure, Refusal
 from skep.cli.last_output import last_outputs
 from skep.cli.output import emit, flush, plain, say, show, show_whole
@@ -89,8 +89,9 @@ def describe(client: Client, name: str, form: str) -> None:
 def _description(client: Client, view: View) -> list[str]:
     lines = tables.facts(view, fetch_advice(client, view))
     found = stack_tables.services(client.get(_path(view["name"], "services", ())))
-    for table in (tables.conditions(view), found, tables.volumes(view.get("volumes", ()))):
+    for table in (tables.conditions(view), found):
         lines += ["", *show_whole(table)] if table.rows else []
+    lines += volumes_of(view, show_whole)
     if troubled := tables.troubled_services(view):
         lines += last_outputs(client, troubled)
     return lines

@@ -1,18 +1,21 @@
 """The commands `volume ls`, `volume pin` and `volume rm`."""
 
-from skep.cli import tables
-from skep.cli.api_requests import quoted
+from skep.cli.api_requests import quoted, volume_path
 from skep.cli.client import Client
 from skep.cli.errors import Failure
 from skep.cli.output import emit, flush, plain, show_whole
 from skep.cli.tables import View
+from skep.cli.volume_tables import plan_lines, volume_lines
 
 CHANGE_S = 180.0
 """The server asks every node for its volumes, and waits for containers to stop before it deletes one."""
 
 
 def ls(client: Client, cluster: str, form: str) -> None:
-    """List the local volumes of all Swarms, with their nodes.
+    """List the local volumes, with their nodes, sizes and backups.
+
+    SIZE is as of the last backup, restore or move, and BACKUP is the age of the last good backup. Running copies and
+    old copies follow the table.
 
     Exits 1 if a Swarm is unreachable. Its volumes are listed as last seen, with the state `unknown`.
 
@@ -24,7 +27,7 @@ def ls(client: Client, cluster: str, form: str) -> None:
     found = client.get(f"/v1/volumes?cluster={quoted(cluster)}")
     volumes, errors = found["volumes"], found["errors"]
     nothing = [] if errors else ["No service on a Swarm has a volume that skep pins."]
-    emit(volumes, form, lambda: show_whole(tables.volumes(volumes)) if volumes else nothing)
+    emit(volumes, form, lambda: volume_lines(volumes, show_whole) if volumes else nothing)
     if errors:
         flush()
         raise Failure("\n".join(map(plain, errors)))
@@ -45,7 +48,7 @@ def pin(client: Client, name: str, node: str, cluster: str, why: str, dry_run: b
       skep volume pin shop_data worker-2 --force --why "disk failed"
     """
     body = {"node": node.removeprefix("node/"), "cluster": cluster, "why": why, "force": force, "dryRun": dry_run}
-    change = client.post(_path(name, "pin"), body, CHANGE_S)
+    change = client.post(volume_path(name, "pin"), body, CHANGE_S)
     state = "pinned" if change["steps"] else "already pinned"
     done = f"Volume {name} is {state} to node {change['node']}."
     _show(change, form, "Nothing was changed." if dry_run and change["steps"] else done)
@@ -54,43 +57,43 @@ def pin(client: Client, name: str, node: str, cluster: str, why: str, dry_run: b
 
 
 def rm(
-    client: Client, name: str, cluster: str, why: str, dry_run: bool, confirmed: bool, force: bool, form: str
+    client: Client,
+    name: str,
+    node: str | None,
+    cluster: str,
+    why: str,
+    dry_run: bool,
+    confirmed: bool,
+    force: bool,
+    form: str,
 ) -> None:
     """Give a volume's data up, so that its machine may be replaced.
 
     Removes the pin, and deletes the volume if skep can reach its node. Without --yes or --force, it only shows the
     plan. A volume that a service mounts needs --force: the service then starts on an empty volume on another node.
 
+    With --node, deletes only the old copy that a move or restore has left on that node.
+
     \b
     Examples:
       skep volume rm shop_data
+      skep volume rm shop_data --node worker-2 --yes
       skep volume rm shop_data --yes --why "the shop is closed"
     """
     is_plan = dry_run or not (confirmed or force)
-    body = {"cluster": cluster, "why": why, "force": force, "dryRun": is_plan}
-    change = client.post(_path(name, "remove"), body, CHANGE_S)
-    done = f"The data of volume {name} is given up."
+    body = {"cluster": cluster, "why": why, "force": force, "dryRun": is_plan} | ({"node": node} if node else {})
+    change = client.post(volume_path(name, "remove"), body, CHANGE_S)
+    data = f"the old copy of volume {name} on node {node}" if node else f"the data of volume {name}"
+    done = f"T{data[1:]} is given up."
     _show(change, form, "Nothing was changed." if is_plan else "" if change["error"] else done)
     if change["error"]:
         raise Failure(plain(change["error"]))
-    if is_plan and change["losses"] and not force:
+    if is_plan and change["losses"] and not (force or node):
         raise Failure(f"a service mounts volume {name}. Remove the service first, or use --force")
     if is_plan and not dry_run:
-        raise Failure(f"to give the data of volume {name} up, add --yes")
+        raise Failure(f"to give {data} up, add --yes")
 
 
 def _show(change: View, form: str, end: str) -> None:
-    lines = [
-        *(f"Warning: {one}" for one in change["losses"]),
-        *(f"- {one}" for one in change["steps"]),
-        *(f"Note: {one}" for one in change["notes"]),
-        end,
-    ]
-    emit(change, form, lambda: [plain(line) for line in lines if line])
+    emit(change, form, lambda: [*plan_lines(change), *([plain(end)] if end else [])])
     flush()
-
-
-def _path(name: str, action: str) -> str:
-    if not name.strip(".") or "/" in name:
-        raise Failure(f"{name!r} is not a volume's name. List the volumes with `skep volume ls`")
-    return f"/v1/volumes/{quoted(name)}/{action}"

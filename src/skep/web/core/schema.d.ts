@@ -33,6 +33,13 @@ export interface ApplyBody {
 
 export type Attention = "needs-you" | "under-way" | "on-purpose";
 
+export interface BackupBody {
+  cluster?: string;
+  repository?: string;
+  why?: string;
+  during?: "stopped" | "running" | null;
+}
+
 export interface CancelBody {
   why?: string;
 }
@@ -307,6 +314,13 @@ export interface MemberView {
   build: string;
 }
 
+export interface MoveBody {
+  cluster?: string;
+  repository?: string;
+  why?: string;
+  node: string;
+}
+
 export interface NodeChangeView {
   node: NodeView;
   changed: boolean;
@@ -471,6 +485,14 @@ export interface RecoveryView {
   recovered: boolean;
 }
 
+export interface RemovalBody {
+  cluster?: string;
+  why?: string;
+  force?: boolean;
+  dryRun?: boolean;
+  node?: string | null;
+}
+
 export type ReplicaState = "dead" | "missing" | "unhealthy" | "unknown" | "waiting" | "starting" | "old" | "running" | "completed";
 
 export interface ReplicaSummary {
@@ -483,6 +505,17 @@ export interface ReplicaSummary {
   error: string;
   next: string;
   nextAtSeconds: number;
+}
+
+export interface RestoreBody {
+  cluster?: string;
+  repository?: string;
+  why?: string;
+  atSeconds?: number | null;
+  snapshot?: string | null;
+  node?: string | null;
+  asName?: string | null;
+  force?: boolean;
 }
 
 export interface RevisionView {
@@ -628,6 +661,14 @@ export interface Session {
   version: string;
   shared: boolean;
   servers: Array<string>;
+}
+
+export interface SnapshotView {
+  id: string;
+  timeSeconds: number;
+  repository: string;
+  purpose: "backup" | "saved";
+  sizeBytes: number | null;
 }
 
 export interface StackChangeBody {
@@ -778,7 +819,29 @@ export interface Transfer {
   warning: string;
 }
 
+export interface TransferCancelBody {
+  cluster?: string;
+  why?: string;
+}
+
 export type TransferKind = "backup" | "restore" | "move";
+
+export interface TransferPlanView {
+  kind: TransferKind;
+  volume: string;
+  cluster: string;
+  repository: string;
+  volumes: Array<string>;
+  source: string;
+  target: string;
+  snapshot: string;
+  snapshotSeconds: number;
+  steps: Array<string>;
+  stops: Array<string>;
+  stopSeconds: number;
+  losses: Array<string>;
+  notes: Array<string>;
+}
 
 export type TransferState = "running" | "succeeded" | "failed" | "cancelled" | "missed" | "skipped";
 
@@ -790,13 +853,6 @@ export interface UnmanagedStackView {
   command: string;
 }
 
-export interface VolumeBody {
-  cluster?: string;
-  why?: string;
-  force?: boolean;
-  dryRun?: boolean;
-}
-
 export interface VolumeChangeView {
   volume: string;
   cluster: string;
@@ -805,6 +861,14 @@ export interface VolumeChangeView {
   losses: Array<string>;
   notes: Array<string>;
   error: string;
+}
+
+export interface VolumeHistoryView {
+  volume: string;
+  cluster: string;
+  transfers: Array<Transfer>;
+  snapshots: Array<SnapshotView>;
+  errors: Array<string>;
 }
 
 export interface VolumeListView {

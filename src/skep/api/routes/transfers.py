@@ -1,0 +1,175 @@
+"""The routes that back volumes up, restore them and move them."""
+
+from dataclasses import replace
+from typing import Annotated, Any, ClassVar
+
+from fastapi import APIRouter, Query, Request
+from pydantic import Field
+
+from skep.api.bodies import StrictRoute, Why
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.requests import may_change, until_stop, who
+from skep.api.routes.events import WAIT_S_MAX
+from skep.api.routes.volumes import Name
+from skep.api.schemas import Body, answer
+from skep.controller.backups.transfers import Transfers
+from skep.model.errors import Fault, InvalidError
+from skep.model.transfers import Transfer, TransferKind, TransferPlanView, TransferRequest, VolumeHistoryView, While
+
+LATEST = "latest"
+"""Stands for the ID of the running transfer, or else of the last one."""
+
+NOT_READ = "reading a repository requires skep:admin, so only the snapshot of the last backup is listed"
+
+TIME_S_MAX = 253_402_214_400
+"""The last day of the year 9999, where dates end."""
+
+
+class _TransferBody(Body):
+    kind: ClassVar[TransferKind]
+
+    cluster: str = ""
+    repository: str = ""
+    why: Why = ""
+
+    def about(self, volume: str, request: Request) -> TransferRequest:
+        return TransferRequest(self.kind, volume, who(request), self.why, self.cluster, self.repository)
+
+
+class BackupBody(_TransferBody):
+    """cluster: the volume's cluster; defaults to searching all. repository: defaults to that of the volume's policy, or
+    else the only one. during: whether the volume's writers are stopped or running; defaults to the policy's `while`.
+    why: a reason, shown in the history and in events."""
+
+    kind = TransferKind.BACKUP
+
+    during: While | None = None
+
+    def about(self, volume: str, request: Request) -> TransferRequest:
+        return replace(super().about(volume, request), during=self.during)
+
+
+class RestoreBody(_TransferBody):
+    """atSeconds: restore the newest backup up to this Unix time. snapshot: restore the snapshot whose ID starts so.
+    node: restore on this node. asName: restore into a new volume. force: go ahead even if data is replaced. The other
+    fields are as for a backup."""
+
+    kind = TransferKind.RESTORE
+
+    at_s: Annotated[float, Field(ge=1, le=TIME_S_MAX)] | None = None
+    snapshot: Name | None = None
+    node: Name | None = None
+    as_name: Name | None = None
+    force: bool = False
+
+    def about(self, volume: str, request: Request) -> TransferRequest:
+        if self.at_s and self.snapshot:
+            raise InvalidError([Fault("cannot be combined with atSeconds", "snapshot")])
+        chosen = replace(super().about(volume, request), at_s=self.at_s or 0.0, snapshot=self.snapshot or "")
+        return replace(chosen, node=self.node or "", as_name=self.as_name or "", force=self.force)
+
+
+class MoveBody(_TransferBody):
+    """node: any name of the target. The other fields are as for a backup."""
+
+    kind = TransferKind.MOVE
+
+    node: Name
+
+    def about(self, volume: str, request: Request) -> TransferRequest:
+        return replace(super().about(volume, request), node=self.node)
+
+
+class TransferCancelBody(Body):
+    """cluster: the volume's cluster; defaults to searching all. why: a reason, shown in the history and in events."""
+
+    cluster: str = ""
+    why: Why = ""
+
+
+def transfers_router(transfers: Transfers) -> APIRouter:
+    """The routes below /v1/volumes/{name}."""
+    router = APIRouter(tags=["volumes"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
+    one = answer(Transfer)
+    _add_starts(router, transfers)
+
+    @router.get(
+        "/{name}/history",
+        response_model=answer(VolumeHistoryView),
+        operation_id="volume_history",
+        responses=problems(502),
+    )
+    async def history(
+        name: str, request: Request, cluster: str = "", repository: str = "", stored: bool = False
+    ) -> VolumeHistoryView:
+        """List a volume's transfers and snapshots. stored: list only the snapshot of the last backup, and start no
+        job that reads the repository. Viewers may not start that job."""
+        is_denied = not (stored or may_change(request))
+        found = await transfers.history(name, cluster, repository, stored=stored or is_denied)
+        return replace(found, errors=(NOT_READ,)) if is_denied else found
+
+    @router.get("/{name}/transfers/{transfer}", response_model=one, operation_id="get_transfer", name="transfer")
+    async def get(
+        name: str,
+        transfer: str,
+        request: Request,
+        cluster: str = "",
+        wait_s: Annotated[float, Query(ge=0, le=WAIT_S_MAX)] = 0,
+    ) -> Transfer:
+        """Show one transfer, by its ID or as `latest`. wait_s: wait up to this long for it to end."""
+        wanted = (name, _id(transfer), cluster)
+        return await until_stop(request, transfers.get(*wanted, wait_s)) or await transfers.get(*wanted)
+
+    @router.post(
+        "/{name}/transfers/{transfer}/cancel",
+        response_model=one,
+        operation_id="cancel_transfer",
+        responses=problems(415),
+    )
+    async def cancel(name: str, transfer: str, request: Request, body: TransferCancelBody | None = None) -> Transfer:
+        """Stop a transfer. It stays `running` until it has cleaned up."""
+        body = body or TransferCancelBody()
+        return await transfers.cancel(name, who(request), body.why, body.cluster, _id(transfer))
+
+    return router
+
+
+def _add_starts(router: APIRouter, transfers: Transfers) -> None:
+    """Each kind of transfer has a route that starts it, and one for its plan."""
+    with_body = problems(415, 502)
+    starts: dict[str, Any] = {"response_model": answer(Transfer), "status_code": 201, "responses": with_body}
+    plans: dict[str, Any] = {"response_model": answer(TransferPlanView), "responses": with_body}
+
+    @router.post("/{name}/backup", operation_id="back_up_volume", **starts)
+    async def back_up(name: str, request: Request, body: BackupBody | None = None) -> Transfer:
+        """Start a backup. The response comes as soon as the transfer is stored."""
+        return await transfers.start((body or BackupBody()).about(name, request))
+
+    @router.post("/{name}/backup/plan", operation_id="plan_volume_backup", **plans)
+    async def plan_backup(name: str, request: Request, body: BackupBody | None = None) -> TransferPlanView:
+        """Show what a backup would do. Changes nothing."""
+        return await transfers.plan((body or BackupBody()).about(name, request))
+
+    @router.post("/{name}/restore", operation_id="restore_volume", **starts)
+    async def restore(name: str, request: Request, body: RestoreBody | None = None) -> Transfer:
+        """Start a restore. If its plan has losses, it needs `force`."""
+        return await transfers.start((body or RestoreBody()).about(name, request))
+
+    @router.post("/{name}/restore/plan", operation_id="plan_volume_restore", **plans)
+    async def plan_restore(name: str, request: Request, body: RestoreBody | None = None) -> TransferPlanView:
+        """Show what a restore would do. Changes nothing."""
+        return await transfers.plan((body or RestoreBody()).about(name, request))
+
+    @router.post("/{name}/move", operation_id="move_volume", **starts)
+    async def move(name: str, request: Request, body: MoveBody) -> Transfer:
+        """Start a move. The old copy stays."""
+        return await transfers.start(body.about(name, request))
+
+    @router.post("/{name}/move/plan", operation_id="plan_volume_move", **plans)
+    async def plan_move(name: str, request: Request, body: MoveBody) -> TransferPlanView:
+        """Show what a move would do. Changes nothing."""
+        return await transfers.plan(body.about(name, request))
+
+
+def _id(transfer: str) -> str:
+    return "" if transfer == LATEST else transfer

@@ -1,0 +1,255 @@
+"""The commands that copy volumes: `volume backup`, `restore`, `move`, `history`, `wait` and `cancel`."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from skep.cli import volume_tables
+from skep.cli.api_requests import quoted, volume_path
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.output import emit, flush, moment, plain, say, show_whole
+from skep.cli.transfer_wait import title, transfer_path, until_ended
+from skep.cli.volume_tables import View, progress_text, removal_command, short_id
+from skep.cli.wait import reject_stale
+from skep.model.durations import duration_text
+from skep.model.sizes import size_text
+
+ASK_S = 300.0
+"""For a plan or a history the server may run a job, whose node first pulls the helper's image."""
+
+UNCHANGED = "Nothing was changed."
+
+
+def backup(client: Client, name: str, during: str | None, **options: Any) -> None:
+    """Back a volume up now.
+
+    skep copies the data while its services run, stops them, copies the changes, and starts them again. With `--while
+    running` it stops nothing, so files that change meanwhile may not fit together.
+
+    \b
+    Examples:
+      skep volume backup shop_data --wait
+      skep volume backup shop_data --to offsite --dry-run
+    """
+    _transfer(client, name, "backup", {"during": during}, **options)
+
+
+def restore(
+    client: Client,
+    name: str,
+    at: Mapping[str, object] | None,
+    node: str | None,
+    as_name: str | None,
+    confirmed: bool,
+    **options: Any,
+) -> None:
+    """Restore a volume from a backup.
+
+    Restores the newest backup on the volume's node. If that node is lost, name another with --node. With --as, the
+    data goes into a new volume, and no service is touched.
+
+    Replacing data needs --yes: without it, the command only shows the plan. skep first saves a snapshot of that data.
+
+    \b
+    Examples:
+      skep volume restore shop_data --yes --wait
+      skep volume restore shop_data --node worker-3 --wait
+      skep volume restore shop_data --at 2026-01-02T15:00 --as shop_before
+      skep volume restore shop_data --at 4bba301e --dry-run
+    """
+    fields = {**(at or {}), "node": node, "asName": as_name, "force": confirmed}
+    _transfer(client, name, "restore", fields, **options)
+
+
+def move(client: Client, name: str, node: str, **options: Any) -> None:
+    """Move a volume and its services to another node.
+
+    The data passes through a repository. skep copies it while the services run, and stops them only to copy the
+    changes. Volumes that share a service move together. The old copy stays until `skep volume rm VOLUME --node NODE`.
+
+    \b
+    Examples:
+      skep volume move shop_data worker-3 --dry-run
+      skep volume move shop_data worker-3 --wait --why "worker-2 is retired"
+    """
+    _transfer(client, name, "move", {"node": node}, **options)
+
+
+def _transfer(
+    client: Client,
+    name: str,
+    kind: str,
+    fields: Mapping[str, object],
+    *,
+    cluster: str,
+    repository: str,
+    why: str,
+    dry_run: bool,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+) -> None:
+    """Show the plan, and carry it out unless that needs a confirmation."""
+    body = {**fields, "cluster": cluster, "repository": repository, "why": why}
+    plan = client.post(volume_path(name, f"{kind}/plan"), body, ASK_S)
+    if dry_run or (plan["losses"] and not fields.get("force")):
+        emit(plan, form, lambda: [*volume_tables.plan_lines(plan), UNCHANGED])
+        flush()
+        if not dry_run:
+            raise Failure(f"{title(plan)} replaces data. To go ahead, add --yes")
+        return
+    if form == "table":
+        say(*volume_tables.plan_lines(plan))
+        flush()
+    started = client.post(volume_path(name, kind), body, ASK_S)
+    if wait:
+        _report(_follow(client, started, cluster, timeout_s), cluster, form)
+    else:
+        emit(started, form, lambda: [plain(f"Started {title(started)}. {_how_to_wait(started, cluster)}")])
+
+
+def wait(client: Client, name: str, transfer_id: str | None, cluster: str, timeout_s: float, form: str) -> None:
+    """Wait for a volume's backup, restore or move.
+
+    Without ID, waits for the running one, or else reports the last one. Exits 1 unless it succeeds.
+
+    \b
+    Examples:
+      skep volume wait shop_data
+      skep volume wait shop_data --timeout 2h
+    """
+    _report(_follow(client, _find(client, name, transfer_id, cluster), cluster, timeout_s), cluster, form)
+
+
+def cancel(
+    client: Client, name: str, cluster: str, why: str, dry_run: bool, wait: bool, timeout_s: float, form: str
+) -> None:
+    """Cancel a volume's backup, restore or move.
+
+    skep stops the copy, undoes a restore that has begun to replace data, and starts the services where they were. A
+    move can be cancelled until its pin moves.
+
+    \b
+    Examples:
+      skep volume cancel shop_data --wait --why "wrong node"
+    """
+    found = _find(client, name, None, cluster)
+    if found["state"] != "running":
+        raise Failure(plain(f"no backup, restore or move is running: {_outcome(found)}"))
+    if dry_run:
+        emit(found, form, lambda: [plain(f"- cancel {title(found)}, which is at: {progress_text(found)}"), UNCHANGED])
+        return
+    found = client.post(f"{transfer_path(found)}/cancel", {"cluster": found["cluster"], "why": why})
+    if not wait:
+        emit(found, form, lambda: [plain(f"Cancelling {title(found)}. Run `skep volume ls` to see when it has ended.")])
+        return
+    ended = _follow(client, found, cluster, timeout_s)
+    is_cancelled = ended["state"] == "cancelled"
+    emit(ended, form, lambda: [*_warnings(ended), *[plain(f"Cancelled {title(ended)}.")] * is_cancelled])
+    if not is_cancelled:
+        flush()
+        raise Failure(plain(_outcome(ended)))
+
+
+def history(client: Client, name: str, cluster: str, repository: str, form: str) -> None:
+    """List a volume's snapshots, and its backups, restores and moves.
+
+    Both lists begin with the newest. skep reads the snapshots from the repository, with a short job. If that fails, it
+    lists only the last backup, and exits 1.
+
+    \b
+    Examples:
+      skep volume history shop_data
+      skep volume history shop_data --from offsite -o json
+    """
+    found = client.get(volume_path(name, f"history?cluster={quoted(cluster)}&repository={quoted(repository)}"), ASK_S)
+    emit(found, form, lambda: _history_lines(found))
+    if found["errors"]:
+        flush()
+        raise Failure("\n".join(map(plain, found["errors"])))
+
+
+def _history_lines(found: View) -> list[str]:
+    nothing = [] if found["errors"] else [plain(f"skep knows no snapshot of volume {found['volume']}.")]
+    snapshots = show_whole(volume_tables.snapshots(found["snapshots"])) if found["snapshots"] else nothing
+    transfers = show_whole(volume_tables.transfers(found["transfers"])) if found["transfers"] else []
+    return [*snapshots, *([""] if snapshots and transfers else []), *transfers]
+
+
+# --- The end of a transfer. `cluster` is the user's option, which the suggested commands repeat.
+
+
+def _find(client: Client, name: str, transfer_id: str | None, cluster: str) -> View:
+    client.on_stale = reject_stale
+    found: View = client.get(
+        volume_path(name, f"transfers/{quoted(transfer_id or 'latest')}?cluster={quoted(cluster)}")
+    )
+    return found
+
+
+def _follow(client: Client, transfer: View, cluster: str, timeout_s: float) -> View:
+    return until_ended(client, transfer, timeout_s, _how_to_wait(transfer, cluster))
+
+
+def _command(verb: str, transfer: View, cluster: str, *words: str) -> str:
+    return " ".join(("skep volume", verb, transfer["volume"], *words, *("--cluster", cluster) * bool(cluster)))
+
+
+def _how_to_wait(transfer: View, cluster: str) -> str:
+    return f"For its result, run: {_command('wait', transfer, cluster, transfer['id'])}"
+
+
+def _report(ended: View, cluster: str, form: str) -> None:
+    """Raises Failure unless the transfer has succeeded."""
+    has_succeeded = ended["state"] == "succeeded"
+    emit(ended, form, lambda: [*_warnings(ended), *map(plain, _success(ended, cluster) if has_succeeded else ())])
+    if not has_succeeded:
+        flush()
+        raise Failure(f"{plain(_outcome(ended))}\nTo see where the volume and its copies are, run: skep volume ls")
+
+
+def _warnings(ended: View) -> list[str]:
+    return [plain(f"Warning: {ended['warning']}")] if ended["warning"] else []
+
+
+def _outcome(ended: View) -> str:
+    state, cause = ended["state"], ended["error"] or ended["message"]
+    if state == "succeeded":
+        return f"{title(ended)} succeeded at {moment(ended['endedSeconds'])}"
+    return f"{title(ended)} {state if state == 'failed' else f'was {state}'}" + f": {cause}" * bool(cause)
+
+
+def _success(ended: View, cluster: str) -> Iterator[str]:
+    """What was done, and what the user may do next."""
+    yield _result(ended)
+    if ended["services"] and ended["outageSeconds"]:
+        yield f"The outage of {', '.join(ended['services'])} lasted {duration_text(round(ended['outageSeconds'], 1))}."
+
+    def restoring(snapshot: str) -> str:
+        return _command("restore", ended, cluster, "--at", short_id(snapshot), "--from", ended["repository"])
+
+    if ended["kind"] == "backup":
+        yield f"To restore it, run: {restoring(ended['snapshot'])}"
+        return
+    if ended["savedSnapshot"]:
+        yield f"The replaced data is saved. To get it back, run: {restoring(ended['savedSnapshot'])}"
+    if ended["asName"]:
+        yield f"To use it, mount volume {ended['asName']} in a service."
+    elif ended["sourceId"] not in ("", ended["targetId"]):
+        for volume in ended["volumes"] or [ended["volume"]]:
+            command = removal_command(volume, ended["source"], cluster)
+            stays = "stays" if ended["kind"] == "move" else "may still be"
+            yield f"The old copy {stays} on node {ended['source']}. To delete it, run: {command}"
+
+
+def _result(ended: View) -> str:
+    volume, snapshot = ended["volume"], f"snapshot {short_id(ended['snapshot'])}"
+    if ended["kind"] == "backup":
+        size = "" if ended["sizeBytes"] is None else f" ({size_text(ended['sizeBytes'])})"
+        return f"Volume {volume} is backed up to {ended['repository']}, as {snapshot}{size}."
+    if ended["kind"] == "restore":
+        name = f" as {ended['asName']}" * bool(ended["asName"])
+        source = f"{snapshot} of {moment(ended['snapshotSeconds'])}"
+        return f"Volume {volume} is restored{name} on node {ended['target']}, from {source}."
+    subject = f"Volumes {', '.join(ended['volumes'])} are" if len(ended["volumes"]) > 1 else f"Volume {volume} is"
+    return f"{subject} moved from node {ended['source']} to node {ended['target']}."

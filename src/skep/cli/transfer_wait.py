@@ -1,0 +1,87 @@
+"""Follows a backup, restore or move to its end. Progress goes to stderr."""
+
+import math
+import time
+
+from skep.cli.api_requests import quoted, volume_path
+from skep.cli.client import Client, is_outage
+from skep.cli.errors import Failure, Stale
+from skep.cli.volume_tables import View, percent, progress_text
+from skep.cli.wait import POLL_S, LiveProgress, Progress, open_progress, outage_text, reject_stale
+from skep.model.durations import duration_text
+
+REFRESH_S = 1.0
+"""The server holds each request this long, unless the transfer ends. Its jobs report once a second."""
+
+OUTAGE_S = 120.0
+"""How long a command waits for a server to return."""
+
+PERCENT_STEP = 20
+"""Without a terminal, a copy gets a line each time it has advanced by this much."""
+
+
+def transfer_path(transfer: View) -> str:
+    """The API path of a transfer."""
+    return volume_path(transfer["volume"], f"transfers/{quoted(transfer['id'])}")
+
+
+def title(transfer: View) -> str:
+    """`the move of volume shop_data`."""
+    return f"the {transfer['kind']} of volume {transfer['volume']}"
+
+
+def until_ended(client: Client, transfer: View, timeout_s: float, advice: str) -> View:
+    """Return the ended transfer. If the wait ends first, the user gets `advice`. A timeout of 0 means none."""
+    deadline_s = time.monotonic() + (timeout_s or math.inf)
+    client.on_stale = reject_stale
+    try:
+        with open_progress() as progress:
+            display = _Display(progress)
+            while transfer["state"] == "running":
+                display.show(transfer)
+                if time.monotonic() >= deadline_s:
+                    late = f"has not ended after {duration_text(timeout_s)}"
+                    raise Failure(f"{title(transfer)} {late}: {progress_text(transfer)}")
+                transfer = _read(client, transfer, deadline_s, display)
+            display.say(transfer["state"])
+    except Failure as error:
+        raise Failure(f"{error}\nOnly the wait has ended. {advice}") from error
+    except KeyboardInterrupt:
+        Failure(f"{title(transfer)} continues. {advice}").show()
+        raise
+    return transfer
+
+
+class _Display:
+    """One line that is redrawn on a terminal. Elsewhere, a line for each step and for each fifth of a copy."""
+
+    def __init__(self, progress: Progress) -> None:
+        self._progress = progress
+        self._shown: object = None
+
+    def show(self, transfer: View) -> None:
+        stage = (transfer["step"], transfer["message"], (percent(transfer) or 0) // PERCENT_STEP)
+        if stage != self._shown or isinstance(self._progress, LiveProgress):
+            self._progress.say(progress_text(transfer))
+        self._shown = stage
+
+    def say(self, text: str) -> None:
+        self._progress.say(text)
+        self._shown = None
+
+
+def _read(client: Client, transfer: View, deadline_s: float, display: _Display) -> View:
+    """Retries for a while if no server responds, and until the deadline while none leads."""
+    path = f"{transfer_path(transfer)}?cluster={quoted(transfer['cluster'])}&wait_s={REFRESH_S}"
+    give_up_s = math.inf
+    while True:
+        try:
+            found: View = client.get(path)
+        except Failure as error:
+            give_up_s = math.inf if isinstance(error, Stale) else min(give_up_s, time.monotonic() + OUTAGE_S)
+            if not is_outage(error) or time.monotonic() >= min(give_up_s, deadline_s):
+                raise
+            display.say(outage_text(client, error))
+            time.sleep(POLL_S)
+        else:
+            return found

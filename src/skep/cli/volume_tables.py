@@ -1,0 +1,135 @@
+"""Formats volumes, their snapshots and their transfers."""
+
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any
+
+from skep.cli.output import Table, age, moment, plain
+from skep.model.durations import duration_text
+from skep.model.sizes import size_text
+
+View = Mapping[str, Any]
+
+ID_CHARACTERS = 8
+"""The length to which restic shortens the ID of a snapshot."""
+
+
+def volumes(found: Sequence[View]) -> Table:
+    """A line for each volume. The cluster is shown if there are several."""
+    columns = ("VOLUME", "NODE", "STATE", "SERVICES", "SIZE", "BACKUP", "CLUSTER")
+    count = len(columns) - (len({one["cluster"] for one in found}) < 2)
+    return Table(columns[:count], tuple(_volume_row(one)[:count] for one in found))
+
+
+def _volume_row(one: View) -> tuple[str, ...]:
+    """An older server sends neither a size nor a backup."""
+    backup = age(max(0, time.time() - one["backupSeconds"])) if one.get("backupSeconds") else ""
+    backup = backup or ("never" if one.get("repository") else "")
+    services = ",".join(one["services"])
+    return (one["name"], one["node"], one["state"], services, _size(one.get("sizeBytes")), backup, one["cluster"])
+
+
+def volume_lines(found: Sequence[View], whole: Callable[[Table], list[str]]) -> list[str]:
+    """The table of the volumes, then their running transfers and old copies. `whole` formats the table."""
+    is_ambiguous = len({one["cluster"] for one in found}) > 1
+    notes = [plain(f"{one['name']}: {note}") for one in found for note in _notes(one, is_ambiguous)]
+    return [*whole(volumes(found)), *([""] if notes else []), *notes]
+
+
+def _notes(volume: View, names_cluster: bool) -> Iterator[str]:
+    if volume.get("damage"):
+        yield volume["damage"]
+    if transfer := volume.get("transfer"):
+        yield f"a {transfer['kind']}{_destination(transfer)} is running: {progress_text(transfer)}"
+    for copy in volume.get("oldCopies", ()):
+        what = "an old copy" if copy["isWhole"] else "an incomplete copy"
+        command = removal_command(volume["name"], copy["node"], volume["cluster"] * names_cluster)
+        yield f"{what} is on node {copy['node']}. To delete it, run: {command}"
+
+
+def removal_command(volume: str, node: str, cluster: str) -> str:
+    """The command that deletes an old copy. `cluster` may be empty."""
+    return f"skep volume rm {volume} --node {node}{f' --cluster {cluster}' * bool(cluster)} --yes"
+
+
+def _destination(transfer: View) -> str:
+    if transfer["kind"] == "backup":
+        return f" to {transfer['repository']}"
+    name = f" as {transfer['asName']}" * bool(transfer["asName"])
+    return f" to node {transfer['target']}" * bool(transfer["target"]) + name
+
+
+def percent(transfer: View) -> int | None:
+    """How much of the step's data is copied. None if it copies none, or does not know the total yet."""
+    return min(100, 100 * transfer["bytesDone"] // transfer["bytesTotal"]) if transfer["bytesTotal"] else None
+
+
+def progress_text(transfer: View) -> str:
+    """The step of a running transfer: `copying to offsite, 40% (400MiB of 1000MiB)`."""
+    text, done = transfer["message"] or transfer["step"], size_text(transfer["bytesDone"])
+    if transfer["bytesTotal"]:
+        text += f", {percent(transfer)}% ({done} of {size_text(transfer['bytesTotal'])})"
+    elif transfer["bytesDone"]:
+        text += f", {done}"
+    return plain(f"{transfer['error']}; cleaning up: {text}" if transfer["error"] else text)
+
+
+def snapshots(found: Sequence[View]) -> Table:
+    """A line for each snapshot."""
+    rows = tuple(
+        (
+            short_id(one["id"]),
+            moment(one["timeSeconds"]),
+            _size(one["sizeBytes"]),
+            one["repository"],
+            "saved before the data was replaced" * (one["purpose"] == "saved"),
+        )
+        for one in found
+    )
+    return Table(("SNAPSHOT", "TIME", "SIZE", "REPOSITORY", "DETAIL"), rows)
+
+
+def transfers(found: Sequence[View]) -> Table:
+    """A line for each backup, restore and move."""
+    columns = ("KIND", "STATE", "STARTED", "TOOK", "OUTAGE", "SNAPSHOT", "BY", "DETAIL")
+    return Table(columns, tuple(map(_transfer_row, found)))
+
+
+def _transfer_row(one: View) -> tuple[str, ...]:
+    started_s, ended_s = one["createdSeconds"], one["endedSeconds"]
+    details = (
+        f"from node {one['source']}" * (one["kind"] == "move") + _destination(one) * (one["kind"] != "backup"),
+        progress_text(one) if one["state"] == "running" else one["error"],
+        one["message"] * (one["state"] in ("missed", "skipped") and not one["error"]),
+        one["warning"],
+        one["why"] and f"why: {one['why']}",
+    )
+    return (
+        one["kind"],
+        one["state"],
+        moment(started_s) if started_s else "",
+        duration_text(round(ended_s - started_s, 1)) if 0 < started_s < ended_s else "",
+        duration_text(round(one["outageSeconds"], 1)) if one["outageSeconds"] else "",
+        short_id(one["snapshot"]),
+        "schedule" if one["dueSeconds"] else one["who"],
+        "; ".join(filter(None, details)),
+    )
+
+
+def short_id(snapshot: str) -> str:
+    """The start of a snapshot's ID, which `--at` accepts."""
+    return snapshot[:ID_CHARACTERS]
+
+
+def _size(size_bytes: int | None) -> str:
+    return "" if size_bytes is None else size_text(size_bytes)
+
+
+def plan_lines(plan: View) -> list[str]:
+    """The losses, steps and notes of a change to a volume."""
+    lines = (
+        *(f"Warning: {one}" for one in plan["losses"]),
+        *(f"- {one}" for one in plan["steps"]),
+        *(f"Note: {one}" for one in plan["notes"]),
+    )
+    return [*map(plain, lines)]

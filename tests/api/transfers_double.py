@@ -1,0 +1,60 @@
+"""Stands in for the part `transfers` of a control plane."""
+
+from collections import deque
+
+from skep.model.errors import SkepError
+from skep.model.transfers import Transfer, TransferKind, TransferPlanView, TransferRequest, VolumeHistoryView
+
+MOVE = Transfer(
+    "t1",
+    TransferKind.MOVE,
+    "shop_data",
+    "managers",
+    "offsite",
+    volumes=("shop_data",),
+    source="worker-1",
+    source_id="n1",
+    target="worker-2",
+    target_id="n2",
+    services=("shop_db",),
+    who="ann",
+    created_s=1_800_000_000,
+)
+PLAN = TransferPlanView(TransferKind.MOVE, "shop_data", "managers", "offsite", steps=("a step",), notes=("a note",))
+
+
+class TransfersDouble:
+    """Each request for a transfer gets the next of `states`, and the last one repeats."""
+
+    def __init__(self) -> None:
+        self.planned, self.known = PLAN, VolumeHistoryView("shop_data", "managers")
+        self.states: deque[Transfer | SkepError] = deque([MOVE])
+        self.started: list[TransferRequest] = []
+        self.cancels: list[tuple[str, str]] = []
+        self.asked_ids: list[str] = []
+        self.read_only_the_store: list[bool] = []
+
+    async def plan(self, request: TransferRequest) -> TransferPlanView:
+        return self.planned
+
+    async def start(self, request: TransferRequest) -> Transfer:
+        self.started.append(request)
+        return self._next()
+
+    async def get(self, volume: str, transfer_id: str = "", cluster: str = "", wait_s: float = 0) -> Transfer:
+        self.asked_ids.append(transfer_id)
+        return self._next()
+
+    async def cancel(self, volume: str, who: str, why: str = "", cluster: str = "", transfer_id: str = "") -> Transfer:
+        self.cancels.append((transfer_id, why))
+        return self._next()
+
+    async def history(self, volume: str, cluster: str, repository: str, *, stored: bool) -> VolumeHistoryView:
+        self.read_only_the_store.append(stored)
+        return self.known
+
+    def _next(self) -> Transfer:
+        state = self.states.popleft() if len(self.states) > 1 else self.states[0]
+        if isinstance(state, SkepError):
+            raise state
+        return state
