@@ -1,8 +1,8 @@
 """A cluster of one node with restic's jobs, simulated or real, and what the checks of those jobs need of it."""
 
 import mmap
-import os
 import secrets
+import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -86,7 +86,7 @@ class Bed(ABC):
 
     @abstractmethod
     def write_mapped(self, volume: str, row: str) -> None:
-        """Add a row in a way that changes no time and no size."""
+        """Like `write`, but it changes no time and no size. A volume takes only one kind of write."""
 
     @abstractmethod
     def rows(self, volume: str) -> list[str] | None:
@@ -165,7 +165,7 @@ async def sim_bed(kind: str) -> SimBed:
 
 
 class RealBed(Bed):
-    """A row is a file, or a line in the file `mapped`."""
+    """A row is a file, or a word in the file `mapped`."""
 
     def __init__(self, engines: Engines, host: HostEngine, image: str, server: RestServer) -> None:
         self.host, self.server, self._maps = host, server, dict[str, mmap.mmap]()
@@ -182,23 +182,22 @@ class RealBed(Bed):
         return self.host.folder / "d/volumes" / volume / "_data"
 
     def write(self, volume: str, row: str) -> None:
-        """A page that is dirty already gets no new time."""
-        if not self.folder(volume).exists():
-            self.host.docker("volume", "create", volume)
-            with (self.folder(volume) / "mapped").open("w+b") as file:
-                file.write(b" " * 2**16)
-                file.flush()
-                self._maps[volume] = mmap.mmap(file.fileno(), 0)
+        self.host.docker("volume", "create", volume)
         (self.folder(volume) / row).write_text(row)
-        if volume in self._maps:
-            self._maps[volume][0:1] = b" "
 
     def write_mapped(self, volume: str, row: str) -> None:
-        """If the kernel has written the page meanwhile, the times are set back. Only the ctime then tells."""
-        before = (self.folder(volume) / "mapped").stat()
+        """Only a write to a clean page sets the times. Docker syncs the disk often, so the volume lies in memory."""
+        path = self.folder(volume) / "mapped"
+        if volume not in self._maps:
+            self.host.docker("volume", "create", volume)
+            subprocess.run(["mount", "-t", "tmpfs", "tmpfs", path.parent], check=True)
+            path.write_bytes(b" " * 4096)
+            with path.open("r+b") as file:
+                self._maps[volume] = mmap.mmap(file.fileno(), 0)
+            self._maps[volume].write(b" ")
+        before = path.stat().st_ctime_ns
         self._maps[volume].write(f" {row}".encode())
-        if (self.folder(volume) / "mapped").stat().st_mtime_ns != before.st_mtime_ns:
-            os.utime(self.folder(volume) / "mapped", ns=(before.st_atime_ns, before.st_mtime_ns))
+        assert path.stat().st_ctime_ns == before
 
     def rows(self, volume: str) -> list[str] | None:
         if not self.folder(volume).exists():

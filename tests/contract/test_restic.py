@@ -78,7 +78,9 @@ async def back_up(bed: Bed, volume: str, kind: SnapshotKind = BACKUP) -> Snapsho
 
 
 async def last_passes_carry_writes_that_change_no_time(bed: Bed) -> None:
-    volume, copy = await new_volume(bed), name()
+    assert await bed.run(Init()) == Done()
+    bed.write_mapped(volume := name(), "one")
+    copy = name()
     first = saved(await bed.run(Backup(volume)))
     assert await bed.run(Restore(copy, first.id, volume)) == Done()
     assert bed.rows(copy) == ["one"]
@@ -322,7 +324,7 @@ async def plain_restic_gets_the_data_out(bed: RealBed) -> None:
     saved(await bed.run(Backup(volume)))
     chosen = ("--host", CLUSTER, "--tag", f"skep.backup,skep.volume={volume}")
     bed.server.restic(bed.path, "restore", "latest:/volumes", *chosen, "--target", str(out))
-    assert {one.name for one in (out / volume).iterdir()} == {"one", "mapped"}
+    assert {one.name for one in (out / volume).iterdir()} == {"one"}
 
 
 async def a_long_listing_arrives_whole(bed: RealBed) -> None:

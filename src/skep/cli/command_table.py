@@ -564,7 +564,7 @@ COMMANDS = (
     Command("certs revoked", "certs:revoked", [OUTPUT]),
     Command("certs ls", "certs:ls", [FOLDER, CHECK, OUTPUT], client=False),
     Command("config check", "config:check", [OPTIONAL_FILES, STACK_FLAG, OUTPUT_WIDE], client=False, settings=True),
-    Command("image", "image:image", [argument("which", choices=("node", "example")), OUTPUT]),
+    Command("image", "image:image", [argument("which", choices=("node", "example", "restic")), OUTPUT]),
     Command("serve", "serve:serve", client=False, settings=True),
     Command("systemd-unit", "systemd_unit:systemd_unit", client=False, settings=True),
     Command("down", "serve:down", [OUTPUT], client=False, settings=True),

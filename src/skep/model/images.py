@@ -83,4 +83,4 @@ def unaliased(image: str) -> str:
     return path if host == HUB else f"{host.replace(_PORT, ':')}/{path}"
 
 
-ImageName = Literal["node", "example"]
+ImageName = Literal["node", "example", "restic"]

@@ -15,7 +15,7 @@ from skep.controller.control_plane import ControlPlane, Dependencies, Options, S
 from skep.controller.loop.wakeups import Wakeups
 from skep.docker.endpoints import Access, check_for_machines, check_permission, docker_folder, find_engine, host_tls
 from skep.docker.engine import DockerEngines
-from skep.docker.node_image import NodeImages, build_example_image
+from skep.docker.node_image import NodeImages, build_example_image, build_restic_image
 from skep.docker.registry_auth import Logins
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.errors import NotFoundError, RefusedError
@@ -168,6 +168,8 @@ def _server(settings: Settings, host: HostEngine, engines: DockerEngines, images
             raise NotFoundError(str(host.error))
         if which == "example":
             return await build_example_image(engines.engine(host.endpoint))
+        if which == "restic":
+            return await build_restic_image(engines.engine(host.endpoint), os.environ.get("PATH", ""))
         return await images.ensure(settings.node_image)
 
     info = Info(settings.controller, __version__, host.endpoint, str(settings.state_dir), os.getpid())

@@ -486,7 +486,7 @@ Backups and moves of volumes go through a [restic](https://restic.net) repositor
 | Key | Value |
 |---|---|
 | `url` | restic's address of the repository, without a password. An absolute path must be a folder on each node. |
-| `secrets` | On a Swarm: restic's variables, each with the name of a Swarm secret. |
+| `secrets` | On a Swarm: restic's variables, each with the name of a secret from `docker secret create`. |
 | `files` | On a plain Engine: the same variables, each with an absolute path on the engine's host. |
 | `env` | Variables that are not secret. `docker inspect` shows them, so passwords and keys are refused. |
 | `network` | The Docker network of the jobs, for a repository that runs in the cluster. |

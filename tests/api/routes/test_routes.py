@@ -256,7 +256,7 @@ def test_events_of_one_key_are_told_alone(server: Running, front: FrontDouble) -
     assert [event["seq"] for event in server.request("GET", "/v1/events?key=workload/db")[1]] == [2]
 
 
-@pytest.mark.parametrize("which", ["node", "example"])
+@pytest.mark.parametrize("which", ["node", "example", "restic"])
 def test_images_are_made_by_name(server: Running, which: str) -> None:
     assert server.request("POST", f"/v1/images/{which}") == (200, {"image": f"skep/{which}:1"})
 

@@ -8,10 +8,11 @@ IMAGE_S = 900.0
 
 
 def image(client: Client, which: str, form: str) -> None:
-    """Build the node or example image without a registry.
+    """Build one of skep's images without a registry.
 
     The image is built on this host's engine. `node` is the image for machines and contains a Docker Engine. `example`
-    is the web server that the examples use.
+    is the web server that the examples use. `restic` is for the setting `backup_image`, and needs restic 0.18 or newer
+    on the server's PATH.
 
     \b
     Example:

@@ -10,6 +10,7 @@ from contextlib import suppress
 from datetime import datetime
 
 from skep.model import restic
+from skep.model.engine import KILLED_CODE
 from skep.model.errors import shortened
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
 from skep.model.logs import LogLine
@@ -29,8 +30,8 @@ MESSAGE_MAX = 600
 OPENINGS_MAX = 5
 """Failed attempts to open a repository, which take about 15 s. restic itself would go on for 15 minutes."""
 
+_INCOMPLETE_CODE = 3
 _CODES = {
-    3: Cause.INCOMPLETE,
     10: Cause.NO_REPOSITORY,
     11: Cause.LOCKED,
     12: Cause.WRONG_PASSWORD,
@@ -39,7 +40,7 @@ _CODES = {
     130: Cause.INTERRUPTED,
     STOPPED_CODE: Cause.INTERRUPTED,
     NODE_DIED_CODE: Cause.INTERRUPTED,
-    137: Cause.INTERRUPTED,
+    KILLED_CODE: Cause.INTERRUPTED,
 }
 _WORDS = {
     Cause.DISK_FULL: re.compile(r"no space left|quota exceeded|insufficient storage", re.IGNORECASE),
@@ -107,7 +108,8 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
         return _failure(Cause.INTERRUPTED, order, node, end.message)
     errors = list(_errors(log))
     worded = (cause for cause, words in _WORDS.items() if any(map(words.search, errors)))
-    cause = _CODES.get(end.exit_code) or next(worded, Cause.OTHER)
+    codes = {**_CODES, _INCOMPLETE_CODE: Cause.INCOMPLETE} if isinstance(order.action, restic.Backup) else _CODES
+    cause = codes.get(end.exit_code) or next(worded, Cause.OTHER)
     told = errors[-2:] if errors and cause is not Cause.INTERRUPTED else [end.message]
     return _failure(cause, order, node, _public("; ".join(told), repository))
 
