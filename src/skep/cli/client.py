@@ -48,8 +48,8 @@ def stale_age_s(headers: Mapping[str, str]) -> float | None:
 
 
 def _takes_long(path: str) -> bool:
-    """Whether a healthy server may need minutes: for a long poll, a build or a recovery."""
-    return "wait_s=" in path or path.startswith("/v1/images/") or path.endswith("/recover")
+    """Whether a healthy server may need minutes: for a long poll, a build, a recovery, or a job on a volume."""
+    return "wait_s=" in path or path.startswith(("/v1/images/", "/v1/volumes/")) or path.endswith("/recover")
 
 
 class Client:

@@ -13,8 +13,9 @@ from skep.api.routes.events import WAIT_S_MAX
 from skep.api.routes.volumes import Name
 from skep.api.schemas import Body, answer
 from skep.controller.backups.transfers import Transfers
+from skep.model.backup_policy import While
 from skep.model.errors import Fault, InvalidError
-from skep.model.transfers import Transfer, TransferKind, TransferPlanView, TransferRequest, VolumeHistoryView, While
+from skep.model.transfers import Transfer, TransferKind, TransferPlanView, TransferRequest, VolumeHistoryView
 
 LATEST = "latest"
 """Stands for the ID of the running transfer, or else of the last one."""

@@ -14,8 +14,8 @@ from skep.cli.wait import reject_stale
 from skep.model.durations import duration_text
 from skep.model.sizes import size_text
 
-ASK_S = 300.0
-"""For a plan or a history the server may run a job, whose node first pulls the helper's image."""
+ASK_S = 180.0
+"""For a plan, a start or a history the server may run jobs, which it gives 75 s with their removal."""
 
 UNCHANGED = "Nothing was changed."
 
