@@ -130,7 +130,7 @@ def with_shop(test: Callable[[Shop], Awaitable[None]], seed: int = 1, *, overvie
             shop.restic.add_secret(shop.swarm)
             await test(shop)
             assert not client.done()
-            assert shop.sim.world.violations[:3] == []
+            assert not shop.sim.world.violations, shop.sim.world.violations[:3]
         finally:
             client.cancel()
             await shop.life.kill()
@@ -184,15 +184,16 @@ async def check_end(shop: Shop, source: Machine, target: Machine) -> Transfer:
     transfer = await shop.result()
     if shop.core.transfers.records.of("managers", VOLUME).damage:
         await shop.sim.clock.sleep(40)
-        assert (transfer.kind, transfer.state, shop.runs_on()) == (RESTORE, "failed", [])
+        assert (transfer.kind, transfer.state, shop.runs_on()) == (RESTORE, "failed", []), transfer
         await shop.start(RESTORE, force=True)
-        assert (await shop.result(within_s=3600)).state == "succeeded"
+        again = await shop.result(within_s=3600)
+        assert again.state == "succeeded", again
     has_moved = transfer.state == "succeeded" or transfer.failed_step is Step.START
     home = target if has_moved else source
     await shop.sim.until(lambda _: shop.runs_on() == [home.id] and not shop.jobs(), 120)
     before = len(shop.rows)
     await shop.sim.clock.sleep(2)
-    assert (shop.labelled(), len(shop.rows) > before) == ([home.id], True)
+    assert (shop.labelled(), len(shop.rows) > before) == ([home.id], True), transfer
     backups = shop.restic.repository.tagged()
     assert not any(one.content.torn for one in backups)
     if transfer.kind is BACKUP and transfer.state == "succeeded":

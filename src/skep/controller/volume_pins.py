@@ -35,6 +35,7 @@ from skep.model.volumes import (
     volumes_on,
     with_volumes,
 )
+from skep.planner.backups.records import old_copies_by_node
 from skep.planner.render.service_spec import FINGERPRINT_LABEL
 from skep.planner.volumes.pins import (
     Newcomer,
@@ -312,7 +313,7 @@ class Pins:
     async def _first_pin(
         self, user: VolumeUser, data: SwarmData, volume: str, specs: Sequence[WorkloadSpec]
     ) -> Pin | VolumeTrouble:
-        old = {one.node_id for one in self.transfers.document(user.cluster, volume).old_copies}
+        old = old_copies_by_node(self.transfers.document(user.cluster, volume), data.nodes)
         data = replace(data, nodes=[node for node in data.nodes if node.id not in old])
         seen = await self.look_for(user.cluster, volume, data.nodes)
         if seen.remote:

@@ -65,7 +65,7 @@ class EffectPredictor:
         seen = self._observations.seen(after.key)
         if (seen is None and before is not None) or (adopt and (seen is None or not seen.observed.members)):
             return ()
-        if seen is not None and EVERYTHING in seen.observed.silent:
+        if seen is not None and (EVERYTHING in seen.observed.silent or seen.desired.halted):
             return ()
         if isinstance(after, GroupSpec):
             return member_effects(*await self._group_state(before, after, seen))

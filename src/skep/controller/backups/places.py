@@ -102,6 +102,10 @@ class Places:
         survey = survey_of(data, await self.specs(cluster), await self.pins.sites(cluster, data))
         return plans.route_on_swarm(request, survey, data.node(node_id))
 
+    def is_plain(self, cluster: str) -> bool:
+        """Whether the cluster is known to consist of plain Engines."""
+        return self.static.has(cluster) and self.static.known(cluster).kind is ClusterKind.ENGINE
+
     async def engine_volumes(self, cluster: str) -> Sequence[EngineVolumes] | None:
         """The volumes of each plain Engine, or None if the cluster is of another kind."""
         if not self.static.has(cluster) or (seen := await self.static.sight(cluster)).kind is not ClusterKind.ENGINE:

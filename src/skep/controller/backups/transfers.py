@@ -88,6 +88,8 @@ class Transfers:
         elif request.kind is TransferKind.MOVE and probe:
             nodes = (stored.transfer.source_id, stored.transfer.target_id)
             stored, notes = plans.with_space(stored, *await asyncio.gather(*(self._measure(stored, n) for n in nodes)))
+        if request.kind is TransferKind.MOVE and self._jobs.repositories[repository].folder:
+            notes.append(f"repository {repository} is a folder, so the move works only if both nodes share that")
         return stored, plans.plan_view(stored, sight, notes)
 
     def _rival(self, new: Transfer) -> Transfer | None:

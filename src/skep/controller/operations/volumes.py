@@ -34,7 +34,7 @@ from skep.model.volumes import (
     with_pins,
 )
 from skep.planner.backups.plans import EngineVolumes, busy_refusal
-from skep.planner.backups.records import pinned, with_old_copy, without_old_copy
+from skep.planner.backups.records import old_copies_by_node, pinned, with_old_copy, without_old_copy
 from skep.planner.volumes import changes
 from skep.planner.volumes.changes import Survey
 from skep.planner.volumes.pins import Sightings
@@ -80,6 +80,8 @@ class Volumes:
 
     async def _listed(self, cluster: str) -> VolumeListView | None:
         """None for a cluster that is neither a Swarm nor made of plain Engines."""
+        if self._places.is_plain(cluster) and not self._kept_on_engines(cluster, await self._places.specs(cluster)):
+            return VolumeListView()
         try:
             async with asyncio.timeout(LIST_S):
                 if (engines := await self._places.engine_volumes(cluster)) is not None:
@@ -97,14 +99,17 @@ class Volumes:
         views = await self._with_transfers(cluster, [view_of(site, cluster) for site in found], survey.data.nodes)
         return VolumeListView(tuple(one for one in views if one.name in survey.sites or one.old_copies))
 
+    def _kept_on_engines(self, cluster: str, specs: Sequence[WorkloadSpec]) -> Sequence[str]:
+        """The volumes that the workloads keep, and those that a transfer has read or created."""
+        copied = {one.volume for one in self._transfers.all() if one.cluster == cluster}
+        return sorted(copied.union(*map(kept_volumes, specs)))
+
     async def _on_engines(
         self, cluster: str, engines: Sequence[EngineVolumes], specs: Sequence[WorkloadSpec]
     ) -> VolumeListView:
-        """The volumes that the workloads keep, and those that have had a transfer."""
-        copied = (one.volume for one in self._transfers.all() if one.cluster == cluster)
         views = [
             VolumeView(name, cluster, VolumeState.LOCAL, engine.name, engine.source, _users_of(name, specs))
-            for name in sorted({*copied}.union(*map(kept_volumes, specs)))
+            for name in self._kept_on_engines(cluster, specs)
             for engine in engines
             if name in engine.volumes
         ]
@@ -112,9 +117,9 @@ class Volumes:
         return VolumeListView(await self._with_transfers(cluster, views), tuple(errors))
 
     async def _with_transfers(
-        self, cluster: str, views: Sequence[VolumeView], nodes: Sequence[Node] | None = None
+        self, cluster: str, views: Sequence[VolumeView], nodes: Sequence[Node] = ()
     ) -> tuple[VolumeView, ...]:
-        """Add what the store knows. An old copy is gone for skep once its node has left the `nodes`."""
+        """Add what the store knows. An old copy is gone for skep once its node has left the `nodes`, if known."""
         if self._observations.is_standing_by:
             await self._transfers.load()
         policies = backup_policies(await self._places.specs(cluster)) if views else {}
@@ -122,18 +127,21 @@ class Volumes:
         def completed(view: VolumeView) -> VolumeView:
             record, policy = self._transfers.of(cluster, view.name), policies.get(view.name)
             target = record.active.target_id if record.active else ""
-            copies = (one for one in record.old_copies if nodes is None or _node_of(one, nodes))
+            copies = self._old_copies(cluster, view.name, nodes) if nodes else {c.node_id: c for c in record.old_copies}
             return replace(
                 view,
                 size_bytes=record.size_bytes,
                 backup_s=record.last_good.snapshot_s if record.last_good else 0.0,
                 repository=policy.to if policy else "",
                 transfer=record.active,
-                old_copies=tuple(one for one in copies if one.node_id not in (view.node_id, target)),
+                old_copies=tuple(one for id, one in copies.items() if id not in (view.node_id, target)),
                 damage=record.damage,
             )
 
         return tuple(map(completed, views))
+
+    def _old_copies(self, cluster: str, volume: str, nodes: Sequence[Node]) -> dict[str, OldCopy]:
+        return old_copies_by_node(self._transfers.document(cluster, volume), nodes)
 
     async def _last_seen(self, cluster: str) -> tuple[VolumeView, ...]:
         pins = (await self._pins.stored(cluster)).values()
@@ -242,7 +250,7 @@ class Volumes:
             if target is None:
                 raise NotFoundError(f"node {node} has just left the Swarm")
             plan = _pin_plan(cluster, survey, seen, target)
-            plan = replace(plan, losses=(*self._partial_copies(cluster, volumes, target), *plan.losses))
+            plan = replace(plan, losses=(*self._partial_copies(cluster, survey, volumes, target), *plan.losses))
             if plan.losses and not (request.force or request.dry_run):
                 raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --force")
             if plan.steps and not request.dry_run:
@@ -250,10 +258,9 @@ class Volumes:
                 await self._announce(request, plan, "Pinned", f"is pinned to node {plan.node}")
         return plan
 
-    def _partial_copies(self, cluster: str, volumes: Sequence[str], node: Node) -> Iterator[str]:
+    def _partial_copies(self, cluster: str, survey: Survey, volumes: Sequence[str], node: Node) -> Iterator[str]:
         for volume in volumes:
-            copies = self._transfers.document(cluster, volume).old_copies
-            if any(not one.is_whole and _node_of(one, [node]) for one in copies):
+            if (old := self._old_copies(cluster, volume, survey.data.nodes).get(node.id)) and not old.is_whole:
                 yield f"the copy of volume {volume} on node {node.name} is incomplete, from an interrupted transfer"
 
     async def _accept_damage(self, request: VolumeRequest) -> VolumeChangeView | None:
@@ -308,14 +315,14 @@ class Volumes:
         """The labels come first: a constraint without its label stops the service."""
         for volume in volumes:
             await self._pins.change(cluster, manager, volume, pin_to(volume, node, labelled=True))
-            await self._note_pin(cluster, survey.site(volume), node)
+            await self._note_pin(cluster, survey, survey.site(volume), node)
         for service in changes.to_constrain(survey, volumes):
             await _constrain(manager, service, volumes)
 
-    async def _note_pin(self, cluster: str, site: VolumeSite, node: Node) -> None:
+    async def _note_pin(self, cluster: str, survey: Survey, site: VolumeSite, node: Node) -> None:
         """A return to an old copy makes the present one old. So does a pin away from a half-restored one."""
         document, pin = self._transfers.document(cluster, site.volume), site.pin
-        old = next((one for one in document.old_copies if _node_of(one, [node])), None)
+        old = self._old_copies(cluster, site.volume, survey.data.nodes).get(node.id)
         if old or (document.damage and changes.moves(site, node)):
             before = OldCopy(pin.node_name, pin.node_id, self._clock.wall_s()) if pin else OldCopy("", "")
             await self._transfers.change(
@@ -343,8 +350,9 @@ class Volumes:
             if node:
                 return await self._remove_copy(request, cluster, survey, node)
             site, seen = survey.site(volume), await self._pins.look_for(cluster, volume, survey.data.nodes)
-            old = (_node_of(one, survey.data.nodes) for one in self._transfers.document(cluster, volume).old_copies)
-            seen = replace(seen, has=seen.has.union(one.id for one in old if one and one.id not in seen.lacks))
+            seen = replace(
+                seen, has=seen.has | self._old_copies(cluster, volume, survey.data.nodes).keys() - seen.lacks
+            )
             if site.services and not (request.force or request.dry_run):
                 raise RefusedError(
                     f"{', '.join(site.services)} would lose all data of volume {volume}. Remove the service first, or "
@@ -371,8 +379,8 @@ class Volumes:
         site, node = survey.site(volume), data.node((await self._nodes.find_alive(name, cluster)).id)
         if node is None:
             raise NotFoundError(f"node {name} has just left the Swarm")
-        seen, copies = await self._pins.look_for(cluster, volume, [node]), self._transfers.document(cluster, volume)
-        old = next((one for one in copies.old_copies if _node_of(one, [node])), None)
+        seen = await self._pins.look_for(cluster, volume, [node])
+        old = self._old_copies(cluster, volume, data.nodes).get(node.id)
         if refusal := changes.copy_in_use(survey, site, node, is_known_old=old is not None):
             raise RefusedError(refusal)
         if old is None and node.id not in seen.has:
@@ -421,15 +429,11 @@ def _users_of(volume: str, specs: Sequence[WorkloadSpec]) -> tuple[str, ...]:
     return tuple(sorted(one.name for one in specs if volume in kept_volumes(one)))
 
 
-def _node_of(copy: OldCopy, nodes: Sequence[Node]) -> Node | None:
-    """A machine that has joined again has its copy under a new ID."""
-    same = [one for one in nodes if copy.node_id == one.id or copy.node == one.hostname]
-    return min(same, key=lambda one: (one.state == "down", one.id != copy.node_id), default=None)
-
-
 def _given_up(site: VolumeSite, document: StoredTransfers, *, is_deleted: bool) -> StoredTransfers:
     """A half-restored copy that is still on its node must not be found again as the volume."""
-    if document.damage and site.pin and not is_deleted:
+    if site.pin and is_deleted:
+        document = without_old_copy(document, site.pin.node_id)
+    elif site.pin and document.damage:
         document = with_old_copy(document, OldCopy(site.pin.node_name, site.pin.node_id, is_whole=False))
     return replace(document, damage="", size_bytes=None)
 

@@ -1,10 +1,11 @@
 """Keeps the document of a volume: its transfers, its old copies, and the mark of a half-restored copy."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.durations import duration_text
+from skep.model.engine import Node
 from skep.model.spec import WorkloadSpec
 from skep.model.transfers import (
     Cargo,
@@ -18,7 +19,7 @@ from skep.model.transfers import (
 from skep.planner.backups.reports import ID_SHOWN, subject_of
 from skep.planner.backups.steps import is_live
 
-KEPT = 5
+KEPT = 10
 """Ended transfers of each kind and state that a volume's history keeps."""
 
 
@@ -66,6 +67,18 @@ def _damage(stored: StoredTransfer, cargo: Cargo) -> str:
         + (f", or return to the earlier data with {back}" if cargo.saved else "")
         + f". To use the copy as it is, run `skep volume pin {volume} --force`"
     )
+
+
+def node_of(copy: OldCopy, nodes: Sequence[Node]) -> Node | None:
+    """The node that has an old copy, among all of its Swarm. A machine that has joined again has a new ID."""
+    own = next((one for one in nodes if one.id == copy.node_id), None)
+    namesakes = [one for one in nodes if one.hostname == copy.node and one.state != "down"]
+    return namesakes[0] if len(namesakes) == 1 and (own is None or own.state == "down") else own
+
+
+def old_copies_by_node(document: StoredTransfers, nodes: Sequence[Node]) -> dict[str, OldCopy]:
+    """The old copies that are still in the Swarm, by the present ID of their node."""
+    return {node.id: one for one in document.old_copies if (node := node_of(one, nodes))}
 
 
 def with_old_copy(document: StoredTransfers, copy: OldCopy) -> StoredTransfers:

@@ -356,7 +356,10 @@ def _start(stored: StoredTransfer, facts: Facts) -> Turn:
         return _with(stored, outage_s=0.0)
     id, name = _home_of(stored, stored.cargo[0])
     if trouble := _node_trouble(sight, id, name):
-        return failed(stored, f"{awaited} waits for its data, because {trouble}", facts.now_s)
+        back = f"`skep volume pin {transfer.volume} {transfer.source} --force`"
+        way = f". To return to the old copy, without what it may have written since, run {back}"
+        has_moved = transfer.kind is TransferKind.MOVE and not stored.outcome
+        return failed(stored, f"{awaited} waits for its data, because {trouble}{way if has_moved else ''}", facts.now_s)
     return Wait(f"waiting for {awaited} to run on {name}, which has its data", STALL_S)
 
 
