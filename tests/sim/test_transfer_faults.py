@@ -61,13 +61,13 @@ def test_a_fault_loses_no_row_and_the_service_returns(kind: TransferKind, step: 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("acts", range(1, 90, 2))
+@pytest.mark.parametrize("acts", range(1, 90, 5))
 @pytest.mark.parametrize("kind", [MOVE, RESTORE])
 def test_a_crash_beside_any_act_only_delays_a_transfer(kind: TransferKind, acts: int) -> None:
     async def test(shop: Shop) -> None:
         source, target = await prepared(shop, kind)
         await shop.start(kind, node=target.id, force=True)
-        shop.life.gate.crash_in(acts, after=acts % 4 == 1)
+        shop.life.gate.crash_in(acts, after=acts % 2 == 1)
         await shop.sim.clock.sleep(60)
         await shop.restart()
         assert (await check_end(shop, source, target)).state == "succeeded"

@@ -15,7 +15,7 @@ from skep.model.transfers import Step, TransferRequest
 from skep.model.views import Caller
 from skep.model.volume_views import VolumeRequest, VolumeView
 from skep.store.memory import MemoryStore
-from tests.fakes.restic import Content
+from tests.fakes.restic import SECRET, STALE_S, Content, SimLock
 from tests.sim.controller import workers
 from tests.sim.database import VOLUME
 from tests.sim.stack_files import request
@@ -218,6 +218,16 @@ async def test_a_backup_does_not_interrupt_a_release(shop):
     assert (await shop.result()).state == "succeeded"
 
 
+@with_shop
+async def test_two_volumes_of_one_service_are_backed_up_at_once(shop):
+    shop.db["volumes"].append("log:/log")
+    shop.file["volumes"]["log"] = {}
+    source, _ = await shop.open()
+    await asyncio.gather(shop.do(BACKUP), shop.do(BACKUP, "shop_log"))
+    assert [one.content.torn for one in shop.restic.repository.tagged()] == [False, False]
+    assert (drafts(shop), shop.runs_on()) == (0, [source.id])
+
+
 # --- Moves
 
 
@@ -290,13 +300,34 @@ async def test_a_move_is_refused_with_every_fault(shop):
 
 
 @with_shop
-async def test_a_move_gives_an_unpinned_service_its_constraint(shop):
+async def test_a_move_gives_an_unpinned_service_its_constraint_before_the_first_copy(shop):
     await shop.deploy_with_docker()
     await shop.deploy(adopt=True)
     target = next(one for one in shop.workers if one is not shop.node()).host.name
     assert shop.pins() == ()
-    await shop.do(MOVE, node=target)
+    await shop.start(MOVE, node=target)
+    await shop.reach(Step.FIRST_RESTORE)
+    assert shop.pins() == (VOLUME,)
+    shop.sim.world.kill_task("shop_db")
+    assert (await shop.result()).state == "succeeded"
     assert (shop.pins(), shop.runs_on(), (await view(shop)).state) == ((VOLUME,), [target], "pinned")
+
+
+@with_shop
+async def test_a_backup_fails_if_an_unpinned_service_leaves_its_data_behind(shop):
+    await shop.deploy_with_docker()
+    await shop.deploy(adopt=True)
+    shop.restic.repository.password = SECRET
+    shop.restic.pass_s, shop.is_restoring, source = 60, True, shop.node()
+    await shop.start(BACKUP)
+    await shop.reach(Step.FIRST_BACKUP)
+    await shop.sim.clock.sleep(2)
+    shop.set_node(source, availability="pause", labels=source.labels)
+    shop.sim.world.kill_task("shop_db")
+    await shop.sim.until(lambda _: shop.runs_on() not in ([], [source.host.name]), 20)
+    shop.set_node(source, availability="active", labels=source.labels)
+    assert "without its data" in (await shop.result()).error
+    assert shop.restic.repository.tagged() == []
 
 
 @with_shop
@@ -386,6 +417,18 @@ async def test_a_restore_needs_consent_and_keeps_what_it_overwrites(shop):
     assert [one.kind for one in history.transfers] == [RESTORE, BACKUP, BACKUP]
     await shop.do(RESTORE, force=True, snapshot=done.saved_snapshot[:8])
     assert set(shop.content(source).rows) >= set(rows[done.saved_snapshot])
+
+
+@with_shop
+async def test_a_restore_waits_for_a_stale_lock_before_it_stops_the_service(shop):
+    await shop.open()
+    await shop.do(BACKUP)
+    tasks, killed_s = shop.tasks(), shop.sim.clock.monotonic_s() - STALE_S + 200
+    shop.restic.repository.locks.append(SimLock("a dead node", exclusive=False, killed_s=killed_s))
+    await shop.start(RESTORE, force=True)
+    assert ((await shop.core.transfers.get(VOLUME, wait_s=150)).step, tasks <= shop.tasks()) == (Step.LOCK, True)
+    done = await shop.result()
+    assert (done.state, done.outage_s < 30) == ("succeeded", True)
 
 
 @with_shop

@@ -13,7 +13,7 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.repository.transfers import TransferRecords
 from skep.model import service_stop
-from skep.model.engine import Node, Volume
+from skep.model.engine import Node, Service, Volume
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, SkepError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.restic import HELPER_LABEL
@@ -33,10 +33,12 @@ from skep.model.volumes import (
     local_volumes,
     pins_of,
     volumes_on,
+    with_pins,
     with_volumes,
 )
 from skep.planner.backups.records import old_copies_by_node
 from skep.planner.render.service_spec import FINGERPRINT_LABEL
+from skep.planner.volumes.changes import require_settled
 from skep.planner.volumes.pins import (
     Newcomer,
     ServicePins,
@@ -48,6 +50,7 @@ from skep.planner.volumes.pins import (
 )
 from skep.planner.volumes.sites import SwarmData, must_be_closed, pin_to, site_of, sites, successor
 from skep.ports import Engine, Store
+from skep.service_updates import send_update
 from skep.store.documents import decode, encode, pin_path, spec_of
 
 LOOK_S = 15.0
@@ -367,6 +370,25 @@ def _after(data: SwarmData, changes: Mapping[str, Pin | None]) -> SwarmData:
         for node in data.nodes
     ]
     return replace(data, nodes=nodes, pins={name: pin for name, pin in {**data.pins, **changes}.items() if pin})
+
+
+async def constrain(manager: Engine, service: Service, volumes: Sequence[str]) -> None:
+    """Add the constraints, with the stored login. A job is left alone."""
+    for _ in range(TRIES):
+        spec = with_pins(service.spec, volumes)
+        try:
+            if spec != service.spec:
+                await send_update(manager, service, spec)
+        except ConflictError:
+            fresh = next((one for one in await manager.services() if one.id == service.id), None)
+            if fresh is None:
+                return
+            if fresh.update_state != service.update_state:
+                require_settled(fresh)
+            service = fresh
+            continue
+        return
+    raise UnavailableError(f"service {service.name} changed {TRIES} times while it was being pinned. Try again")
 
 
 async def _relabel(manager: Engine, node: Node, volume: str, *, is_pinned: bool) -> None:

@@ -245,6 +245,8 @@ class Driver:
         if pins := steps.due_pins(stored, self._completed(stored, work, facts)):
             await self._places.pin(stored.transfer.cluster, pins)
             work.woken.set()
+        elif stored.transfer.step is Step.CONSTRAIN:
+            await self._places.constrain(stored.transfer.cluster, stored.transfer.volumes)
 
     # --- Spent jobs
 

@@ -12,7 +12,7 @@ from skep.controller.loop.observations import Observations
 from skep.controller.repository.revisions import stopped_by
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.records import RunRecords
-from skep.controller.volume_pins import LOOK_S, Pins
+from skep.controller.volume_pins import LOOK_S, Pins, constrain
 from skep.controller.workloads.swarm.group_readiness import is_newer
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.controller.workloads.swarm.stops import unended
@@ -21,6 +21,7 @@ from skep.model.errors import NotFoundError, RefusedError, SkepError, Unavailabl
 from skep.model.plan import ActionKind
 from skep.model.restic import HELPER_LABEL
 from skep.model.runs import RUN_LABEL
+from skep.model.service_drain import is_settled
 from skep.model.service_update import has_completed
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.transfers import Step, StoredTransfer, TransferKind, TransferRequest
@@ -31,7 +32,7 @@ from skep.planner.backups.records import concerns, halt_of, mounted
 from skep.planner.backups.steps import Sight, User, watched_nodes
 from skep.planner.render.service_spec import WORKLOAD_LABEL, canary_name
 from skep.planner.stacks.on_engine import with_restart
-from skep.planner.volumes.changes import survey_of
+from skep.planner.volumes.changes import survey_of, would_rerun
 from skep.planner.volumes.sites import SwarmData, pin_to, site_of
 from skep.ports import Engine
 from skep.store.documents import SpecDocument, spec_of
@@ -137,6 +138,13 @@ class Places:
                 if id in known:
                     await self.pins.change(cluster, manager, volume, pin_to(volume, known[id], labelled=True))
 
+    async def constrain(self, cluster: str, volumes: Sequence[str]) -> None:
+        """Give their services the constraints of these volumes, which must have their labels."""
+        async with self.pins.lock(cluster):
+            for service in _loose(await self._read(cluster, volumes), volumes):
+                if is_settled(service):
+                    await constrain(await self.clusters.manager(cluster), service, volumes)
+
     # --- Users
 
     async def sight(self, stored: StoredTransfer) -> Sight:
@@ -187,7 +195,8 @@ class Places:
         volumes, data = transfer.volumes, await self._read(transfer.cluster, transfer.volumes)
         is_backup = transfer.kind is TransferKind.BACKUP
         services = [one for one in data.services if {*local_volumes(one.spec, written=is_backup)}.intersection(volumes)]
-        pins = {volume: pin.node_id for volume in volumes if (pin := site_of(data, volume).pin)}
+        found = [pin for volume in volumes if (pin := site_of(data, volume).pin)]
+        pins = {pin.volume: pin.node_id for pin in found}
         users = [_service_user(data, one, declared, nodes, pins) for one in services]
         if transfer.step in (Step.QUEUED, Step.WAIT):
             users += await self._strangers(stored, [one for one in data.nodes if one.id in nodes])
@@ -196,6 +205,8 @@ class Places:
             marks={task.id for one in services for task in data.tasks_of(one) if task.node_id in nodes},
             nodes={one.id: plans.closed_why(one) for one in data.nodes},
             pins=pins,
+            strays={pin.volume: pin.strayed_to for pin in found if pin.strayed_to},
+            loose=[one.name for one in _loose(data, volumes)] if transfer.step in (Step.QUEUED, Step.CONSTRAIN) else (),
             labels={volume: one.id for one in data.nodes for volume in volumes_on(one) if pins.get(volume) == one.id},
         )
 
@@ -242,6 +253,13 @@ class Places:
             if seen and any(one.id == container.id and not one.foreign for one in seen.observed.members):
                 return name
         return ""
+
+
+def _loose(data: SwarmData, volumes: Sequence[str]) -> list[Service]:
+    """The services that Swarm may start on another node. A job that has finished starts nowhere."""
+    names = {name for volume in volumes for name in site_of(data, volume).unpinned}
+    services = (one for one in data.services if one.name in names and RUN_LABEL not in one.labels)
+    return [one for one in services if not would_rerun(data, one, volumes)]
 
 
 def _mounting(containers: Sequence[Container], stored: StoredTransfer) -> list[Container]:

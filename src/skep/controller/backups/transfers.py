@@ -82,7 +82,7 @@ class Transfers:
         sight = await self._places.sight(stored)
         if refusals := [*route.refusals, *plans.refusals(stored, sight, records, self._jobs.repositories[repository])]:
             raise RefusedError("\n".join(refusals))
-        notes: list[str] = []
+        stored, notes = plans.with_constraints_first(stored, sight), list[str]()
         if request.kind is TransferKind.RESTORE:
             stored, notes = await self._probe_restore(stored, request)
         elif request.kind is TransferKind.MOVE and probe:

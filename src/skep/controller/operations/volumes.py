@@ -10,17 +10,15 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
 from skep.controller.operations.nodes import LIST_S, Nodes
 from skep.controller.repository.events import EventLog
-from skep.controller.volume_pins import LOOK_S, TRIES, Pins
-from skep.model.engine import Container, Node, Service
+from skep.controller.volume_pins import LOOK_S, Pins, constrain
+from skep.model.engine import Container, Node
 from skep.model.errors import (
-    ConflictError,
     NotFoundError,
     RefusedError,
     SkepError,
     UnavailableError,
     did_you_mean,
 )
-from skep.model.service_update import STORED_LOGIN, guarded
 from skep.model.spec import Key, Kind, Mount, WorkloadSpec
 from skep.model.transfers import OldCopy, StoredTransfers
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView, view_of
@@ -31,7 +29,6 @@ from skep.model.volumes import (
     constraint_of,
     is_local,
     kept_volumes,
-    with_pins,
 )
 from skep.planner.backups.plans import EngineVolumes, busy_refusal
 from skep.planner.backups.records import old_copies_by_node, pinned, with_old_copy, without_old_copy
@@ -40,7 +37,6 @@ from skep.planner.volumes.changes import Survey
 from skep.planner.volumes.pins import Sightings
 from skep.planner.volumes.sites import SwarmData, pin_to, sites
 from skep.ports import Clock, Engine
-from skep.service_updates import send_update
 
 STOP_S = 45.0
 """Time for the containers of a volume to stop before it is deleted. Docker's default grace period is 10 s."""
@@ -317,7 +313,7 @@ class Volumes:
             await self._pins.change(cluster, manager, volume, pin_to(volume, node, labelled=True))
             await self._note_pin(cluster, survey, survey.site(volume), node)
         for service in changes.to_constrain(survey, volumes):
-            await _constrain(manager, service, volumes)
+            await constrain(manager, service, volumes)
 
     async def _note_pin(self, cluster: str, survey: Survey, site: VolumeSite, node: Node) -> None:
         """A return to an old copy makes the present one old. So does a pin away from a half-restored one."""
@@ -450,7 +446,7 @@ def _pin_plan(cluster: str, survey: Survey, seen: Mapping[str, Sightings], node:
     """The plan for the volumes in `seen`, of which the user has named the first."""
     volumes = [*seen]
     unpinned = changes.to_constrain(survey, volumes)
-    jobs = [one for one in unpinned if _would_rerun(survey, one, volumes)]
+    jobs = [one for one in unpinned if changes.would_rerun(survey.data, one, volumes)]
     for service in unpinned:
         if service not in jobs:
             changes.require_settled(service)
@@ -463,11 +459,6 @@ def _pin_plan(cluster: str, survey: Survey, seen: Mapping[str, Sightings], node:
         losses=tuple(filter(None, (changes.loss(survey, survey.site(one), node, seen[one]) for one in volumes))),
         notes=tuple(changes.notes(survey, seen, node, jobs)),
     )
-
-
-def _would_rerun(survey: Survey, service: Service, volumes: Sequence[str]) -> bool:
-    spec, tasks = with_pins(service.spec, volumes), survey.data.tasks_of(service)
-    return guarded(service, tasks, spec, STORED_LOGIN, may_rerun=False) is None
 
 
 def _removal_plan(
@@ -494,22 +485,3 @@ def _kept(survey: Survey, site: VolumeSite, seen: Sightings, holder: Node | None
     for node in survey.data.nodes:
         if node.id in seen.has and node != holder:
             yield f"the volume on node {node.name} stays. {_by_hand(volume, node.name)}"
-
-
-async def _constrain(manager: Engine, service: Service, volumes: Sequence[str]) -> None:
-    """Add the constraints, with the stored login. A job is left alone."""
-    for _ in range(TRIES):
-        spec = with_pins(service.spec, volumes)
-        try:
-            if spec != service.spec:
-                await send_update(manager, service, spec)
-        except ConflictError:
-            fresh = next((one for one in await manager.services() if one.id == service.id), None)
-            if fresh is None:
-                return
-            if fresh.update_state != service.update_state:
-                changes.require_settled(fresh)
-            service = fresh
-            continue
-        return
-    raise UnavailableError(f"service {service.name} changed {TRIES} times while it was being pinned. Try again")

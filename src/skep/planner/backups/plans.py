@@ -326,8 +326,8 @@ def refusals(
 
 
 def time_text(time_s: float) -> str:
-    """`2026-01-02 03:00:00 UTC`."""
-    return f"{datetime.fromtimestamp(time_s, UTC):%Y-%m-%d %H:%M:%S} UTC"
+    """`2026-01-02T03:00:00Z`."""
+    return f"{datetime.fromtimestamp(time_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def with_snapshots(
@@ -437,6 +437,12 @@ def plan_view(stored: StoredTransfer, sight: Sight, notes: Sequence[str]) -> Tra
     )
 
 
+def with_constraints_first(stored: StoredTransfer, sight: Sight) -> StoredTransfer:
+    """A move of a volume whose services Swarm could start on the unfinished copy begins with their pin."""
+    is_loose = stored.transfer.kind is MOVE and bool(sight.loose)
+    return replace(stored, steps=(Step.CONSTRAIN, *stored.steps)) if is_loose else stored
+
+
 def _steps(stored: StoredTransfer, services: str) -> Iterator[str]:
     transfer, kind = stored.transfer, stored.transfer.kind
     volumes = f"volume{'s' * (len(transfer.volumes) > 1)} {', '.join(transfer.volumes)}"
@@ -451,6 +457,8 @@ def _steps(stored: StoredTransfer, services: str) -> Iterator[str]:
             snapshot = f"snapshot {one.snapshot[:ID_SHOWN]} of {time_text(one.snapshot_s)}"
             yield f"restore {snapshot} into volume {one.volume} on {transfer.target}"
     else:
+        if Step.CONSTRAIN in stored.steps:
+            yield f"pin {volumes} to node {transfer.source} first, which may restart its services"
         yield from saves
         yield f"copy {volumes} {way}" + (f" while {services} runs" if services else "")
         if services:

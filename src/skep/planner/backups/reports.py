@@ -11,6 +11,8 @@ ID_SHOWN = 8
 _STEPS = {
     Step.QUEUED: "about to start",
     Step.INIT: "creating repository {repository}",
+    Step.CONSTRAIN: "pinning it to {source} first",
+    Step.LOCK: "waiting for the lock of repository {repository}",
     Step.MEASURE: "looking for data on {target}",
     Step.SAVE: "saving the present data on {target}",
     Step.KEEP: "confirming the snapshot of the present data",
@@ -32,7 +34,8 @@ _STEPS = {
 def describe_step(transfer: Transfer) -> str:
     """What the present step does: `copying to offsite`."""
     services = listing(list(transfer.services)) or "its services"
-    return _STEPS[transfer.step].format(repository=transfer.repository, target=transfer.target, services=services)
+    nodes = {"source": transfer.source, "target": transfer.target}
+    return _STEPS[transfer.step].format(repository=transfer.repository, services=services, **nodes)
 
 
 def subject_of(transfer: Transfer) -> str:

@@ -32,7 +32,7 @@ END_S = 180.0
 """The longest wait for the end of a job that has written to the target."""
 
 LOCKED_S = 2400.0
-"""A step is repeated for this long while the repository is locked. restic gives a lock up after 30 minutes."""
+"""A step is repeated for this long while the repository is locked, unless services wait. A lock lasts 30 minutes."""
 
 RETRY_S = 10.0
 
@@ -41,13 +41,13 @@ UP_S = 3.0
 
 BACKUPS = frozenset({Step.SAVE, Step.FIRST_BACKUP, Step.BACKUP})
 RESTORES = frozenset({Step.FIRST_RESTORE, Step.RESTORE, Step.UNDO})
-EXCLUSIVE = frozenset({Step.INIT, Step.KEEP, Step.CONFIRM, Step.TIDY})
+EXCLUSIVE = frozenset({Step.INIT, Step.LOCK, Step.KEEP, Step.CONFIRM, Step.TIDY})
 """The steps that need the repository for themselves, and no volume."""
 
 _ORDERS = {
     TransferKind.BACKUP: "first-backup wait stop backup start confirm tidy",
     TransferKind.MOVE: "measure save keep first-backup first-restore wait stop backup restore pin start confirm tidy",
-    TransferKind.RESTORE: "wait stop measure save keep restore pin start tidy",
+    TransferKind.RESTORE: "lock wait stop measure save keep restore pin start tidy",
 }
 
 
@@ -89,6 +89,8 @@ class Sight:
     marks: the tasks or containers that the users have had on the transfer's nodes.
     nodes: by ID, why a node takes no containers, or "". A node that has left the Swarm is missing.
     pins, labels: by volume, the node that its pin names, and the one that has its label.
+    strays: by volume, another node on which a service has run without the data.
+    loose: the services that lack the constraint.
     """
 
     users: Sequence[User] = ()
@@ -96,6 +98,8 @@ class Sight:
     nodes: Mapping[str, str] = field(default_factory=dict)
     pins: Mapping[str, str] = field(default_factory=dict)
     labels: Mapping[str, str] = field(default_factory=dict)
+    strays: Mapping[str, str] = field(default_factory=dict)
+    loose: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,11 +278,23 @@ def _obstacle(stored: StoredTransfer, sight: Sight) -> str:
 
 def _repinned(stored: StoredTransfer, sight: Sight) -> str:
     target = stored.transfer.target_id
+    if sight.strays and stored.transfer.kind is not TransferKind.RESTORE:
+        volume, node = min(sight.strays.items())
+        return f"a service of volume {volume} has started on node {node} meanwhile, without its data"
     moved = (one for one in stored.cargo if sight.pins.get(one.volume, "") not in ("", one.home_id or target))
     return next((f"volume {one.volume} was pinned to another node meanwhile" for one in moved), "")
 
 
 def _begin(stored: StoredTransfer, facts: Facts) -> Turn:
+    return _next(stored, facts.now_s)
+
+
+def _constrain(stored: StoredTransfer, facts: Facts) -> Turn:
+    sight = _seen(facts)
+    if obstacle := _obstacle(stored, sight):
+        return failed(stored, obstacle, facts.now_s)
+    if sight.loose:
+        return Wait(f"pinning {listing(list(sight.loose))} to {stored.transfer.source}, after any release", WAIT_S)
     return _next(stored, facts.now_s)
 
 
@@ -318,6 +334,8 @@ def _home_of(stored: StoredTransfer, cargo: Cargo) -> tuple[str, str]:
 
 def due_pins(stored: StoredTransfer, facts: Facts) -> dict[str, str]:
     """The node to which each volume must be pinned now."""
+    if stored.transfer.step is Step.CONSTRAIN:
+        return {one.volume: one.home_id for one in stored.cargo if one.volume not in _seen(facts).labels}
     if stored.transfer.step is not Step.PIN or not stored.on_swarm or _pin_blocker(stored, facts):
         return {}
     sight, homes = _seen(facts), {one.volume: _home_of(stored, one)[0] for one in stored.cargo}
@@ -381,6 +399,7 @@ def _end(stored: StoredTransfer, facts: Facts) -> Turn:
 
 _STEPS: Mapping[Step, Callable[[StoredTransfer, Facts], Turn]] = {
     Step.QUEUED: _begin,
+    Step.CONSTRAIN: _constrain,
     Step.WAIT: _wait,
     Step.STOP: _stop,
     Step.PIN: _pin,
@@ -397,6 +416,7 @@ def _pending(stored: StoredTransfer) -> list[Cargo]:
     def has_work(one: Cargo) -> bool:
         work = {
             Step.INIT: not stored.has_repository,
+            Step.LOCK: one.must_save,
             Step.MEASURE: bool(one.snapshot or stored.transfer.kind is TransferKind.MOVE)
             and is_worth_saving(stored, one),
             Step.SAVE: one.must_save and is_worth_saving(stored, one),
@@ -480,13 +500,20 @@ def _earlier_writer(stored: StoredTransfer, others: Sequence[StoredTransfer]) ->
 
 def _rival(stored: StoredTransfer, others: Sequence[StoredTransfer]) -> str:
     """Why the transfer must wait for its repository, or "". No job waits for restic's lock during an outage."""
-    repository, is_exclusive = stored.transfer.repository, stored.transfer.step in EXCLUSIVE
+    repository = stored.transfer.repository
+    is_exclusive = stored.transfer.step in EXCLUSIVE or (stored.transfer.step is Step.WAIT and _will_keep(stored))
     for one in (one for one in others if one.transfer.repository == repository):
         step = one.transfer.step
         shares = (step in BACKUPS and bool(one.jobs)) or (bool(one.deadline_s) and step in (Step.STOP, Step.BACKUP))
-        if (step in EXCLUSIVE and one.jobs) or (is_exclusive and shares):
+        is_reserved = one.is_halted and _will_keep(one) and not stored.is_halted
+        if (step in EXCLUSIVE and one.jobs) or (is_exclusive and shares) or is_reserved:
             return f"waiting for the {one.transfer.kind} of volume {one.transfer.volume} in repository {repository}"
     return ""
+
+
+def _will_keep(stored: StoredTransfer) -> bool:
+    """Whether it has yet to confirm a snapshot of the data that it overwrites."""
+    return Step.KEEP in (stored.transfer.step, *stored.steps) and any(one.must_save for one in stored.cargo)
 
 
 def _job(stored: StoredTransfer, cargo: Cargo, serial: int) -> StoredJob:
@@ -551,7 +578,8 @@ def _after_failure(stored: StoredTransfer, job: StoredJob, failure: Failure, now
     if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and step in EXCLUSIVE and job.node and stored.on_swarm:
         return replace(stored, is_anywhere=True)
     is_needed = step is not Step.TIDY and not (step is Step.CONFIRM and stored.transfer.kind is TransferKind.MOVE)
-    if (cause is Cause.LOCKED and is_needed and age_s < LOCKED_S) or (step is Step.UNDO and age_s < STALL_S):
+    may_wait = is_needed and not (stored.is_halted and stored.transfer.services) and age_s < LOCKED_S
+    if (cause is Cause.LOCKED and may_wait) or (step is Step.UNDO and age_s < STALL_S):
         return replace(stored, retry_s=now_s + RETRY_S)
     if cause in (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY):
         stored = replace(stored, has_drafts=False)  # the next backup discards them

@@ -100,7 +100,7 @@ DOUBLED = "a replica has more than one running task"
 FAILED = "the release failed; restoring the previous version"
 RENEWED = "a newer login for the image's registry"
 STALE_CANARY = "the canary of an earlier release is no longer needed"
-STARTED = "started by a user"
+STARTED = "started after a stop"
 RESTARTED = "restarted by a user"
 LEFT_SO = frozenset({INTERRUPTED, MOVED, DOUBLED, FAILED, STALE_CANARY})
 """Problems that Swarm does not repair by itself. They are reported as drift, so that skep updates the service."""

@@ -8,8 +8,9 @@ from skep.model.errors import RefusedError, UnavailableError
 from skep.model.json import JsonObject, list_at
 from skep.model.runs import RUN_LABEL
 from skep.model.service_drain import is_settled, is_updating
+from skep.model.service_update import STORED_LOGIN, guarded
 from skep.model.spec import WorkloadSpec
-from skep.model.volumes import VolumeSite, VolumeState, kept_volumes, pins_of, volumes_on, without_pins
+from skep.model.volumes import VolumeSite, VolumeState, kept_volumes, pins_of, volumes_on, with_pins, without_pins
 from skep.planner.render.constraints import holds
 from skep.planner.volumes.pins import Newcomer, Sightings, first_node, linked, pinned_by, unmet
 from skep.planner.volumes.sites import SwarmData, site_of, successor
@@ -181,6 +182,12 @@ def to_constrain(survey: Survey, volumes: Sequence[str]) -> list[Service]:
     """The services that lack a constraint. An update would start a run again, so those stay as they are."""
     names = {name for volume in volumes for name in survey.site(volume).unpinned}
     return [service for service in survey.data.services if service.name in names and RUN_LABEL not in service.labels]
+
+
+def would_rerun(data: SwarmData, service: Service, volumes: Sequence[str]) -> bool:
+    """Whether the constraints of these volumes would run a job again."""
+    spec, tasks = with_pins(service.spec, volumes), data.tasks_of(service)
+    return guarded(service, tasks, spec, STORED_LOGIN, may_rerun=False) is None
 
 
 def require_settled(service: Service) -> None:

@@ -784,7 +784,7 @@ export interface StatusBody {
   CurrentCount: number;
 }
 
-export type Step = "queued" | "init" | "measure" | "save" | "keep" | "first-backup" | "first-restore" | "wait" | "stop" | "backup" | "restore" | "undo" | "pin" | "start" | "confirm" | "tidy" | "done";
+export type Step = "queued" | "init" | "constrain" | "lock" | "measure" | "save" | "keep" | "first-backup" | "first-restore" | "wait" | "stop" | "backup" | "restore" | "undo" | "pin" | "start" | "confirm" | "tidy" | "done";
 
 export interface Transfer {
   id: string;
