@@ -24,12 +24,17 @@ from skep.controller.admission.volume_checks import VolumeChecks
 from skep.controller.alerts.alerts import Alerts
 from skep.controller.alerts.courier import CourierParts
 from skep.controller.alerts.results import Results
-from skep.controller.automation.scheduler import Scheduler
+from skep.controller.automation.backup_schedules import BackupSchedules
+from skep.controller.automation.run_schedules import RunSchedules
+from skep.controller.automation.scheduler import Scheduler, Schedules
 from skep.controller.backups.driver import Driver
 from skep.controller.backups.guard import TransferGuard, hold_of_run
 from skep.controller.backups.places import Places
+from skep.controller.backups.policies import Policies
+from skep.controller.backups.problems import BackupProblems
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.transfers import Transfers
+from skep.controller.backups.upkeep import Upkeep
 from skep.controller.clusters.event_watch import EventWatch
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
@@ -47,6 +52,7 @@ from skep.controller.groups.hosts.backend import HostBackend, HostGroups
 from skep.controller.groups.hosts.group import HostParts
 from skep.controller.groups.hosts.roster import Roster
 from skep.controller.groups.machine_reach import MachineReach
+from skep.controller.groups.move_advice import MoveAdviser
 from skep.controller.kinds.group import GroupKind
 from skep.controller.kinds.handler import KindHandler
 from skep.controller.kinds.members import KindParts
@@ -58,6 +64,7 @@ from skep.controller.loop.observations import Observations
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.wakeups import Wakeups
 from skep.controller.loop.worker import KeyReconciler, WorkerPool
+from skep.controller.operations.data_drains import DataDrains
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.operations.exec_sessions import ExecSessions
 from skep.controller.operations.logs.connections import LogConnections
@@ -224,8 +231,10 @@ class ControlPlane:
             "drains": self._drain_queue,
             **({"alerts": self.alerts} if options.overview else {}),
             "runs": self.runs.runner,
-            "schedules": Scheduler(world.store, self.catalog, self.runs, self.status, self.observations, world.clock),
+            "schedules": self._scheduler(RunSchedules(self.catalog, self.runs, self.status)),
             "transfers": self._transfer_driver,
+            **self._backup_tasks(world),
+            "data drains": self._data_drains,
         }
         """They start in this order, on which the seeds of the simulation depend."""
 
@@ -292,10 +301,9 @@ class ControlPlane:
             store, clusters, event_log, clock, world.rng, self._drain_scope, self.pins, observations
         )
         world.wakeups.listeners.append(self._drain_queue.cluster_changed)
-        self.nodes = Nodes(clusters, static, self._drain_queue, self._groups_on, observations, clock)
 
     def _build_volumes(self, world: Dependencies, options: Options) -> None:
-        """The parts that list, pin, back up, restore and move volumes."""
+        """The parts that list, pin, back up, restore and move volumes, and the requests about nodes."""
         clusters, clock, pins, engine_of = world.clusters, world.clock, self.pins, self.node_engines.if_known
         observations, event_log = self.observations, self.event_log
         places = Places(
@@ -304,6 +312,11 @@ class ControlPlane:
         self.restic_jobs = jobs = ResticJobs(self._jobs, options.repositories, options.backup_image, clock)
         self._transfer_driver = Driver(pins.transfers, places, jobs, event_log, clock, world.wakeups.wake)
         self.transfers = Transfers(places, jobs, event_log, clock, world.rng)
+        queue, groups_on, publish = self._drain_queue, self._groups_on, self.status.monitor.set_problems
+        self._data_drains = DataDrains(
+            world.store, clusters, pins, self.transfers, queue, groups_on, observations, event_log, clock, publish
+        )
+        self.nodes = Nodes(clusters, world.static, queue, self._data_drains, groups_on, observations, clock)
         self.volumes = Volumes(pins, self.nodes, clusters, engine_of, event_log, clock, observations, places)
 
     def _build_commands(self, world: Dependencies) -> None:
@@ -338,6 +351,21 @@ class ControlPlane:
             world.wakeups,
         )
 
+    def _scheduler(self, schedules: Schedules) -> Scheduler:
+        return Scheduler(self._world.store, schedules, self.observations, self._world.clock)
+
+    def _backup_tasks(self, world: Dependencies) -> dict[str, LeaderTask]:
+        """The tasks that follow the volumes' backup policies."""
+        store, clock, records, monitor = world.store, world.clock, self.pins.transfers, self.status.monitor
+        policies, jobs, publish = Policies(self.catalog, self._topology), self.restic_jobs, monitor.set_problems
+        problems = BackupProblems(store, policies, records, clock, publish)
+        monitor.last_backups = problems.last_good
+        return {
+            "backup schedules": self._scheduler(BackupSchedules(policies, self.transfers)),
+            "backup problems": problems,
+            "upkeep": Upkeep(store, policies, records, jobs, self.event_log, self.observations, clock, publish),
+        }
+
     def _alerts(self, world: Dependencies, options: Options) -> Alerts:
         results, monitor, events = Results(self.catalog, self.observations), self.status.monitor, self.event_log
         parts = CourierParts(world.store, world.clock, world.senders, monitor, events, results, options.controller)
@@ -351,7 +379,7 @@ class ControlPlane:
             Validator(plugins, ClusterKinds(catalog, topology, static), elsewhere),
             ConflictCheck(catalog, topology, plugins, static),
             SafetyCheck(catalog, topology, plugins, clusters, static, self.observations, elsewhere, self._reach),
-            VolumeChecks(catalog, topology, clusters, static, self.pins),
+            VolumeChecks(catalog, topology, clusters, static, self.pins, self._options.repositories, world.clock),
         )
 
     def _stack_kind(self, world: Dependencies, parts: KindParts) -> StackKind:
@@ -379,7 +407,8 @@ class ControlPlane:
             self._reach,
         )
         groups = HostBackend(self._hosts, machines, options.limits, options.drain_wait_s, options.poll_s)
-        return DataGuard(groups, self.pins, world.clusters, world.clock)
+        adviser = MoveAdviser(self.pins, world.clusters, self.observations)
+        return DataGuard(groups, self.pins, world.clusters, world.clock, adviser)
 
     def _workload_backend(self, term: int) -> Backend:
         world, options = self._world, self._options
@@ -501,6 +530,7 @@ class ControlPlane:
         await records.recall(set(keys))
         self.status.monitor.begin(keys)
         await self._drain_queue.begin()
+        await self._data_drains.begin(is_restored=is_restored)
         await self._run_records.load()
         if self._options.host:
             await self._late_calls.begin(documents, records)

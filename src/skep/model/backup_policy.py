@@ -42,3 +42,22 @@ class BackupPolicy:
     keep: Keep | None = None
     while_: While = "stopped"
     stop_deadline_s: float = STOP_DEADLINE_S
+
+
+@dataclass(frozen=True, slots=True)
+class CoveredVolume:
+    """A volume with a policy. `changed_s` is the wall time of the current revision of its workload."""
+
+    cluster: str
+    volume: str
+    policy: BackupPolicy
+    changed_s: float = 0.0
+
+    @property
+    def name(self) -> str:
+        return full_name(self.cluster, self.volume)
+
+
+def full_name(cluster: str, volume: str) -> str:
+    """A volume's name among all clusters."""
+    return f"{cluster}/{volume}"

@@ -2,6 +2,7 @@
 
 import math
 import re
+from datetime import UTC, datetime
 
 GO_UNITS_S = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 """The units of Go, Docker and InfraKit. `ms` must come before `m`."""
@@ -23,6 +24,19 @@ def duration_text(seconds: float) -> str:
     minutes, milliseconds = divmod(round(seconds * 1000), 60_000)
     parts = ((minutes // 60, "h"), (minutes % 60, "m"), (milliseconds / 1000, "s"))
     return "".join(f"{number:.12g}{unit}" for number, unit in parts if number) or "0s"
+
+
+def age_text(seconds: float) -> str:
+    """Write an age roughly: `40 s`, `12 min`, `26 h`, `3 days`."""
+    for unit, size_s, least in (("days", 86_400, 2), ("h", 3600, 2), ("min", 60, 1)):
+        if seconds >= least * size_s:
+            return f"{int(seconds // size_s)} {unit}"
+    return f"{max(0, int(seconds))} s"
+
+
+def time_text(wall_s: float) -> str:
+    """Write a wall time for a message: `2026-03-01T02:30:00Z`."""
+    return f"{datetime.fromtimestamp(wall_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def is_decimal(text: str) -> bool:

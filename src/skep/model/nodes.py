@@ -44,6 +44,35 @@ class Drain:
 
 
 @dataclass(frozen=True, slots=True)
+class DrainMove:
+    """A move of `volumes` to the node `target` before a drain. It `stops` services for at most `stopSeconds`."""
+
+    volumes: tuple[str, ...]
+    target: str
+    target_id: str
+    repository: str
+    stops: tuple[str, ...] = ()
+    stop_s: float = 0.0
+    notes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class DataDrain:
+    """A drain that first moves the volumes of its node. The first `done` moves have succeeded."""
+
+    cluster: str
+    node_id: str
+    node: str
+    drain: Drain
+    moves: tuple[DrainMove, ...]
+    done: int = 0
+
+    @property
+    def pending(self) -> tuple[DrainMove, ...]:
+        return self.moves[self.done :]
+
+
+@dataclass(frozen=True, slots=True)
 class MachineNode:
     """The Swarm node of a machine. `drain` is None unless the node was drained with `skep drain`.
 

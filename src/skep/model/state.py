@@ -63,6 +63,14 @@ class Crash:
 
 
 @dataclass(frozen=True, slots=True)
+class MoveAdvice:
+    """A node that suits a volume and that no group is about to remove. `node` is empty if there is none."""
+
+    volume: str
+    node: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Member:
     """A machine in a group, a container of a workload, or a Swarm service.
 
@@ -86,6 +94,7 @@ class Member:
     finished: all replicas of a service have completed, and no scheduler starts it again.
     spec_ms: the time of the spec that created or last updated it, or 0 (model/spec_time.py).
     volumes: the pinned volumes on a machine's disk (planner/data_holds.py).
+    advice: the moves that would free it, if it is kept for its volumes and the Swarm could be read.
     """
 
     id: str
@@ -121,6 +130,7 @@ class Member:
     spec_ms: int = 0
     volumes: tuple[str, ...] = ()
     cause: Cause | None = None
+    advice: tuple[MoveAdvice, ...] = ()
 
     @property
     def healthy(self) -> bool:
@@ -212,13 +222,17 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class VolumeTrouble:
-    """A condition of a service that is due to one of its volumes, with the texts of its problem."""
+    """A condition of a service that is due to one of its volumes, with the texts of its problem.
+
+    stranded: the service's volumes whose node is down or has left the Swarm.
+    """
 
     type: "ConditionType"
     reason: str
     cause: str
     advice: str
     command: str = "skep volume ls"
+    stranded: tuple[str, ...] = ()
 
 
 FEW_ENGINES = 16

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
+from skep.model.nodes import DrainMove
 from skep.model.schedules import ScheduleView
 from skep.model.spec import Kind
 from skep.model.state import Condition
@@ -405,6 +406,7 @@ class DrainEffectView:
 
     `effect` is move (replacements start first), replace (replicas stop first) or stop (no replacement). `needsForce`
     marks a loss of availability, which `detail` explains. `volumes` are the volumes and host paths left behind.
+    `pinned` says that they are pinned to the node, so that a drain with `moveData` would take them along.
     """
 
     service: str
@@ -414,15 +416,20 @@ class DrainEffectView:
     detail: str
     needs_force: bool = False
     volumes: tuple[str, ...] = ()
+    pinned: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class NodeChangeView:
-    """A node after a drain or activate request. `changed` is false for a dry run and for a repeated request."""
+    """A node after a drain or activate request. `changed` is false for a dry run and for a repeated request.
+
+    `moves` are those that a drain with `moveData` has yet to make.
+    """
 
     node: NodeView
     changed: bool
     effects: tuple[DrainEffectView, ...] = ()
+    moves: tuple[DrainMove, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

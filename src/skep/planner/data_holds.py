@@ -1,8 +1,9 @@
 """Says which machines stay because pinned data lives on them. Only the deletion of their group removes these."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
-from skep.model.state import Desired, Life, Member
+from skep.model.state import Desired, Life, Member, Observed
 
 
 def holds_data(desired: Desired, member: Member) -> bool:
@@ -18,6 +19,11 @@ def in_surplus_order(desired: Desired, members: Sequence[Member]) -> list[Member
     return sorted(members, key=lambda one: (1 if one.healthy else -1) if holds_data(desired, one) else 0)
 
 
+def without_advice(observed: Observed) -> Observed:
+    """The observation without the targets of moves."""
+    return replace(observed, members=tuple(replace(one, advice=()) if one.advice else one for one in observed.members))
+
+
 def whereabouts(members: Iterable[Member], noun: str = "machine") -> str:
     """`machine m1 holds volume db_data; machine m2 holds volumes a, b`."""
     return "; ".join(
@@ -31,11 +37,35 @@ def _name(member: Member) -> str:
     return name if node in ("", name) else f"{name} (node {node})"
 
 
-def explain_hold(members: Sequence[Member], noun: str = "machine") -> str:
-    """Name the machines, their volumes, and the commands that give the data up."""
-    volumes = {volume for one in members for volume in one.volumes}
-    volume = volumes.pop() if len(volumes) == 1 else "VOLUME"
-    return (
-        f"{whereabouts(members, noun)}. To give the data up, run `skep volume rm {volume} --force`, or start without "
-        f"it on another node: `skep volume pin {volume} NODE --force`"
+def explain_hold(members: Sequence[Member], noun: str = "machine", way_to_room: str = "") -> str:
+    """Name the machines, their volumes, and the commands that move the data or give it up.
+
+    `way_to_room` says how to get a node if none fits. Without it, the members' advice is not used.
+    """
+    volume = _only({volume for one in members for volume in one.volumes})
+    ways = [_way_to_move([one for one in members if one.healthy], way_to_room)]
+    if sick := {volume for one in members if not one.healthy for volume in one.volumes}:
+        ways.append(f"If it is beyond repair, restore a backup: `skep volume restore {_only(sick)} --node NODE`")
+    ways.append(
+        f"To give the data up, run `skep volume rm {volume} --force`, or start without it on another node: "
+        f"`skep volume pin {volume} NODE --force`"
     )
+    return ". ".join(filter(None, (whereabouts(members, noun), *ways)))
+
+
+def _only(volumes: set[str]) -> str:
+    return min(volumes) if len(volumes) == 1 else "VOLUME"
+
+
+def _way_to_move(members: Sequence[Member], way_to_room: str) -> str:
+    if not members:
+        return ""
+    advice = [move for one in members for move in one.advice] if way_to_room else []
+    if ready := [f"`skep volume move {move.volume} {move.node}`" for move in advice if move.node]:
+        stuck = ", ".join(move.volume for move in advice if not move.node)
+        rest = f". No node that stays fits {stuck} yet: {way_to_room}" if stuck else ""
+        return f"To move the data, run {' and '.join(ready)}{rest}"
+    command = f"`skep volume move {_only({volume for one in members for volume in one.volumes})} NODE`"
+    if advice:
+        return f"No node that stays fits the data yet: {way_to_room}, and then run {command}"
+    return f"To move the data to a node that stays, run {command}"

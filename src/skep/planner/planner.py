@@ -213,7 +213,23 @@ def _fill_numbers(draft: Draft) -> None:
 def _note_data(draft: Draft) -> None:
     census = draft.census
     if held := [census.by_id[id] for id in sorted(draft.held)]:
-        draft.note(NoteKind.HOLDS_DATA, detail=explain_hold(held, "host" if census.desired.hosts else MACHINE))
+        draft.note(
+            NoteKind.HOLDS_DATA,
+            detail=explain_hold(held, "host" if census.desired.hosts else MACHINE, _way_to_room(draft)),
+        )
+
+
+def _way_to_room(draft: Draft) -> str:
+    """How a volume gets a node to move to, if none fits now."""
+    census, desired = draft.census, draft.census.desired
+    is_rolling = census.creating or census.leaving or any(m.id not in draft.held for m in census.outdated)
+    if desired.hosts:
+        return "add a host"
+    if is_rolling or any(not m.healthy for m in census.current):
+        return "wait for the group's new machines"
+    if desired.slots is not None:
+        return "add a logical ID"
+    return f"add a machine with `skep group scale {desired.key.name} {len(census.staying) + 1}`"
 
 
 _MACHINES_AND_SERVICES: Sequence[Step] = (
@@ -348,6 +364,18 @@ def held_machines(desired: Desired, observed: Observed, ledger: Ledger) -> list[
     kept, surplus = (_cattle if desired.slots is None else _pets)(take(desired, observed, ledger))
     outdated = [] if desired.paused or rollout.is_refused(desired) else [m for m in kept if not is_current(desired, m)]
     return [m for m in (*outdated, *surplus) if holds_data(desired, m)]
+
+
+def departing(desired: Desired, observed: Observed, ledger: Ledger) -> list[Member]:
+    """The machines or hosts that a group is removing, or will replace or remove once nothing holds it back."""
+    census = take(desired, observed, ledger)
+    if desired.removed:
+        return list(observed.members)
+    if desired.hosts:
+        return [m for m in observed.members if m.fingerprint != hosts.LISTED and not m.moves_to]
+    kept, surplus = (_cattle if desired.slots is None else _pets)(census)
+    outdated = [] if rollout.is_refused(desired) else [m for m in kept if not is_current(desired, m)]
+    return [*census.leaving, *outdated, *surplus]
 
 
 def _cattle(census: Census) -> tuple[Sequence[Member], Sequence[Member]]:

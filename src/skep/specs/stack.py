@@ -55,7 +55,7 @@ def options_document(options: ServiceOptions) -> JsonObject:
     """A service's options without their defaults."""
     values = ((name, getattr(options, field.name), field.default) for name, field in _OPTIONS.items())
     written = {name: value for name, value, default in values if value != default}
-    return written | _nonempty(Backups={volume: policy_document(policy) for volume, policy in options.backups})
+    return {**written, **_nonempty(Backups={volume: policy_document(policy) for volume, policy in options.backups})}
 
 
 def options_of(document: Mapping[str, Any]) -> ServiceOptions:

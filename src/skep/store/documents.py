@@ -17,6 +17,7 @@ from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.hosts import HostRecord
 from skep.model.leadership import Home, Host
 from skep.model.lifecycle import Restarted, Stop
+from skep.model.nodes import DataDrain
 from skep.model.overview import ProblemView
 from skep.model.runs import StoredRuns
 from skep.model.schedules import ScheduleStart
@@ -24,6 +25,7 @@ from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, S
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
 from skep.model.text_cache import while_kept
 from skep.model.transfers import StoredTransfers
+from skep.model.upkeep import UpkeepRecord
 from skep.model.volumes import Pin
 from skep.ports import Store
 from skep.specs.canonical import from_json, to_json
@@ -237,6 +239,15 @@ def host_path(cluster: str | None = None, address: str = "") -> str:
 SCHEDULES_PATH = "schedule/"
 """Followed by the name of a workload. The document is its `ScheduleStart`."""
 
+BACKUP_SCHEDULES_PATH = "backup-schedule/"
+"""Followed by `cluster/volume`. The document is the `ScheduleStart` of its backups."""
+
+UPKEEP_PATH = "upkeep/"
+"""Followed by the name of a repository. The document is its `UpkeepRecord`."""
+
+DATA_DRAINS_PATH = "data-drain/"
+"""Followed by the ID of a node. The document is its `DataDrain`."""
+
 SERVERS_PATH = "servers/settings"
 
 
@@ -311,6 +322,8 @@ def encode(
     | HostRecord
     | Pin
     | ScheduleStart
+    | UpkeepRecord
+    | DataDrain
     | StoredRuns
     | StoredTransfers
     | Closed,

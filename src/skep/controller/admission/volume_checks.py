@@ -13,11 +13,13 @@ from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.repository.workload_index import deleted_terms
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.backend import CONTAINERS
+from skep.model.engine import ClusterKind
 from skep.model.errors import Fault, NotFoundError, NotReadyError, UnavailableError
 from skep.model.service_stop import is_stopped
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.views import ChangeView, PlanView, StackPlanView
 from skep.model.volumes import VolumeSite, kept_volumes
+from skep.planner.backups.policy_checks import ClusterFacts, policy_faults, policy_notes
 from skep.planner.explain.object_problems import listing
 from skep.planner.volumes.checks import (
     Writer,
@@ -31,6 +33,7 @@ from skep.planner.volumes.checks import (
 )
 from skep.planner.volumes.pins import pinned_by, unmet
 from skep.planner.volumes.sites import SwarmData, site_of
+from skep.ports import Clock
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
 
@@ -62,13 +65,23 @@ def with_notes(view: View, notes: Mapping[Key, tuple[str, ...]]) -> View:
 
 @dataclass(frozen=True, slots=True)
 class _Cluster:
-    """`stored` are its workloads by name. `swarm` is None on plain Engines, and if the Swarm does not respond."""
+    """`stored` are its workloads by name. `swarm` is None on plain Engines, and if the Swarm does not respond.
+
+    `engines` counts its plain Engines. `no_backups` says why it can have none, if so.
+    """
 
     name: str
     pins_volumes: bool
     stored: Mapping[str, WorkloadSpec]
     swarm: SwarmData | None = None
     sites: Mapping[str, VolumeSite] = field(default_factory=dict)
+    engines: int = 0
+    no_backups: str = ""
+
+    def after(self, requests: Sequence[DataRequest]) -> list[WorkloadSpec]:
+        """Its workloads once the requests are carried out."""
+        specs = {**self.stored, **{spec.name: spec for one in requests for spec in one.workloads}}
+        return [spec for name, spec in specs.items() if not any(name in one.pruned for one in requests)]
 
     def writers(self) -> dict[str, Writer]:
         """By name. A live service overrules its stored spec, and one without a spec may have taken that one's data.
@@ -83,6 +96,10 @@ class _Cluster:
         return {one.name: replace(one, sources=one.sources - taken) for one in stored} | live
 
 
+def _beside(cluster: _Cluster, read: Sequence[tuple[DataRequest, _Cluster]]) -> list[DataRequest]:
+    return [request for request, its in read if its is cluster]
+
+
 @dataclass(frozen=True, slots=True)
 class VolumeChecks:
     """Reads a cluster only for requests with mounts."""
@@ -92,12 +109,15 @@ class VolumeChecks:
     clusters: ClusterRegistry
     static: StaticClusters
     pins: Pins
+    repositories: Collection[str]
+    clock: Clock
 
-    async def faults(self, requests: Sequence[DataRequest]) -> dict[Key, list[Fault]]:
-        """The reasons to refuse each object."""
+    async def faults(self, requests: Sequence[DataRequest], *, is_new: bool = False) -> dict[Key, list[Fault]]:
+        """The reasons to refuse each object. Backup policies are checked only in a request that `is_new` input."""
         found: dict[Key, list[Fault]] = {}
         request = {spec.name: writer_of(spec) for one in requests for spec in one.workloads}
-        for one, cluster in await self._clusters(requests):
+        read = await self._clusters(requests)
+        for one, cluster in read:
             running = cluster.writers()
             alike = await self.catalog.workloads_with(term for spec in one.workloads for term in deleted_terms(spec))
             deleted = [document.key.name for document in alike if document.removed]  # the reconcile waits for these
@@ -110,7 +130,15 @@ class VolumeChecks:
                     faults.append(Fault(text, f"{of}volumes" if of else "Mounts"))
                 for text in pin_faults(spec, cluster.stored.get(spec.name), cluster.sites):
                     faults.append(Fault(text, f"{of}deploy.placement.constraints" if of else "Constraints"))
+            if is_new:
+                found[one.key] += self._policy_faults(one, cluster, _beside(cluster, read))
         return found
+
+    def _policy_faults(self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]) -> list[Fault]:
+        shared = "its cluster's settings say shared_volumes" if cluster.name in self.pins.shared else ""
+        facts = ClusterFacts(cluster.after(beside), cluster.engines, cluster.sites, cluster.no_backups or shared)
+        faults = (fault for spec in request.workloads for fault in policy_faults(spec, facts, self.repositories))
+        return list(dict.fromkeys(faults))
 
     async def scaling_faults(self, spec: WorkloadSpec) -> list[str]:
         """The reasons to refuse a new count of a stack's service."""
@@ -123,8 +151,9 @@ class VolumeChecks:
 
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
         """What each object's plan says about data. It repeats nothing that was true of the stored spec."""
-        found = {}
-        for one, cluster in await self._clusters(requests):
+        found, read = {}, await self._clusters(requests)
+        for one, cluster in read:
+            found[one.key] = self._policy_notes(one, cluster, _beside(cluster, read))
             if not cluster.pins_volumes:
                 continue
             pinned = {volume for spec in one.workloads for volume in pinned_by(spec)}
@@ -141,8 +170,14 @@ class VolumeChecks:
                 dropped = set(pinned_by(before) if before else ()).difference(*map(kept_volumes, one.workloads))
                 for volume in sorted(dropped.difference(mount.source for mount in spec.mounts)):
                     notes.append(f"{spec.name} no longer mounts volume {volume}, whose data stays on its node")
-            found[one.key] = tuple(filter(None, dict.fromkeys(notes)))
+            found[one.key] = (*filter(None, dict.fromkeys(notes)), *found[one.key])
         return found
+
+    def _policy_notes(self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]) -> tuple[str, ...]:
+        names = (*request.pruned, *(spec.name for spec in request.workloads))
+        specs = (*request.workloads, *(cluster.stored[name] for name in names if name in cluster.stored))
+        volumes = {mount.source for spec in specs for mount in spec.mounts}
+        return tuple(policy_notes(volumes, [*cluster.stored.values()], cluster.after(beside), self.clock.wall_s()))
 
     async def _place_note(self, cluster: _Cluster, spec: WorkloadSpec, volume: str) -> str:
         if cluster.swarm is None:
@@ -179,8 +214,9 @@ class VolumeChecks:
         return [(one, read[name]) for one, name in zip(requests, names, strict=True)]
 
     async def _read(self, name: str, stored: Mapping[str, WorkloadSpec], volumes: Collection[str]) -> _Cluster:
-        if self.static.has(name) and (await self.static.sight(name)).kind in CONTAINERS:
-            return _Cluster(name, False, stored)
+        if self.static.has(name) and (sight := await self.static.sight(name)).kind in CONTAINERS:
+            why = "a classic Swarm runs no jobs" if sight.kind is ClusterKind.CLASSIC else ""
+            return _Cluster(name, False, stored, engines=len(sight.engines), no_backups=why)
         pins_volumes = name not in self.pins.shared
         try:
             async with asyncio.timeout(READ_S):

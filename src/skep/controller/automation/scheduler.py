@@ -1,33 +1,28 @@
-"""Starts the runs of scheduled workloads.
+"""Deals with the due times of schedules: those of `run_schedules.py`, and those of `backup_schedules.py`.
 
-`planner/schedules.py` decides. `Runs` stores each due time with its outcome in one write, before anything is created,
-and ignores a due time that it has seen. So a crash or a new leader neither repeats nor loses one.
+`planner/schedules.py` decides. The owner of a schedule stores each due time with its outcome in one write, before
+anything is created, and ignores a due time that it has seen. So a crash or a new leader neither repeats nor loses one.
 """
 
 import asyncio
 import math
+from collections.abc import Collection
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from typing import Protocol
 
+from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.runs.runs import Runs
-from skep.controller.status.schedule_views import scheduled_spec, suspension
-from skep.controller.status.status import Status
 from skep.model.errors import NotFoundError, RefusedError, SkepError, StaleTermError
-from skep.model.runs import RunRequest
 from skep.model.schedules import ScheduleStart
-from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.stack import Overlap
 from skep.model.timetable import timetable
-from skep.planner.schedules import Cancel, PassOver, Rewind, ScheduleFacts, Start, Step, decide, next_run_s
+from skep.planner.schedules import Rewind, ScheduleFacts, Step, decide, next_run_s
 from skep.ports import Clock, Store
-from skep.store.documents import SCHEDULES_PATH, SpecDocument, decode, encode
+from skep.store.documents import decode, encode
 from skep.system.logs import log
 
 WHO = "schedule"
-
-CLOCK_CHECK_S = 60.0
-"""The longest sleep. Timers do not notice if the wall clock jumps."""
 
 RETRY_S = 5.0
 
@@ -38,62 +33,81 @@ AT_ONCE = 100
 """Schedules that are handled concurrently, so that the store can commit their writes together."""
 
 
+@dataclass(frozen=True, slots=True)
+class Schedule:
+    """A schedule as it is declared now. `start` has the time of its revision. The rest is as in `ScheduleFacts`."""
+
+    start: ScheduleStart
+    last_due_s: float
+    overlap: Overlap = "allow"
+    suspended: str = ""
+    active: tuple[str, ...] = ()
+
+
+class Schedules(Protocol):
+    """All schedules of one kind, by name. `path` is the store prefix of their starts."""
+
+    path: str
+
+    def attach(self, scheduler: "Scheduler") -> None:
+        """Wake the scheduler after each change from now on."""
+
+    async def unannounced(self) -> Collection[str]:
+        """The schedules that have changed since the last call, and for which `wake` was not called."""
+
+    async def find(self, name: str) -> Schedule | None: ...
+
+    async def take(self, name: str, step: Step) -> None: ...
+
+
 class Scheduler:
     """A leader task. Between due times, it reads nothing and calls no engine."""
 
-    def __init__(
-        self, store: Store, catalog: SpecCatalog, runs: Runs, status: Status, observations: Observations, clock: Clock
-    ) -> None:
-        self._store, self._catalog, self._runs, self._clock = store, catalog, runs, clock
-        self._status, self._observations = status, observations
+    def __init__(self, store: Store, schedules: Schedules, observations: Observations, clock: Clock) -> None:
+        self._store, self._schedules, self._observations, self._clock = store, schedules, observations, clock
         self._wake_s: dict[str, float] = {}
-        """The wall time at which each schedule is looked at again, by workload."""
-        self._changed = asyncio.Event()
+        """The wall time at which each schedule is looked at again."""
         self._observed_s = math.inf
-        catalog.listeners.append(self._spec_changed)
-        runs.listeners.append(self._runs_changed)
+        self.alarm = Alarm(clock)
+        schedules.attach(self)
 
-    def _spec_changed(self, key: Key, document: SpecDocument | None) -> None:
-        """The view of a schedule shows the pause of its stack."""
-        if key.kind is Kind.STACK:
-            for name in (name for name in self._wake_s if name.startswith(f"{key.name}_")):
-                self._status.cache.changed(Key(Kind.WORKLOAD, name))
-        elif key.kind is Kind.WORKLOAD and (key.name in self._wake_s or scheduled_spec(document)):
-            self._wake(key.name)
-
-    def _runs_changed(self, workload: str) -> None:
-        if workload in self._wake_s:
-            self._status.cache.changed(Key(Kind.WORKLOAD, workload))
-            self._wake(workload)
+    @property
+    def names(self) -> Collection[str]:
+        return self._wake_s.keys()
 
     @property
     def _term(self) -> int:
         return self._observations.records().term
 
-    def _wake(self, workload: str) -> None:
-        self._wake_s[workload] = -math.inf
-        self._changed.set()
+    def wake(self, name: str) -> None:
+        self._wake_s[name] = -math.inf
+        self.alarm.ring()
 
     async def run(self) -> None:
-        """Handle each schedule when it is due, and after a change of its workload or its runs."""
+        """Handle each schedule when it is due, and after each change."""
         self._observed_s = self._clock.monotonic_s() + OBSERVED_AFTER_S
-        for stored in await self._store.list(SCHEDULES_PATH):
-            self._wake(stored.key.removeprefix(SCHEDULES_PATH))
+        for stored in await self._store.list(self._schedules.path):
+            self.wake(stored.key.removeprefix(self._schedules.path))
         before_s = -math.inf
         while True:
-            self._changed.clear()
+            retry_s = await self._note_changes()
             now_s = self._clock.wall_s()
             due = [name for name, wake_s in self._wake_s.items() if wake_s <= now_s or now_s < before_s]
             for first in range(0, len(due), AT_ONCE):
                 await asyncio.gather(*map(self._handle, due[first : first + AT_ONCE]))
             before_s = now_s
-            await self._rest()
+            await self.alarm.wait(min([retry_s, *self._wake_s.values()]))
 
-    async def _rest(self) -> None:
-        left_s = min(self._wake_s.values(), default=math.inf) - self._clock.wall_s()
-        with suppress(TimeoutError):
-            async with asyncio.timeout(min(CLOCK_CHECK_S, max(0.001, left_s)) if self._wake_s else None):
-                await self._changed.wait()
+    async def _note_changes(self) -> float:
+        """Returns the time to try again, or infinity."""
+        try:
+            self._wake_s |= dict.fromkeys(await self._schedules.unannounced(), -math.inf)
+        except StaleTermError:
+            raise
+        except SkepError as error:
+            log.warning("cannot read the schedules", error=str(error))
+            return self._clock.wall_s() + RETRY_S
+        return math.inf
 
     async def _handle(self, name: str) -> None:
         """A failure delays only this schedule. A wake-up that arrives meanwhile is kept."""
@@ -104,7 +118,7 @@ class Scheduler:
             raise
         except Exception as error:
             report = log.warning if isinstance(error, SkepError) else log.exception
-            report("cannot follow a schedule", workload=name, error=str(error))
+            report("cannot follow a schedule", schedule=name, error=str(error))
             wake_s = self._clock.wall_s() + RETRY_S
         if self._wake_s[name] == math.inf:
             if wake_s is None:
@@ -114,50 +128,45 @@ class Scheduler:
 
     async def _advance(self, name: str) -> float | None:
         """Deal with the due times so far. Returns the time to look again, or None if there is no schedule."""
-        document = await self._catalog.get(Key(Kind.WORKLOAD, name))
-        if document is None or (spec := scheduled_spec(document)) is None:
-            await self._store.delete(SCHEDULES_PATH + name, term=self._term)
+        schedule = await self._schedules.find(name)
+        if schedule is None:
+            await self._store.delete(self._schedules.path + name, term=self._term)
             return None
-        start, history = await self._start_of(document, spec), await self._runs.history(name)
+        start = await self._start_of(name, schedule.start)
         facts = ScheduleFacts(
-            timetable(spec.schedule, spec.timezone),
-            max(start.since_s, history.last_due_s),
-            spec.overlap,
-            (await suspension(self._catalog, document)).why,
-            tuple(run.name for run in history.active),
+            timetable(start.schedule, start.timezone),
+            max(start.since_s, schedule.last_due_s),
+            schedule.overlap,
+            schedule.suspended,
+            schedule.active,
             self._clock.monotonic_s() >= self._observed_s,
         )
         now_s = self._clock.wall_s()
         with suppress(NotFoundError):  # deleted meanwhile
             for step in decide(facts, now_s):
-                await self._take(step, spec, start)
+                await self._take(name, step, start)
         wake_s = next_run_s(facts.timetable, facts.done_s, now_s)
         if facts.active and not facts.is_observed:
             return min(wake_s, now_s + self._observed_s - self._clock.monotonic_s())
         return wake_s
 
-    async def _start_of(self, document: SpecDocument, spec: WorkloadSpec) -> ScheduleStart:
+    async def _start_of(self, name: str, declared: ScheduleStart) -> ScheduleStart:
         """A new or changed schedule starts with its revision. It is stored, because revisions are pruned."""
-        since_s = min([self._clock.wall_s(), *(revision.when_s for revision in document.history[:1])])
-        new = ScheduleStart(document.uid, spec.schedule, spec.timezone, since_s)
-        if stored := await self._store.get(SCHEDULES_PATH + spec.name):
+        new = replace(declared, since_s=min(self._clock.wall_s(), declared.since_s))
+        if stored := await self._store.get(self._schedules.path + name):
             with suppress(RefusedError):
                 known = decode(ScheduleStart, stored.value)
-                if replace(known, since_s=since_s) == new:
+                if replace(known, since_s=new.since_s) == new:
                     return known
-        await self._store.put(SCHEDULES_PATH + spec.name, encode(new), term=self._term)
+        await self._store.put(self._schedules.path + name, encode(new), term=self._term)
         return new
 
-    async def _take(self, step: Step, spec: WorkloadSpec, start: ScheduleStart) -> None:
-        match step:
-            case Start(due_s):
-                await self._runs.start(RunRequest(spec.name, WHO, due_s=due_s))
-            case PassOver(state, due_s, message, count):
-                await self._runs.pass_over(spec.name, state, due_s, message, count)
-            case Cancel(run):
-                await self._runs.cancel(spec.name, run, WHO, "the next run replaces it")
-            case Rewind(to_s):
-                log.warning("the clock was set back, so a schedule starts anew", workload=spec.name)
-                await self._store.put(SCHEDULES_PATH + spec.name, encode(replace(start, since_s=to_s)), term=self._term)
-                await self._runs.rewind(spec.name, to_s)
-                self._wake(spec.name)
+    async def _take(self, name: str, step: Step, start: ScheduleStart) -> None:
+        if isinstance(step, Rewind):
+            log.warning("the clock was set back, so a schedule starts anew", schedule=name)
+            await self._store.put(
+                self._schedules.path + name, encode(replace(start, since_s=step.to_s)), term=self._term
+            )
+        await self._schedules.take(name, step)
+        if isinstance(step, Rewind):
+            self.wake(name)

@@ -4,11 +4,13 @@ The planner learns each machine's volumes from its observation. That may be old 
 removal asks the Swarm and the store again.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from random import Random
 
 from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.groups.move_advice import MoveAdviser
 from skep.controller.loop.backend import Backend, NowhereActuator, Resolved
 from skep.controller.volume_pins import Pins
 from skep.model.errors import NotReadyError, RejectedError, SkepError
@@ -36,6 +38,7 @@ class DataGuard:
     pins: Pins
     clusters: ClusterRegistry
     clock: Clock
+    adviser: MoveAdviser
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
         resolved = await self.groups.resolve(document, record, world)
@@ -43,7 +46,8 @@ class DataGuard:
         if resolved.desired.role is None or cluster in self.pins.shared or isinstance(actuator, NowhereActuator):
             return resolved
         known_since_s = min((one.when_s for one in document.history if one.generation == 1), default=0.0)
-        return replace(resolved, actuator=_Guarded(actuator, self, cluster, known_since_s))
+        advise = partial(self.adviser.advised, cluster, resolved.share.beside, record.ledger)
+        return replace(resolved, actuator=_Guarded(actuator, self, cluster, known_since_s, advise))
 
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
         await self.groups.forgotten(document, world)
@@ -65,9 +69,16 @@ def _volumes_of(member: Member, pins: Iterable[Pin]) -> set[str]:
 class _Guarded:
     """Implements ports.Actuator. `known_since_s` is when the group was first applied, or 0 if that is long ago."""
 
-    def __init__(self, inner: Actuator, guard: DataGuard, cluster: str, known_since_s: float) -> None:
+    def __init__(
+        self,
+        inner: Actuator,
+        guard: DataGuard,
+        cluster: str,
+        known_since_s: float,
+        advise: Callable[[Desired, Observed], Awaitable[Observed]],
+    ) -> None:
         self._inner, self._guard, self._cluster, self._known_since_s = inner, guard, cluster, known_since_s
-        self._is_silent = False
+        self._advise, self._is_silent = advise, False
         self.create, self.start, self.stop = inner.create, inner.start, inner.stop
         self.update, self.adopt = inner.update, inner.adopt
 
@@ -76,7 +87,8 @@ class _Guarded:
         pins = await self._guard.pins.stored(self._cluster) if self._cluster else {}
         self._is_silent = HEALTH in observed.silent
         busy = self._guard.pins.transfers.busy_nodes(self._cluster)
-        return replace(observed, members=tuple(_with_volumes(one, pins, busy) for one in observed.members))
+        members = tuple(_with_volumes(one, pins, busy) for one in observed.members)
+        return await self._advise(desired, replace(observed, members=members))
 
     async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         """A removal that meets data is undone, and ends without an error. The next plan reports the hold."""

@@ -41,6 +41,7 @@ from skep.model.phrases import CREATING_MEMBERS, REMOVING_MEMBERS, UNDONE
 from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, Observed, Phase, Record
+from skep.planner.data_holds import without_advice
 from skep.planner.explain.conditions import conditions, is_converged, is_deletion_done, is_rolled_out
 from skep.planner.explain.messages import HALTED, STOPPED, STOPPING, events_between, explain_action
 from skep.planner.health import HealthTimers, is_unhealthy_too_long
@@ -598,7 +599,8 @@ class Reconciler:
     async def preview(self, document: SpecDocument, world: Sequence[SpecDocument]) -> tuple[Desired, Observed, Plan]:
         """Plan as if `world` were the stored specs, without acting.
 
-        Temporary holds are ignored, since they only delay the plan. Refusals still apply.
+        Temporary holds are ignored, since they only delay the plan. Refusals still apply. No target of a move is
+        named, because the change may yet create the best one.
         """
         before = await self._records.glance(document.key)
         hidden = self._catalog.hidden_values(document.key) | hidden_in(document.spec)
@@ -607,7 +609,7 @@ class Reconciler:
         wanted = replace(resolved.desired, hold=resolved.refusal, hold_removal="", drains_max=0)
         is_new = before.observed_generation != document.generation
         desired, ledger = without_pacing(wanted, ledgers.forgive(before.ledger) if is_new else before.ledger)
-        observed = await observe(resolved.actuator, desired, hidden)
+        observed = without_advice(await observe(resolved.actuator, desired, hidden))
         ledger = record_completions(desired, observed, ledger)
         desired = remaining(desired, observed, ledger)
         return desired, observed, make_plan(desired, observed, ledger, self._clock.monotonic_s())

@@ -6,7 +6,7 @@ clusters with unfinished drains, so that a restarted server resumes them before 
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -20,11 +20,22 @@ from skep.controller.repository.revisions import attribution
 from skep.controller.volume_pins import Pins
 from skep.model.engine import Node
 from skep.model.errors import RefusedError, SkepError, StaleTermError
-from skep.model.nodes import DRAIN_LABEL, Availability, Drain, availability_of, drain_of, has_stale_label, labels_with
+from skep.model.nodes import (
+    DRAIN_LABEL,
+    Availability,
+    Drain,
+    DrainMove,
+    availability_of,
+    drain_of,
+    has_stale_label,
+    labels_with,
+)
 from skep.model.service_drain import nodes_left
 from skep.model.views import DrainEffectView
 from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, active_runs, moving, pending_replicas
-from skep.planner.explain.drain_effects import drain_effects, harm
+from skep.planner.backups.targets import after_move
+from skep.planner.explain.drain_effects import drain_effects, harm, move_effects, transfer_effect
+from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, Store
 from skep.system.logs import log
 
@@ -45,6 +56,16 @@ RETRY_S = 2.0
 
 
 Predict = Callable[[], Awaitable[tuple[DrainEffectView, ...]]]
+
+
+def refuse_harm(node: Node, effects: Sequence[DrainEffectView]) -> None:
+    """Raise RefusedError if a drain with these effects needs --force."""
+    if harm(effects):
+        move = "To move its data first, use --move-data. " if any(one.pinned for one in effects) else ""
+        raise RefusedError(
+            f"cannot drain node {node.hostname} safely: {harm(effects)}. Nothing was changed. "
+            f"{move}To drain it anyway, use --force"
+        )
 
 
 class DrainQueue:
@@ -102,10 +123,14 @@ class DrainQueue:
             return ""
         return attempt.progress if attempt.node.id == node.id else f"waiting for the drain of {attempt.node.hostname}"
 
+    def note_cancelled(self, node_id: str, obstacle: str) -> None:
+        """Keep for `detail` why a node's drain has ended with the node active."""
+        self._failures[node_id] = ("active", f"the drain was cancelled: {obstacle}")
+
     # --- Requests
 
-    async def effects(self, cluster: str, node: Node) -> tuple[DrainEffectView, ...]:
-        """Predict a drain from the current state of the Swarm."""
+    async def effects(self, cluster: str, node: Node, moves: Sequence[DrainMove] = ()) -> tuple[DrainEffectView, ...]:
+        """Predict a drain from the current state of the Swarm, after these moves."""
         manager = await self._clusters.manager(cluster)
         tasks = await manager.tasks({"desired-state": ["running", "ready"]})
         remote = {pin.volume for pin in (await self._pins.stored(cluster)).values() if pin.exempt == "remote"}
@@ -114,7 +139,15 @@ class DrainQueue:
             return cluster in self._pins.shared or volume in remote
 
         scheduled = {spec.name for spec in await self._pins.declared(cluster) if spec.schedule}
-        return drain_effects(node, await manager.nodes(), await manager.services(), tasks, is_shared, scheduled)
+        data, first = SwarmData(await manager.nodes(), await manager.services(), tasks, {}), []
+        for move in moves:
+            first += move_effects(move, data.services, tasks)
+            data = after_move(data, move.volumes, node.id, move.target_id)
+            node = data.node(node.id) or node
+        transfer = self._pins.transfers.busy_nodes(cluster).get(node.id)
+        if transfer and not any(transfer.volume in move.volumes for move in moves):
+            first.append(transfer_effect(transfer))
+        return (*first, *drain_effects(node, data.nodes, data.services, data.tasks, is_shared, scheduled))
 
     async def add(self, cluster: str, node: Node, drain: Drain) -> tuple[DrainEffectView, ...]:
         """Pause the node and queue its drain. Raises RefusedError for a harmful drain, unless it is forced."""
@@ -122,11 +155,8 @@ class DrainQueue:
         async with self._locks[cluster]:
             effects = await self.effects(cluster, node)
             is_new = drain_of(node) != drain
-            if is_new and not drain.force and harm(effects):
-                raise RefusedError(
-                    f"cannot drain node {node.hostname} safely: {harm(effects)}. Nothing was changed. "
-                    "To drain it anyway, use --force"
-                )
+            if is_new and not drain.force:
+                refuse_harm(node, effects)
             await self._mark(cluster)
             await self._store.put(LABEL_MARK + cluster, b"{}", term=self._observations.records().term)
             self._start_worker(cluster)
@@ -270,7 +300,7 @@ class DrainQueue:
     async def _cancel(self, cluster: str, attempt: "_Attempt", obstacle: str) -> None:
         async with self._locks[cluster]:
             await attempt.check()
-            self._failures[attempt.node.id] = ("active", f"the drain was cancelled: {obstacle}")
+            self.note_cancelled(attempt.node.id, obstacle)
             await self._undo(cluster, attempt.node)
         await self._announce(cluster, attempt.node, "DrainCancelled", f"is active again: {obstacle}")
 

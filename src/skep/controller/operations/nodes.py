@@ -9,10 +9,11 @@ from skep.controller.clusters.registry import NO_SWARM, ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import unplaced
 from skep.controller.loop.observations import Observations
-from skep.controller.operations.drain_queue import DrainQueue
+from skep.controller.operations.data_drains import DataDrains
+from skep.controller.operations.drain_queue import DrainQueue, refuse_harm
 from skep.model.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError
-from skep.model.nodes import Drain, address_of, availability_of, drain_of
+from skep.model.nodes import Availability, DataDrain, Drain, DrainMove, address_of, availability_of, drain_of
 from skep.model.plan import ActionKind
 from skep.model.spec import Key, Kind
 from skep.model.views import Caller, KeyView, NodeChangeView, NodeListView, NodeView
@@ -55,11 +56,12 @@ class Nodes:
         clusters: ClusterRegistry,
         static: StaticClusters,
         queue: DrainQueue,
+        data: DataDrains,
         groups_on: Callable[[str], Awaitable[Sequence[Key]]],
         observations: Observations,
         clock: Clock,
     ) -> None:
-        self._clusters, self._static, self._queue = clusters, static, queue
+        self._clusters, self._static, self._queue, self._data = clusters, static, queue, data
         self._groups_on, self._observations, self._clock = groups_on, observations, clock
 
     async def list(self, cluster: str = "") -> NodeListView:
@@ -67,23 +69,54 @@ class Nodes:
         return NodeListView(tuple(map(self._view, found)), tuple(errors))
 
     async def drain(
-        self, name: str, cluster: str, by: Caller, *, force: bool = False, dry_run: bool = False
+        self,
+        name: str,
+        cluster: str,
+        by: Caller,
+        *,
+        force: bool = False,
+        dry_run: bool = False,
+        move_data: bool = False,
+        repository: str = "",
     ) -> NodeChangeView:
         """Start to drain a node. Without `force`, raises RefusedError if a service would lose availability.
 
         A repeated request keeps the first one's author and reason, unless it adds `force`.
+        With `move_data`, its pinned volumes move first, through `repository` if that is given.
         """
         self._observations.require_started()
         found = await self._find(name, cluster)
+        if moving := self._data.of(found.node.id):
+            return await self._drain_again(found, moving, adds_force=force and not dry_run)
+        new = Drain(by.who, by.why, self._clock.wall_s(), force)
+        if move_data and (moves := await self._data.plan(found.cluster, found.node, new, repository)):
+            return await self._drain_after(found, moves, new, dry_run=dry_run)
         before = drain_of(found.node)
         if dry_run or (before and before.done):
             effects = await self._queue.effects(found.cluster, found.node)
             return NodeChangeView(self._view(found), False, effects)
-        drain = before or Drain(by.who, by.why, self._clock.wall_s(), force)
+        drain = before or new
         if force and not drain.force:
             drain = replace(drain, who=by.who, why=by.why or drain.why, force=True)
         effects = await self._queue.add(found.cluster, found.node, drain)
         return NodeChangeView(await self._fresh_view(found), drain != before, effects)
+
+    async def _drain_after(
+        self, found: _Found, moves: tuple[DrainMove, ...], drain: Drain, *, dry_run: bool
+    ) -> NodeChangeView:
+        """Nothing moves if the drain that follows would be refused."""
+        effects = await self._queue.effects(found.cluster, found.node, moves)
+        if not dry_run:
+            if not drain.force:
+                refuse_harm(found.node, effects)
+            await self._data.add(found.cluster, found.node, drain, moves)
+        return NodeChangeView(self._view(found), not dry_run, effects, moves)
+
+    async def _drain_again(self, found: _Found, moving: DataDrain, *, adds_force: bool) -> NodeChangeView:
+        if is_changed := adds_force and not moving.drain.force:
+            await self._data.force(found.node.id)
+        effects = await self._queue.effects(found.cluster, found.node, moving.pending)
+        return NodeChangeView(await self._fresh_view(found), is_changed, effects, moving.pending)
 
     async def activate(self, name: str, cluster: str, by: Caller, *, dry_run: bool = False) -> NodeChangeView:
         """Let a drained or paused node take replicas again. Cancels a drain in progress."""
@@ -91,8 +124,9 @@ class Nodes:
         found = await self._find(name, cluster)
         if dry_run:
             return NodeChangeView(self._view(found), False)
+        was_moving = await self._data.cancel(found.node.id, by.who, by.why)
         await self._queue.activate(found.cluster, found.node, by.who, by.why)
-        return NodeChangeView(await self._fresh_view(found), found.node.availability != "active")
+        return NodeChangeView(await self._fresh_view(found), was_moving or found.node.availability != "active")
 
     async def with_machines(self, view: KeyView) -> KeyView:
         """Add to each replica of a workload the machine that it runs on."""
@@ -188,7 +222,9 @@ class Nodes:
         return self._view(replace(found, node=nodes[0]) if nodes else found)
 
     def _view(self, found: _Found) -> NodeView:
-        node, machine, drain = found.node, found.machine, drain_of(found.node)
+        node, machine, moving = found.node, found.machine, self._data.of(found.node.id)
+        drain = moving.drain if moving else drain_of(node)
+        detail = self._data.detail(moving) if moving else self._queue.detail(found.cluster, node)
         return NodeView(
             id=node.id,
             name=node.name,
@@ -196,7 +232,7 @@ class Nodes:
             address=address_of(node),
             role=node.role,
             state=node.state,
-            availability=availability_of(node).value,
+            availability=(Availability.DRAINING if moving else availability_of(node)).value,
             leader=node.leader,
             group=machine.group,
             machine=machine.id,
@@ -204,5 +240,5 @@ class Nodes:
             drained_by=drain.who if drain else "",
             why=drain.why if drain else "",
             since_s=drain.since_s if drain else 0.0,
-            detail="being removed by its group" if machine.leaving else self._queue.detail(found.cluster, node),
+            detail="being removed by its group" if machine.leaving else detail,
         )

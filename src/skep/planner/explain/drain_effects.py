@@ -1,11 +1,12 @@
 """Predicts the effect of draining a node on each service that runs there."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 
 from skep.model.engine import LIVE, Node, Service, Task, is_global
 from skep.model.json import number_at, object_at, value_at
+from skep.model.nodes import DrainMove
 from skep.model.runs import RUN_LABEL
 from skep.model.service_drain import (
     is_moved,
@@ -16,6 +17,7 @@ from skep.model.service_drain import (
     written_mounts,
 )
 from skep.model.service_update import disturbs_others
+from skep.model.transfers import Transfer
 from skep.model.views import DrainEffectView
 from skep.model.volumes import is_on_disk, local_volumes, mount_of, pins_of, volumes_on
 from skep.planner.explain.scheduler import Scheduler
@@ -66,7 +68,7 @@ def _of_runs(effect: DrainEffectView, node: Node, service: Service, is_scheduled
     pinned = tuple(volume for volume in local_volumes(service.spec) if volume in volumes_on(node))
     if is_scheduled and pinned and is_open(node) and not (effect.replicas or is_global(service.spec)):
         detail = f"its scheduled runs would fail without volume {', '.join(pinned)} until the node is active again"
-        return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned)
+        return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned, pinned=True)
     return None
 
 
@@ -79,7 +81,7 @@ def _with_data(
         return effect
     if pinned:
         detail = f"it would stop, and wait for volume {', '.join(pinned)} until the node is active again"
-        return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned)
+        return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned, pinned=True)
     on_disk = (one for one in map(mount_of, written_mounts(service)) if is_on_disk(one.driver, one.options))
     own = (one for one in on_disk if one.type == "bind" or not (one.source and is_shared(one.source)))
     volumes = tuple(one.source or f"the anonymous volume at {one.target}" for one in own)
@@ -91,6 +93,20 @@ def _with_data(
         )
     empty = f"it would start empty elsewhere, and its data stays on the node ({', '.join(volumes)})"
     return replace(effect, detail=f"{empty}; {effect.detail}", volumes=volumes)
+
+
+def move_effects(move: DrainMove, services: Sequence[Service], tasks: Sequence[Task]) -> list[DrainEffectView]:
+    """The effects on the services that a move stops. The user has asked for that outage."""
+    running = Counter(task.service_id for task in tasks if task.runs)
+    counts = {service.name: running[service.id] for service in services}
+    detail = f"it stops for the last pass of the move, and starts on {move.target} with {', '.join(move.volumes)}"
+    return [DrainEffectView(name, counts.get(name, 0), counts.get(name, 0), "replace", detail) for name in move.stops]
+
+
+def transfer_effect(transfer: Transfer) -> DrainEffectView:
+    """The effect on a transfer that needs the node."""
+    detail = f"the {transfer.kind} of this volume would fail; wait for it with `skep volume wait {transfer.volume}`"
+    return DrainEffectView(transfer.volume, 0, 0, "stop", detail, needs_force=True)
 
 
 def harm(effects: Sequence[DrainEffectView]) -> str:

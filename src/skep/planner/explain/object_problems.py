@@ -152,7 +152,7 @@ RULES = {
     "HoldsData": Rule(
         AT_ONCE,
         "a machine with pinned data is not replaced or removed",
-        "The machine is healthy. To keep its data, undo the change to the group.",
+        "The machine is healthy. Move its data to another node, or undo the change to the group.",
         "skep volume ls",
         "skep continues when the machine holds no pinned volume",
     ),

@@ -7,7 +7,7 @@ replicas there, and its group's repair.
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.nodes import Drain
+from skep.model.nodes import DataDrain, Drain
 from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, ProblemView
 from skep.model.phrases import LIVES_ELSEWHERE
 from skep.model.state import Life, Role
@@ -38,6 +38,8 @@ _PATIENCE_S = {reason: rule.patience_s for reason, rule in RULES.items()} | {
     "NodeRecovering": WAITING_S,
     "NodeDraining": WAITING_S,
     "ReceiverFailed": RETRYING_S,
+    "CheckFailed": WAITING_S,
+    "RetentionFailed": WAITING_S,
 }
 
 _OUTAGE_SYMPTOMS = frozenset(
@@ -178,6 +180,14 @@ def _drain_problem(facts: NodeFacts) -> ProblemView:
     word = "drained" if node.availability == "drain" else "paused"
     advice = "It gets no new replicas until you activate it."
     return _on_node(facts, Attention.ON_PURPOSE, f"Node{word.title()}", f"{word} {by}", advice, command)
+
+
+def data_drain_problem(drain: DataDrain) -> ProblemView:
+    """Describe a node whose volumes move before its drain. A copy may take hours, so it never needs a user."""
+    node = NodeSummary(f"{drain.cluster}/{drain.node_id}", drain.node, NodeState.READY, drain.cluster)
+    step = "skep moves its volumes to other nodes, and then its replicas"
+    draining = _drain_problem(NodeFacts(node, drain=drain.drain))
+    return replace(draining, id=f"{draining.id}/NodeMovingData", reason="NodeMovingData", next=step)
 
 
 # --- Clusters

@@ -1,7 +1,7 @@
 """Decides where a volume is pinned, which constraints a service gets, and what its status says about its data."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from skep.model.engine import LIVE, Node, Service, Task, is_global
 from skep.model.errors import NotReadyError
@@ -189,7 +189,8 @@ def service_pins(
     due = [one for one in sites if _is_due(one) and not (live and _stays_apart(spec, one, constrained))]
     binding = [one for one in sites if one.volume in constrained or (live is None and one in due)]
     blocked = [trouble for one in sites if (trouble := _blocked(spec, live, one, is_bound=one in due))]
-    absent = [trouble for one in binding if is_waiting and (trouble := _absent(one))]
+    stranded = tuple(one.volume for one in binding if one.node is None or one.node.state == "down")
+    absent = [replace(trouble, stranded=stranded) for one in binding if is_waiting and (trouble := _absent(one))]
     own = [one for one in sites if live and one.volume in pinned_by(spec)]
     strayed = [_left_behind(spec, one) for one in own if one.state is VolumeState.LEFT_BEHIND]
     loose = [_not_pinned(one) for one in own if node_count > 1 and _is_loose(one, constrained)]

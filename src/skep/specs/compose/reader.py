@@ -18,7 +18,7 @@ from skep.specs.compose.host import Files, Host
 from skep.specs.compose.loader import Loader
 from skep.specs.compose.report import SERVICES, Place, Report
 from skep.specs.compose.service import stack_service
-from skep.specs.compose.shapes import Section
+from skep.specs.compose.shapes import EXTENSION, Section
 from skep.specs.short_forms import name_fault
 
 ID_LENGTH = 25
@@ -67,6 +67,7 @@ class Stack:
 
     def locate(self, fault: Fault) -> Fault:
         """Add the file and line of the fault's path, or else of its closest parent in the files."""
+        fault = replace(fault, path=self._by_key(fault.path))
         section, rest = self.project, f"{fault.path}."
         while isinstance(section, Section) and (keys := [key for key in _before_dots(rest) if key in section]):
             key = max(keys, key=len)  # a name may contain dots
@@ -74,6 +75,14 @@ class Stack:
             fault = replace(fault, file=place.file, line=place.line)
             section, rest = section[key], rest.removeprefix(f"{key}.")
         return fault
+
+    def _by_key(self, path: str) -> str:
+        """The server knows a volume only by its full name."""
+        namespace = Namespace(self.name, self.project, Report())
+        for key, volume in self.project.section("volumes").items():
+            if EXTENSION in volume and path.startswith(start := f"volumes.{namespace.name(key, volume)}.{EXTENSION}."):
+                return f"volumes.{key}.{EXTENSION}.{path.removeprefix(start)}"
+        return path
 
 
 def _before_dots(path: str) -> list[str]:

@@ -147,6 +147,17 @@ export interface DrainEffectView {
   detail: string;
   needsForce: boolean;
   volumes: Array<string>;
+  pinned: boolean;
+}
+
+export interface DrainMove {
+  volumes: Array<string>;
+  target: string;
+  targetId: string;
+  repository: string;
+  stops: Array<string>;
+  stopSeconds: number;
+  notes: Array<string>;
 }
 
 export interface EffectView {
@@ -325,6 +336,7 @@ export interface NodeChangeView {
   node: NodeView;
   changed: boolean;
   effects: Array<DrainEffectView>;
+  moves: Array<DrainMove>;
 }
 
 export interface NodeListView {

@@ -16,7 +16,7 @@ from skep.controller.status.overview.feed import Feed
 from skep.controller.status.overview.nodes import cluster_nodes, cluster_summary, group_nodes
 from skep.controller.status.overview.objects import ObjectSummary, summarise, tasks_of
 from skep.controller.status.overview.problem_events import ProblemEvents
-from skep.controller.status.overview.readers import ClusterReader, RunningTasks, Sources
+from skep.controller.status.overview.readers import ClusterReader, RunningTasks, Sources, node_id
 from skep.controller.status.overview.replicas import DOWN, ObjectState, replicas_of
 from skep.controller.status.overview.unmanaged import UnmanagedStacks
 from skep.controller.status.replica_views import Now
@@ -25,7 +25,9 @@ from skep.model.errors import SkepError
 from skep.model.overview import Attention, ClusterSummary, NodeSummary, Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import Role
+from skep.model.transfers import Transfer
 from skep.model.views import UnmanagedStackView
+from skep.planner.backups.problems import with_backups
 from skep.planner.explain.problems import (
     Causes,
     Incident,
@@ -98,6 +100,10 @@ class Monitor:
         self._unseen: set[Key] = set()
         self._has_looked = False
         self._other_problems: dict[str, Sequence[ProblemView]] = {}
+        self._down: dict[str, tuple[str, ...]] = {}
+        """The pinned volumes of each node that is down, by the ID of its problem."""
+        self.last_backups: Callable[[str], Mapping[str, Transfer]] = lambda cluster: {}
+        """Returns the last good backup of each volume of a cluster."""
 
     # --- Requests
 
@@ -348,6 +354,7 @@ class Monitor:
             await self._queue_services_on({id for id, _, _ in _appearance(nodes) ^ _appearance(self._nodes)})
             self._feed.stage("nodes", self._nodes.values(), nodes.values())
             self._node_problems = [Incident(f.node, problem) for f in facts.values() if (problem := node_problem(f))]
+            self._down = {f"node/{id}": one.volumes for id, one in facts.items() if one.node.state in DOWN}
             self._nodes, self._readings = nodes, readings
         clusters = [cluster_summary(reader, self._nodes) for reader in readers]
         self._feed.stage("clusters", self._clusters, clusters)
@@ -387,10 +394,23 @@ class Monitor:
         async for key, summary in self._paced(self._objects.items() if stale else ()):
             if summary.cluster in stale and not summary.symptom:
                 causes.add(Symptom(key.kind, key.name, summary.cluster, None))
-        found += causes.problems()
+        found += (self._with_backups(problem, wall_s) for problem in causes.problems())
         problems = {p.id: aged(p, self._previous(p), wall_s) async for p in self._paced(found)}
         self._feed.stage("problems", self._problems.values(), problems.values())
         self._problems, self._incidents = problems, causes.incidents()
+
+    def _with_backups(self, problem: ProblemView, wall_s: float) -> ProblemView:
+        """Name the backups of the volumes that are out of reach. A plain Engine has those that it has backed up."""
+        if problem.id in self._down:
+            good = self.last_backups(problem.cluster)
+            saved = (name for name, one in good.items() if node_id(problem.cluster, one.source_id) == problem.subject)
+            is_engine = problem.reason in ("EngineUnreachable", "EngineLost")
+            volumes = tuple(saved) if is_engine else self._down[problem.id]
+        elif problem.reason == "WaitingForVolume" and (seen := self._observations.seen(Key.parse(problem.id))):
+            volumes = seen.desired.volume_trouble.stranded if seen.desired.volume_trouble else ()
+        else:
+            return problem
+        return with_backups(problem, volumes, self.last_backups(problem.cluster), wall_s) if volumes else problem
 
     def _previous(self, problem: ProblemView) -> ProblemView | None:
         return self._events.before_restart(problem) or self._problems.get(problem.id)

@@ -33,6 +33,7 @@ ROUTINE = frozenset(
         "Paused",
         "Stopping",
         "Stopped",
+        "NodeMovingData",
         "NodeDraining",
         "NodeDrained",
         "NodePaused",

@@ -1,0 +1,48 @@
+"""The schedules of volumes, whose due times start backups."""
+
+from collections.abc import Collection
+
+from skep.controller.automation.scheduler import WHO, Schedule, Scheduler
+from skep.controller.backups.policies import Policies
+from skep.controller.backups.transfers import Transfers
+from skep.model.schedules import ScheduleStart
+from skep.model.transfers import TransferKind, TransferRequest, TransferState
+from skep.planner.schedules import PassOver, Rewind, Start, Step
+from skep.store.documents import BACKUP_SCHEDULES_PATH
+
+
+class BackupSchedules:
+    """Implements `Schedules`, by `cluster/volume`. `Transfers` skips overlaps, and nothing suspends a backup."""
+
+    path = BACKUP_SCHEDULES_PATH
+
+    def __init__(self, policies: Policies, transfers: Transfers) -> None:
+        self._policies, self._transfers = policies, transfers
+        self._known: dict[str, tuple[str, str]] = {}
+
+    def attach(self, scheduler: Scheduler) -> None:
+        self._policies.listeners.append(scheduler.alarm.ring)
+
+    async def unannounced(self) -> Collection[str]:
+        covered = (await self._policies.all()).items()
+        now = {name: (one.policy.schedule, one.policy.timezone) for name, one in covered if one.policy.schedule}
+        before, self._known = self._known, now
+        return sorted({name for name, _ in before.items() ^ now.items()})
+
+    async def find(self, name: str) -> Schedule | None:
+        covered = (await self._policies.all()).get(name)
+        if covered is None or not covered.policy.schedule:
+            return None
+        start = ScheduleStart("", covered.policy.schedule, covered.policy.timezone, covered.changed_s)
+        return Schedule(start, self._transfers.records.of(covered.cluster, covered.volume).last_due_s)
+
+    async def take(self, name: str, step: Step) -> None:
+        cluster, _, volume = name.rpartition("/")
+        match step:
+            case Start(due_s):
+                await self._transfers.start(TransferRequest(TransferKind.BACKUP, volume, WHO, "", cluster, due_s=due_s))
+            case PassOver(state, due_s, message, count):
+                others = f", nor {count - 1} before it" if count > 1 else ""
+                await self._transfers.pass_over(cluster, volume, TransferState(state), due_s, message + others)
+            case Rewind(to_s):
+                await self._transfers.rewind(cluster, volume, to_s)

@@ -1,0 +1,70 @@
+"""The schedules of workloads, whose due times start runs."""
+
+import math
+from collections.abc import Collection
+
+from skep.controller.automation.scheduler import WHO, Schedule, Scheduler
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.runs.runs import Runs
+from skep.controller.status.schedule_views import scheduled_spec, suspension
+from skep.controller.status.status import Status
+from skep.model.runs import RunRequest
+from skep.model.schedules import ScheduleStart
+from skep.model.spec import Key, Kind
+from skep.planner.schedules import Cancel, PassOver, Rewind, Start, Step
+from skep.store.documents import SCHEDULES_PATH, SpecDocument
+
+
+class RunSchedules:
+    """Implements `Schedules`, by the name of the workload."""
+
+    path = SCHEDULES_PATH
+
+    def __init__(self, catalog: SpecCatalog, runs: Runs, status: Status) -> None:
+        self._catalog, self._runs, self._status = catalog, runs, status
+
+    def attach(self, scheduler: Scheduler) -> None:
+        self._scheduler = scheduler
+        self._catalog.listeners.append(self._spec_changed)
+        self._runs.listeners.append(self._runs_changed)
+
+    def _spec_changed(self, key: Key, document: SpecDocument | None) -> None:
+        """The view of a schedule shows the pause of its stack."""
+        if key.kind is Kind.STACK:
+            for name in (name for name in self._scheduler.names if name.startswith(f"{key.name}_")):
+                self._status.cache.changed(Key(Kind.WORKLOAD, name))
+        elif key.kind is Kind.WORKLOAD and (key.name in self._scheduler.names or scheduled_spec(document)):
+            self._scheduler.wake(key.name)
+
+    def _runs_changed(self, workload: str) -> None:
+        if workload in self._scheduler.names:
+            self._status.cache.changed(Key(Kind.WORKLOAD, workload))
+            self._scheduler.wake(workload)
+
+    async def unannounced(self) -> Collection[str]:
+        return ()
+
+    async def find(self, name: str) -> Schedule | None:
+        document = await self._catalog.get(Key(Kind.WORKLOAD, name))
+        if document is None or (spec := scheduled_spec(document)) is None:
+            return None
+        since_s = document.history[0].when_s if document.history else math.inf
+        history = await self._runs.history(name)
+        return Schedule(
+            ScheduleStart(document.uid, spec.schedule, spec.timezone, since_s),
+            history.last_due_s,
+            spec.overlap,
+            (await suspension(self._catalog, document)).why,
+            tuple(run.name for run in history.active),
+        )
+
+    async def take(self, name: str, step: Step) -> None:
+        match step:
+            case Start(due_s):
+                await self._runs.start(RunRequest(name, WHO, due_s=due_s))
+            case PassOver(state, due_s, message, count):
+                await self._runs.pass_over(name, state, due_s, message, count)
+            case Cancel(run):
+                await self._runs.cancel(name, run, WHO, "the next run replaces it")
+            case Rewind(to_s):
+                await self._runs.rewind(name, to_s)

@@ -1,0 +1,77 @@
+"""Reports failed and overdue backups, and failed moves and restores. `planner/backups/problems.py` decides."""
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+
+from skep.controller.backups.policies import Policies
+from skep.controller.loop.alarm import CLOCK_CHECK_S, Alarm
+from skep.controller.repository.transfers import TransferRecords
+from skep.model.backup_policy import CoveredVolume, full_name
+from skep.model.errors import RefusedError, SkepError, StaleTermError
+from skep.model.overview import ProblemView
+from skep.model.schedules import ScheduleStart
+from skep.model.transfers import Transfer
+from skep.planner.backups.problems import volume_problems
+from skep.ports import Clock, Store
+from skep.store.documents import BACKUP_SCHEDULES_PATH, decode
+from skep.system.logs import log
+
+PAUSE_S = 0.5
+"""The least time between two updates."""
+
+
+class BackupProblems:
+    """A leader task that calls no engine. `publish` replaces the problems of a source in the overview."""
+
+    def __init__(
+        self,
+        store: Store,
+        policies: Policies,
+        records: TransferRecords,
+        clock: Clock,
+        publish: Callable[[str, Sequence[ProblemView]], None],
+    ) -> None:
+        self._store, self._policies, self._records, self._clock = store, policies, records, clock
+        self._publish, self._alarm = publish, Alarm(clock)
+        policies.listeners.append(self._alarm.ring)
+        records.listeners.append(self._alarm.ring)
+
+    def last_good(self, cluster: str) -> Mapping[str, Transfer]:
+        """The last good backup of each volume of a cluster."""
+        return {one.volume: one.last_good for one in self._records.all() if one.cluster == cluster and one.last_good}
+
+    async def run(self) -> None:
+        """Update after each change, and each minute while time alone can begin or end a problem."""
+        while True:
+            is_timed = True
+            try:
+                is_timed = await self._update()
+            except StaleTermError:
+                raise
+            except Exception as error:
+                report = log.warning if isinstance(error, SkepError) else log.exception
+                report("cannot update the problems of backups", error=str(error))
+            await self._alarm.wait(self._clock.wall_s() + CLOCK_CHECK_S if is_timed else math.inf)
+            await self._clock.sleep(PAUSE_S)
+
+    async def _update(self) -> bool:
+        covered = await self._policies.all()
+        starts = {name: await self._since_s(one) for name, one in covered.items() if one.policy.schedule}
+        records = {name: self._records.of(one.cluster, one.volume) for name, one in covered.items()}
+        records |= {full_name(one.cluster, one.volume): one for one in self._records.all()}
+        now_s, problems = self._clock.wall_s(), []
+        for name, record in sorted(records.items()):
+            policy = covered[name].policy if name in covered else None
+            problems += volume_problems(record, policy, starts.get(name, now_s), now_s)
+        self._publish("backups", problems)
+        return bool(starts or problems)
+
+    async def _since_s(self, covered: CoveredVolume) -> float:
+        """When the volume got its schedule. The scheduler may not have stored that yet."""
+        if stored := await self._store.get(BACKUP_SCHEDULES_PATH + covered.name):
+            with suppress(RefusedError):
+                start = decode(ScheduleStart, stored.value)
+                if (start.schedule, start.timezone) == (covered.policy.schedule, covered.policy.timezone):
+                    return start.since_s
+        return min(covered.changed_s, self._clock.wall_s())

@@ -1,0 +1,73 @@
+"""Finds the moves that would end a group's hold, and the nodes that no data should move to."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.loop.observations import Observations
+from skep.controller.volume_pins import Pins
+from skep.model.errors import NotFoundError, NotReadyError, UnavailableError
+from skep.model.spec import Key
+from skep.model.state import Desired, Ledger, Member, MoveAdvice, Observed
+from skep.planner.backups.targets import after_move, movable, name_of, targets
+from skep.planner.data_holds import holds_data
+from skep.planner.planner import departing
+from skep.planner.volumes.changes import Survey, survey_of
+
+
+async def departing_nodes(observations: Observations, groups: Iterable[Key]) -> set[str]:
+    """The IDs of the nodes that these groups will replace or remove, as they last observed them."""
+    found: set[str] = set()
+    for key in groups:
+        if seen := observations.seen(key):
+            found |= _node_ids(departing(seen.desired, seen.observed, (await observations.record(key)).ledger))
+    return found
+
+
+def _node_ids(members: Iterable[Member]) -> set[str]:
+    return {one.node.id for one in members if one.node}
+
+
+@dataclass(frozen=True, slots=True)
+class MoveAdviser:
+    """Reads the Swarm only while a group keeps a healthy machine for its data."""
+
+    pins: Pins
+    clusters: ClusterRegistry
+    observations: Observations
+
+    async def advised(
+        self, cluster: str, beside: Iterable[Key], ledger: Ledger, desired: Desired, observed: Observed
+    ) -> Observed:
+        """Add its moves to each such machine. `beside` are the Swarm's other groups."""
+        if not any(holds_data(desired, one) for one in observed.members):
+            return observed
+        going = departing(desired, observed, ledger)
+        held = [one for one in going if one.healthy and one.node and holds_data(desired, one)]
+        if not held or (survey := await self._survey(cluster)) is None:
+            return observed
+        avoided = _node_ids(going) | await departing_nodes(self.observations, beside)
+        moves = _moves(survey, sorted(_node_ids(held)), avoided)
+        members = (
+            replace(one, advice=moves[one.node.id]) if one in held and one.node else one for one in observed.members
+        )
+        return replace(observed, members=tuple(members))
+
+    async def _survey(self, cluster: str) -> Survey | None:
+        try:
+            data = await self.pins.read(cluster, await self.clusters.manager(cluster))
+        except (NotFoundError, NotReadyError, UnavailableError):
+            return None
+        return survey_of(data, await self.pins.declared(cluster), await self.pins.sites(cluster, data))
+
+
+def _moves(survey: Survey, sources: Iterable[str], avoided: set[str]) -> dict[str, tuple[MoveAdvice, ...]]:
+    """Each move takes its room on the target, so that the advice can be followed as a whole."""
+    found: dict[str, tuple[MoveAdvice, ...]] = dict.fromkeys(sources, ())
+    for source in filter(None, map(survey.data.node, found)):
+        for volumes in movable(survey, source.id):
+            target = next((one for one in targets(survey, volumes, source)[0] if one.id not in avoided), None)
+            found[source.id] += (MoveAdvice(volumes[0], name_of(target, survey.data.nodes) if target else ""),)
+            if target:
+                survey = replace(survey, data=after_move(survey.data, volumes, source.id, target.id))
+    return found

@@ -1,0 +1,137 @@
+"""Finds the faults of new backup policies, and says in a plan what they will do."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, fields
+from typing import NamedTuple
+
+from skep.model.backup_policy import BackupPolicy, Keep
+from skep.model.durations import duration_text, time_text
+from skep.model.errors import Fault, did_you_mean
+from skep.model.spec import Mount, WorkloadSpec
+from skep.model.timetable import next_due_s
+from skep.model.volumes import VolumeSite, backup_policies, is_local
+from skep.planner.explain.object_problems import listing
+from skep.planner.volumes.checks import writer_of
+from skep.planner.volumes.pins import pinned_by
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterFacts:
+    """A cluster after the request.
+
+    specs: all its workloads.
+    engines: the number of its plain Engines, or 0 for a Swarm.
+    sites: those of the request's volumes, as far as they are known.
+    refusal: why it has no backups at all, if so.
+    """
+
+    specs: Sequence[WorkloadSpec]
+    engines: int
+    sites: Mapping[str, VolumeSite]
+    refusal: str = ""
+
+
+def policy_faults(spec: WorkloadSpec, cluster: ClusterFacts, repositories: Collection[str]) -> Iterator[Fault]:
+    """The faults of a workload's policies. For a stack, a path has the volume's full name in place of its key."""
+    for index, mount in enumerate(spec.mounts):
+        if (policy := mount.backup) is None:
+            continue
+        path, to = (f"volumes.{mount.source}.x-skep.backup", "to") if spec.stack else (f"Mounts[{index}].Backup", "To")
+        if policy.to not in repositories:
+            hint = did_you_mean(policy.to, repositories) or f"; repositories: {', '.join(repositories) or 'none'}"
+            yield Fault(f"the server's settings have no [repositories.{policy.to}]{hint}", f"{path}.{to}")
+        if policy.timezone and not policy.schedule and not spec.stack:
+            yield Fault("is used only with Schedule; leave it out", f"{path}.Timezone")
+        if why := cluster.refusal or _unsuited(mount) or _scattered(mount.source, cluster):
+            yield Fault(f"skep cannot back up this volume: {why}", path)
+        elif other := next((one for one in cluster.specs if _differs(one, mount)), None):
+            yield Fault(f"volume {mount.source} has another policy in {_owner(other, spec)}; {_ONE_POLICY}", path)
+
+
+_ONE_POLICY = "make them equal, or leave one out"
+
+
+def _unsuited(mount: Mount) -> str:
+    if mount.disposable:
+        return "it is marked as disposable"
+    if not mount.source:
+        return "it has no name, so each container gets a new one"
+    if mount.options or mount.driver not in ("", "local"):
+        return "it has a driver or driver options. Back up its data where that is stored"
+    return "" if is_local(mount) else "its name is a template, so each replica has its own"
+
+
+def _scattered(volume: str, cluster: ClusterFacts) -> str:
+    """Why the volume has no single copy."""
+    site = cluster.sites.get(volume)
+    if site and site.pin and site.pin.exempt:
+        return (
+            "its data is not on a node's disk" if site.pin.exempt == "remote" else "several nodes have their own copy"
+        )
+    is_pinned = bool(site and site.pin and site.pin.labelled) or any(volume in pinned_by(one) for one in cluster.specs)
+    for spec in cluster.specs if cluster.engines != 1 else ():
+        is_spread = spec.mode == "global" or (spec.count > 1 and (bool(cluster.engines) or not is_pinned))
+        if is_spread and volume in writer_of(spec).sources:
+            return f"{spec.name} has several replicas, and each node has its own copy"
+    return ""
+
+
+def _differs(spec: WorkloadSpec, mount: Mount) -> bool:
+    return any(one.source == mount.source and one.backup not in (None, mount.backup) for one in spec.mounts)
+
+
+def _owner(other: WorkloadSpec, spec: WorkloadSpec) -> str:
+    if other.stack and spec.stack and other.stack.stack == spec.stack.stack:
+        return f"service {other.name}, which --prune removes"
+    return f"stack {other.stack.stack}" if other.stack else f"workload {other.name}"
+
+
+# --- Plans
+
+
+class _Promise(NamedTuple):
+    policy: BackupPolicy
+    stops: tuple[str, ...]
+
+
+def policy_notes(
+    volumes: Collection[str], before: Sequence[WorkloadSpec], after: Sequence[WorkloadSpec], now_s: float
+) -> Iterator[str]:
+    """Describe the backups of those of the volumes whose policy or outage changes with the cluster's workloads."""
+    old, new = _promises(before), _promises(after)
+    for volume in sorted(volumes):
+        if volume in old and volume not in new:
+            yield f"volume {volume} is no longer backed up. Its snapshots stay in repository {old[volume].policy.to}"
+        elif new.get(volume) != old.get(volume):
+            yield _described(volume, new[volume], now_s)
+
+
+def _promises(specs: Sequence[WorkloadSpec]) -> dict[str, _Promise]:
+    policies = backup_policies(specs)
+    writers = sorted(map(writer_of, specs), key=lambda one: one.name) if policies else []
+    return {
+        volume: _Promise(
+            policy, tuple(w.name for w in writers if policy.while_ == "stopped" and volume in w.sources and not w.once)
+        )
+        for volume, policy in policies.items()
+    }
+
+
+def _described(volume: str, promise: _Promise, now_s: float) -> str:
+    policy, stops = promise
+    next_s = next_due_s(policy.schedule, policy.timezone, now_s) if policy.schedule else None
+    when = f"next at {time_text(next_s)}" if next_s else f"only by `skep volume backup {volume}`"
+    outage = "No service stops for it"
+    if stops:
+        limit = duration_text(policy.stop_deadline_s)
+        outage = f"Each backup stops {listing(list(stops))} while it reads the volume again, for at most {limit}"
+    elif policy.while_ == "running":
+        outage += ", so a file that changes meanwhile may be saved half-written"
+    return f"volume {volume} is backed up to {policy.to}, {when}. {outage}. {_kept(policy.keep)}"
+
+
+def _kept(keep: Keep | None) -> str:
+    if keep is None:
+        return "All backups are kept"
+    rules = (f"{count} {one.name}" for one in fields(keep) if (count := getattr(keep, one.name)))
+    return f"From the next backup on, only these are kept: {', '.join(rules)}"

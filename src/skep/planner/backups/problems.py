@@ -1,0 +1,207 @@
+"""Derives the problems of backups and repositories, and the advice for volumes whose node is gone."""
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import lru_cache
+from itertools import chain, islice, repeat, takewhile
+
+from skep.model.backup_policy import BackupPolicy, full_name
+from skep.model.durations import age_text, time_text
+from skep.model.overview import Attention, ProblemView
+from skep.model.restic import Cause, Failure, Outcome
+from skep.model.timetable import timetable
+from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState
+from skep.model.upkeep import Chore, Setback, UpkeepRecord
+from skep.planner.backups.upkeep import DAY_S, Task, retry_s
+from skep.planner.explain.object_problems import NAMES_SHOWN, listing
+from skep.planner.schedules import LATE_MAX_S
+
+VOLUME, REPOSITORY = "volume", "repository"
+"""The kinds of these problems."""
+
+SHOWN_S = DAY_S
+"""How long a failure is a problem if no policy asks for a success, and the services were not harmed."""
+
+STARTING_S = 5.0
+"""The time in which a backup that is due gets started."""
+
+LOCKED_S = 3600.0
+"""A lock is a problem after this long. It may be another cluster's, and a stale one is removed after 30 minutes."""
+
+_SUCCESSES = {Chore.CHECK: ("Checked", "the check found no errors"), Chore.PRUNE: ("Pruned", "unused data was deleted")}
+
+
+# --- Volumes
+
+
+def volume_problems(
+    record: TransferRecord, policy: BackupPolicy | None, since_s: float, now_s: float
+) -> list[ProblemView]:
+    """The problems of one volume. `since_s` is when it got its schedule."""
+    found = (_damage(record) or _failed_change(record, now_s), _backup_problem(record, policy, since_s, now_s))
+    return [one for one in found if one]
+
+
+def _on_volume(record: TransferRecord, topic: str, reason: str, cause: str, advice: str) -> ProblemView:
+    cluster, volume = record.cluster, record.volume
+    return ProblemView(
+        id=f"{VOLUME}/{full_name(cluster, volume)}/{topic}",
+        attention=Attention.NEEDS_YOU,
+        kind=VOLUME,
+        subject=full_name(cluster, volume),
+        name=volume,
+        reason=reason,
+        cause=cause,
+        cluster=cluster,
+        advice=advice,
+        command=f"skep volume history {volume}",
+    )
+
+
+def _damage(record: TransferRecord) -> ProblemView | None:
+    if not record.damage:
+        return None
+    cause = "a failed restore has left it half-written, so its services stay stopped"
+    problem = _on_volume(record, "Change", "VolumeDamaged", cause, "Complete the restore, or undo it.")
+    return replace(problem, error=record.damage)
+
+
+def _failed_change(record: TransferRecord, now_s: float) -> ProblemView | None:
+    """The last move or restore, if it has failed. A user may have started it without waiting."""
+    last = next((one for one in record.transfers if one.kind is not TransferKind.BACKUP), None)
+    if last is None or last.state is not TransferState.FAILED or not _is_recent(last, now_s):
+        return None
+    what = f"move to node {last.target}" if last.kind is TransferKind.MOVE else "restore"
+    advice = f"Fix the cause, and repeat the {last.kind}. This problem ends then, or after a day."
+    problem = _on_volume(record, "Change", f"{last.kind.capitalize()}Failed", f"its {what} failed", advice)
+    return replace(problem, error=last.error, since_s=last.ended_s)
+
+
+def _is_recent(transfer: Transfer, now_s: float) -> bool:
+    return abs(now_s - transfer.ended_s) < SHOWN_S
+
+
+def _backup_problem(
+    record: TransferRecord, policy: BackupPolicy | None, since_s: float, now_s: float
+) -> ProblemView | None:
+    """A failure explains why a backup is overdue, so a volume has one of the two."""
+    good, failures = record.last_good, _failures(record)
+    last = f"the last good one is from {time_text(taken_s(good))}" if good else "it has no good one"
+    advice = (
+        f"Fix the cause. The next good backup ends this problem. To take one: `skep volume backup {record.volume}`."
+    )
+    if failures and (policy or _is_recent(failures[0], now_s)):
+        problem = _on_volume(record, "Backup", "BackupFailed", f"its last backup failed; {last}", advice)
+        return replace(problem, error=failures[0].error, since_s=failures[-1].ended_s)
+    if policy and policy.schedule and now_s >= (late_s := overdue_s(record, policy, since_s)):
+        passed = (one for one in record.transfers[:1] if one.state in (TransferState.MISSED, TransferState.SKIPPED))
+        problem = _on_volume(record, "Backup", "BackupOverdue", f"its backup is overdue; {last}", advice)
+        return replace(problem, error=next((one.error or one.message for one in passed), ""), since_s=late_s)
+    return None
+
+
+def _failures(record: TransferRecord) -> list[Transfer]:
+    """The backups that have failed since the last good one, newest first."""
+    good, transfers = record.last_good, record.transfers
+    if good and any(one.id == good.id for one in transfers):
+        transfers = tuple(takewhile(lambda one: one.id != good.id, transfers))
+    elif good:  # it is a move that is stored with another volume
+        transfers = tuple(one for one in transfers if one.created_s > good.created_s)
+    return [one for one in transfers if one.kind is TransferKind.BACKUP and one.state is TransferState.FAILED]
+
+
+def overdue_s(record: TransferRecord, policy: BackupPolicy, since_s: float) -> float:
+    """When a second due time has passed without a good backup. On a regular schedule, that is twice the interval.
+
+    The backup of that due time gets some time to succeed.
+    """
+    base_s = max(since_s, taken_s(record.last_good) if record.last_good else 0.0)
+    _, second_s, third_s = _next_three(policy.schedule, policy.timezone, base_s)
+    active = record.active
+    is_catching_up = active is not None and active.kind is not TransferKind.RESTORE
+    return min(third_s, second_s + (LATE_MAX_S if is_catching_up else STARTING_S))
+
+
+@lru_cache(maxsize=4096)
+def _next_three(schedule: str, timezone: str, time_s: float) -> tuple[float, ...]:
+    return tuple(islice(chain(timetable(schedule, timezone).after(time_s), repeat(math.inf)), 3))
+
+
+def taken_s(backup: Transfer) -> float:
+    """The time of a backup's data. Its node's clock counts only within the backup's own times."""
+    return min(backup.ended_s, max(backup.created_s, backup.snapshot_s))
+
+
+# --- Nodes that are gone
+
+
+def with_backups(
+    problem: ProblemView, volumes: Sequence[str], good: Mapping[str, Transfer], now_s: float
+) -> ProblemView:
+    """Add to the advice how old the last backups of these volumes are, and how to restore them."""
+    saved, unsaved = [one for one in volumes if one in good], [one for one in volumes if one not in good]
+    sentences = [problem.advice] if problem.advice else []
+    if saved:
+        ages = [f"{one} is {age_text(now_s - taken_s(good[one]))} old" for one in saved[:NAMES_SHOWN]]
+        more = "; see `skep volume ls` for the others" if saved[NAMES_SHOWN:] else ""
+        command = f"skep volume restore {'VOLUME' if saved[1:] else saved[0]} --node NODE"
+        sentences.append(f"The last backup of {', of '.join(ages)}{more}. To restore it elsewhere: `{command}`.")
+    if unsaved:
+        sentences.append(f"skep knows of no backup of {listing(unsaved)}.")
+    return replace(problem, advice=" ".join(sentences))
+
+
+# --- Repositories
+
+
+def repository_problems(record: UpkeepRecord) -> list[ProblemView]:
+    """One problem for the checks, and one for retention and pruning together."""
+    told = [one for one in record.setbacks if one.cause is not Cause.LOCKED or one.at_s - one.since_s >= LOCKED_S]
+    problems = []
+    if record.is_damaged:
+        problems.append(_damaged(record))
+    elif checks := [one for one in told if one.chore is Chore.CHECK]:
+        problems.append(_on_repository(record, "Check", "CheckFailed", "skep cannot check it", checks[0]))
+    if (others := [one for one in told if one.chore is not Chore.CHECK]) and not record.is_damaged:
+        volumes = listing(sorted(one.subject.rpartition("/")[2] for one in others if one.subject))
+        cause = f"skep cannot remove the old backups of {volumes}" if volumes else "skep cannot delete its unused data"
+        first = min(others, key=lambda one: one.since_s)
+        problems.append(_on_repository(record, "Retention", "RetentionFailed", cause, first))
+    return problems
+
+
+def _on_repository(record: UpkeepRecord, topic: str, reason: str, cause: str, setback: Setback | None) -> ProblemView:
+    return ProblemView(
+        id=f"{REPOSITORY}/{record.name}/{topic}",
+        attention=Attention.UNDER_WAY,
+        kind=REPOSITORY,
+        subject=record.name,
+        name=record.name,
+        reason=reason,
+        cause=cause,
+        error=setback.message if setback else "",
+        since_s=setback.since_s if setback else 0.0,
+        next="skep retries",
+        next_at_s=retry_s(setback) if setback else 0.0,
+        advice=f"Check the repository, and [repositories.{record.name}] in the settings.",
+        command=f"skep logs {REPOSITORY}/{record.name}",
+    )
+
+
+def _damaged(record: UpkeepRecord) -> ProblemView:
+    cause = "a check has found errors, so some backups may be lost"
+    return replace(
+        _on_repository(record, "Check", "RepositoryDamaged", cause, record.setback(Chore.CHECK)),
+        attention=Attention.NEEDS_YOU,
+        next="skep checks all its data",
+        advice="Run `restic check --read-data`, and follow its advice. skep removes no backups until a check passes.",
+    )
+
+
+def upkeep_event(task: Task, outcome: Outcome) -> tuple[str, str] | None:
+    """The reason and message of the event for a task's outcome. A retention follows each backup, and needs none."""
+    what = f"the retention of volume {task.uses[0].covered.volume}" if task.subject else f"the {task.chore}"
+    if isinstance(outcome, Failure):
+        return "CheckFailed" if task.chore is Chore.CHECK else "RetentionFailed", f"{what} failed: {outcome.message}"
+    return _SUCCESSES.get(task.chore)

@@ -1,0 +1,149 @@
+"""Decides when a repository gets retention, pruning and checks. All times are wall times."""
+
+import hashlib
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from skep.model.backup_policy import CoveredVolume
+from skep.model.restic import Cause, Check, Failure, Order, Outcome, Prune, Repository, Retain
+from skep.model.timetable import next_due_s
+from skep.model.transfers import Transfer
+from skep.model.upkeep import Chore, Setback, UpkeepRecord
+from skep.planner.schedules import CORRECTION_S
+
+DAY_S = 86_400.0
+
+PRUNE_EVERY_S = DAY_S
+"""A prune rewrites data, and locks the repository meanwhile."""
+
+RETRY_FIRST_S, RETRY_MAX_S = 60.0, 3600.0
+
+LIMITS_S = {Chore.RETAIN: 3600.0, Chore.PRUNE: DAY_S, Chore.CHECK: DAY_S}
+"""After this time a job is stopped, and has failed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Use:
+    """A volume whose policy names the repository, and its last good backup, which went there."""
+
+    covered: CoveredVolume
+    good: Transfer
+
+
+@dataclass(frozen=True, slots=True)
+class Task:
+    """A chore, and the volumes that it serves, the last backed up first."""
+
+    chore: Chore
+    uses: tuple[Use, ...]
+    due_s: float
+
+    @property
+    def subject(self) -> str:
+        return self.uses[0].covered.name if self.chore is Chore.RETAIN else ""
+
+
+def next_task(repository: Repository, record: UpkeepRecord, uses: Sequence[Use], now_s: float) -> Task | None:
+    """The task to do now, or else the next one. Retention comes before the prune that frees its data."""
+    retried = (_delayed(one, record, now_s) for one in _tasks(repository, record, uses, now_s))
+    return min(retried, key=lambda one: max(one.due_s, now_s), default=None)
+
+
+def _tasks(repository: Repository, record: UpkeepRecord, uses: Sequence[Use], now_s: float) -> Iterator[Task]:
+    """Nothing is deleted from a damaged repository."""
+    if not uses:
+        return
+    every = tuple(sorted(uses, key=lambda one: -one.good.ended_s))
+    if not record.is_damaged:
+        yield from (Task(Chore.RETAIN, (one,), now_s) for one in uses if _owes_retention(record, one))
+        if record.has_garbage:
+            yield Task(Chore.PRUNE, every, _past(record.pruned_s, now_s) + PRUNE_EVERY_S)
+    if repository.check:
+        due_s = next_due_s(repository.check, "", _past(record.checked_s, now_s))
+        yield Task(Chore.CHECK, every, due_s or math.inf)
+
+
+def _owes_retention(record: UpkeepRecord, use: Use) -> bool:
+    """A new `keep` waits for the next backup, so that there is time to correct it."""
+    covered, good = use.covered, use.good
+    is_new = good.ended_s >= covered.changed_s and record.retained.get(covered.name) != good.id
+    return covered.policy.keep is not None and (is_new or record.setback(Chore.RETAIN, covered.name) is not None)
+
+
+def _delayed(task: Task, record: UpkeepRecord, now_s: float) -> Task:
+    setback = record.setback(task.chore, task.subject)
+    return replace(task, due_s=retry_s(replace(setback, at_s=_past(setback.at_s, now_s)))) if setback else task
+
+
+def retry_s(setback: Setback) -> float:
+    """When a failed chore is repeated. After damage, a check reads all data, so it waits longer."""
+    if setback.cause is Cause.DAMAGED:
+        return setback.at_s + DAY_S
+    return setback.at_s + min(RETRY_MAX_S, RETRY_FIRST_S * 2.0 ** min(setback.count - 1, 10))
+
+
+def _past(time_s: float, now_s: float) -> float:
+    """A time from a clock that was far ahead must not suspend the upkeep."""
+    return 0.0 if time_s > now_s + CORRECTION_S else time_s
+
+
+def orders(repository: Repository, record: UpkeepRecord, task: Task) -> list[list[Order]]:
+    """The jobs of a task, each with its substitutes for a node that takes none.
+
+    The node of the last backup is known to reach the repository. A folder may be another one on each node, and a
+    plain Engine retains only its own backups. The same job gets the same name, so that a new leader finds it.
+    """
+    covered = task.uses[0].covered
+    action: Retain | Prune | Check = Prune()
+    if task.chore is Chore.RETAIN and covered.policy.keep:
+        action = Retain(covered.volume, covered.policy.keep)
+    elif task.chore is Chore.CHECK:
+        action = Check(100 if record.is_damaged else repository.check_percent)
+
+    def on(cluster: str, node: str) -> Order:
+        facts = (record.name, record.checked_s, record.jobs, node, action)
+        name = f"skep-upkeep-{task.chore}-{hashlib.sha256(repr(facts).encode()).hexdigest()[:12]}"
+        return Order(name, cluster, node, repository.name, action, f"upkeep-{repository.name}")
+
+    places = dict.fromkeys((one.covered.cluster, one.good.target_id or one.good.source_id) for one in task.uses)
+    if repository.folder or task.chore is Chore.RETAIN:
+        return [[on(*place)] for place in places]
+    return [[on(*next(iter(places))), on(covered.cluster, "")]]
+
+
+def suits_another_node(outcome: Outcome) -> bool:
+    """Whether a job has failed because of its node."""
+    return isinstance(outcome, Failure) and outcome.cause in (Cause.NODE_DOWN, Cause.NOT_STARTED)
+
+
+def after(record: UpkeepRecord, task: Task, outcome: Outcome, now_s: float) -> UpkeepRecord:
+    """The record with the outcome of a task."""
+    before = record.setback(task.chore, task.subject)
+    record = replace(record, setbacks=tuple(one for one in record.setbacks if one is not before), jobs=record.jobs + 1)
+    if isinstance(outcome, Failure):
+        since_s, count = (before.since_s, before.count + 1) if before else (now_s, 1)
+        setback = Setback(task.chore, task.subject, outcome.cause, outcome.message, since_s, now_s, count)
+        is_damaged = record.is_damaged or (task.chore is Chore.CHECK and outcome.cause is Cause.DAMAGED)
+        return replace(record, setbacks=(*record.setbacks, setback), is_damaged=is_damaged)
+    if task.chore is Chore.RETAIN:
+        return replace(record, retained={**record.retained, task.subject: task.uses[0].good.id}, has_garbage=True)
+    if task.chore is Chore.PRUNE:
+        return replace(record, pruned_s=now_s, has_garbage=False)
+    return replace(record, checked_s=now_s, is_damaged=False)
+
+
+def without_obsolete(repository: Repository, record: UpkeepRecord, covered: Sequence[CoveredVolume]) -> UpkeepRecord:
+    """Forget the chores that neither the settings nor the policies of these volumes ask for any longer."""
+    kept = {one.name for one in covered if one.policy.keep}
+    wanted = {
+        (Chore.PRUNE, ""),
+        *((Chore.RETAIN, name) for name in kept),
+        *[(Chore.CHECK, "")] * bool(repository.check),
+    }
+    return replace(
+        record,
+        retained={name: id for name, id in record.retained.items() if name in kept},
+        is_damaged=record.is_damaged and bool(repository.check),
+        setbacks=tuple(one for one in record.setbacks if (one.chore, one.subject) in wanted),
+    )

@@ -1,0 +1,91 @@
+"""The nodes to which a volume can move, and the advice of a held group."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.model.engine import Compute, Node, Service, Task
+from skep.model.json import JsonObject
+from skep.model.state import Health, Member, MoveAdvice
+from skep.model.volumes import with_pins, with_volumes
+from skep.planner.backups.targets import after_move, movable, name_of, targets
+from skep.planner.data_holds import explain_hold
+from skep.planner.volumes.changes import Survey, survey_of
+from skep.planner.volumes.sites import SwarmData, sites
+
+NODE = Node("a", 1, "a", "10.0.0.1", "worker", "active", "ready", "", "", False, "", {}, {}, 0, "linux", "x86_64")
+
+
+def node(name: str, *volumes: str, **fields) -> Node:
+    return with_volumes(replace(NODE, id=name, hostname=name, capacity=Compute(10**9, 100), **fields), volumes)
+
+
+def service(name: str, *volumes: str, memory: int = 0, constraints: tuple[str, ...] = ()) -> Service:
+    template: JsonObject = {
+        "ContainerSpec": {"Mounts": [{"Type": "volume", "Source": one, "Target": f"/{one}"} for one in volumes]},
+        "Resources": {"Reservations": {"MemoryBytes": memory}},
+        "Placement": {"Constraints": list(constraints)},
+    }
+    spec = with_pins({"Mode": {"Replicated": {"Replicas": 1}}, "TaskTemplate": template}, volumes)
+    return Service(name, 1, name, {}, spec, "", "", 0)
+
+
+def survey(nodes: list[Node], *services: Service, memory: int = 0) -> Survey:
+    """Each service runs on node a, and its task reserves `memory`."""
+    task = Task("", "", "a", 1, "running", "running", "", "", "", 1, reserved=Compute(0, memory))
+    data = SwarmData(nodes, services, [replace(task, id=one.id, service_id=one.id) for one in services], {})
+    return survey_of(data, (), sites(data))
+
+
+def best(found: Survey, *volumes: str) -> list[str] | str:
+    nodes, obstacle = targets(found, volumes, found.data.nodes[0])
+    return obstacle or [one.name for one in nodes]
+
+
+def test_volumes_that_share_a_service_move_together() -> None:
+    found = survey([node("a", "xx", "yy", "zz"), node("b", "ww")], service("db", "xx", "zz"))
+    assert list(movable(found, "a")) == [("xx", "zz"), ("yy",)]
+
+
+def test_an_active_worker_with_few_volumes_comes_first() -> None:
+    nodes = [node("a", "xx"), node("m", role="manager"), node("b", "ww"), node("c")]
+    nodes += [node("d", state="down"), node("e", availability="pause")]
+    assert best(survey(nodes, service("db", "xx")), "xx") == ["c", "b", "m"]
+
+
+def test_the_obstacle_names_the_service() -> None:
+    found = survey([node("a", "xx"), node("b")], service("db", "xx", constraints=("node.hostname==a",)))
+    assert best(found, "xx") == "no other active node satisfies node.hostname==a for db"
+    assert best(survey([node("a", "xx")]), "xx") == "there is no other active node"
+
+
+def test_services_must_fit_together_and_beside_earlier_moves() -> None:
+    nodes = [node("a", "xx", "yy"), node("b")]
+    together = survey(nodes, service("one", "xx", memory=60), service("two", "xx", memory=60), memory=60)
+    assert best(together, "xx") == "no other active node suits one, two"
+    apart = survey(nodes, service("one", "xx", memory=60), service("two", "yy", memory=60), memory=60)
+    assert best(apart, "yy") == ["b"]
+    assert "enough unreserved" in best(replace(apart, data=after_move(apart.data, ["xx"], "a", "b")), "yy")
+
+
+def test_an_ambiguous_host_name_gives_way_to_the_id() -> None:
+    twin = replace(NODE, id="other")
+    assert (name_of(twin, [twin, NODE]), name_of(twin, [twin, replace(NODE, state="down")])) == ("other", "a")
+
+
+@pytest.mark.parametrize(
+    ("advice", "health", "told"),
+    [
+        ((MoveAdvice("xx", "b"),), Health.HEALTHY, "To move the data, run `skep volume move xx b`. To give"),
+        ((MoveAdvice("xx"),), Health.HEALTHY, "yet: add a host, and then run `skep volume move xx NODE`. To give"),
+        (
+            (MoveAdvice("xx", "b"), MoveAdvice("yy")),
+            Health.HEALTHY,
+            "xx b`. No node that stays fits yy yet: add a host",
+        ),
+        ((), Health.HEALTHY, "To move the data to a node that stays, run `skep volume move xx NODE`. To give"),
+        ((), Health.UNHEALTHY, "volume xx. If it is beyond repair, restore a backup: `skep volume restore xx --node"),
+    ],
+)
+def test_a_hold_names_the_way_to_keep_the_data_first(advice: tuple[MoveAdvice, ...], health: Health, told: str) -> None:
+    assert told in explain_hold([Member("m1", health=health, volumes=("xx",), advice=advice)], "host", "add a host")
