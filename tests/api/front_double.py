@@ -18,6 +18,7 @@ from skep.model.images import ImageName
 from skep.model.leadership import LeaderView
 from skep.model.lifecycle import Verb
 from skep.model.logs import LogOptions
+from skep.model.nodes import DrainMove
 from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import Condition, ConditionType, Event
@@ -370,12 +371,21 @@ class FrontDouble:
         return self.node_lists.popleft() if len(self.node_lists) > 1 else self.node_lists[0]
 
     async def drain(
-        self, node: str, cluster: str, by: Caller, *, force: bool = False, dry_run: bool = False
+        self,
+        node: str,
+        cluster: str,
+        by: Caller,
+        *,
+        force: bool = False,
+        dry_run: bool = False,
+        move_data: bool = False,
+        repository: str = "",
     ) -> NodeChangeView:
         self._ask(by)
         self.drains.append((node, cluster, force, dry_run))
         view = NODE if dry_run else replace(NODE, availability="draining")
-        return NodeChangeView(view, not dry_run, self.drain_effects)
+        move = DrainMove(("data",), "worker-2", "n2", repository or "offsite", ("db",), 600, ("it fits",))
+        return NodeChangeView(view, not dry_run, self.drain_effects, (move,) if move_data else ())
 
     async def activate(self, node: str, cluster: str, by: Caller, *, dry_run: bool = False) -> NodeChangeView:
         self._ask(by)

@@ -131,3 +131,13 @@ def test_a_drained_node_is_shown_with_its_machine(
     front.node_lists = deque([NodeListView((DRAINED,))])
     out = shell.skep(*command.split()).out
     assert [text for text in texts if text not in out] == []
+
+
+def test_a_drain_with_its_data_shows_the_moves(shell: Shell, front: FrontDouble) -> None:
+    front.drain_effects = (DrainEffectView("db", 1, 1, "stop", "it would stop", True, ("data",), pinned=True),)
+    assert "needs --move-data or --force" in shell.skep("drain", "worker-1", "--dry-run").err
+    assert "only with --move-data" in shell.skep("drain", "worker-1", "--to", "local").err
+    front.drain_effects = (DrainEffectView("db", 1, 1, "replace", "it stops for the last pass of the move"),)
+    result = shell.skep("drain", "worker-1", "--move-data", "--to", "local", "--dry-run")
+    assert result.code == 0
+    check_golden("drain-move-data", result.out)

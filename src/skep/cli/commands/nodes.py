@@ -15,6 +15,9 @@ from skep.model.durations import duration_text
 OUTAGE_S_MAX = 60.0
 """Time allowed for a server restart or a leader election while waiting for a drain."""
 
+MEASURE_S = 900.0
+"""Time for the plan of --move-data, whose jobs measure each volume and its target."""
+
 
 def ls(client: Client, cluster: str, form: str) -> None:
     """List the nodes of all Swarms, with their machines.
@@ -42,6 +45,8 @@ def drain(
     why: str,
     dry_run: bool,
     force: bool,
+    move_data: bool,
+    repository: str,
     detach: bool,
     wait: bool,
     timeout_s: float,
@@ -51,7 +56,8 @@ def drain(
 
     NODE is a node's hostname, ID or address, or a machine's ID or logical ID. Replicas move at the pace of their
     workload's rollouts. A drain that would take a service down or leave a replica without a node needs --force.
-    A service with a pinned volume does not move: it waits until the node is active again.
+    A service with a pinned volume waits until the node is active again. With --move-data, its volume moves to
+    another node first, and it stops only for the last pass of that copy.
 
     Waits until the node is empty. After Ctrl-C or a timeout, the drain continues. To cancel it, or to use the node
     again, run `skep activate`.
@@ -60,21 +66,28 @@ def drain(
     Examples:
       skep drain worker-2 --dry-run
       skep drain worker-2 --why "kernel update"
+      skep drain worker-2 --move-data
       skep drain 10.20.0.12 --cluster production --timeout 5m
     """
     if detach and wait:
         raise Failure("--detach cannot be combined with --wait")
-    change = client.post(_path(name, "drain"), {"cluster": cluster, "why": why, "force": force, "dryRun": dry_run})
+    if repository and not move_data:
+        raise Failure("--to is used only with --move-data")
+    body: View = {"cluster": cluster, "why": why, "force": force, "dryRun": dry_run}
+    if move_data:
+        change = client.post(_path(name, "drain"), body | {"moveData": True, "repository": repository}, MEASURE_S)
+    else:
+        change = client.post(_path(name, "drain"), body)
     node, effects = change["node"], change["effects"]
     name = plain(node["name"])
-    if form == "table" and effects:
-        say(*show_whole(effects_table(effects)), "")
-        flush()
+    if form == "table":
+        _show_plan(change)
     if dry_run:
         emit(change, form, lambda: [("" if effects else f"No replicas run on {name}. ") + "Nothing was changed."])
         if not force and any(effect["needsForce"] for effect in effects):
             flush()
-            raise Failure(f"draining node {name} needs --force")
+            flags = "--move-data or --force" if any(effect.get("pinned") for effect in effects) else "--force"
+            raise Failure(f"draining node {name} needs {flags}")
     elif detach and node["availability"] == "draining":
         emit(change, form, lambda: [f"Node {name} is draining. To see its progress, run: skep node ls"])
     else:
@@ -111,6 +124,24 @@ def _path(name: str, action: str) -> str:
     if not name or "/" in name:
         raise Failure(f"{name!r} is not a node's hostname, ID or address. List the nodes with `skep node ls`")
     return f"/v1/nodes/{quoted(name)}/{action}"
+
+
+def _show_plan(change: View) -> None:
+    """An older server reports no moves."""
+    if moves := change.get("moves"):
+        notes = (plain(f"{one['volumes'][0]}: {note}") for one in moves for note in one["notes"])
+        say(*show_whole(_moves_table(moves)), *notes, "")
+    if change["effects"]:
+        say(*show_whole(effects_table(change["effects"])), "")
+    flush()
+
+
+def _moves_table(moves: list[View]) -> Table:
+    def outage(move: View) -> str:
+        return f"{', '.join(move['stops'])}, for at most {duration_text(move['stopSeconds'])}" if move["stops"] else "-"
+
+    rows = tuple((", ".join(one["volumes"]), one["target"], one["repository"], outage(one)) for one in moves)
+    return Table(("VOLUME", "MOVES TO", "REPOSITORY", "STOPS"), rows)
 
 
 def effects_table(effects: list[View]) -> Table:

@@ -137,6 +137,8 @@ export interface DrainBody {
   why?: string;
   dryRun?: boolean;
   force?: boolean;
+  moveData?: boolean;
+  repository?: string;
 }
 
 export interface DrainEffectView {
