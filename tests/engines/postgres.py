@@ -19,9 +19,10 @@ if [ ! -d "$PGDATA" ]; then
     rm -rf "$PGDATA.new"
     initdb --no-sync --auth=trust "$PGDATA.new"
     echo 'CREATE TABLE rows (id int PRIMARY KEY)' | postgres --single -D "$PGDATA.new" postgres
+    echo 'host all all samenet trust' >>"$PGDATA.new/pg_hba.conf"
     mv "$PGDATA.new" "$PGDATA"
 fi
-exec postgres -k /tmp
+exec postgres -k /tmp -h 0.0.0.0
 """
 
 
@@ -31,7 +32,7 @@ def build(engine: HostEngine) -> None:
     if not homes:
         raise EngineMissingError("PostgreSQL is missing: run scripts/setup --dev")
     home = homes[-1].parents[1]
-    programs = [home / "bin" / name for name in ("initdb", "postgres", "psql", "pg_isready")]
+    programs = [home / "bin" / name for name in ("initdb", "postgres", "psql", "pg_isready", "pg_dump")]
     programs.append(Path("/usr/bin/flock"))
     modules = [home / "lib" / name for name in ("plpgsql.so", "dict_snowball.so")]
     shared = [path for path in Path("/usr/share/postgresql", home.name).rglob("*") if path.is_file()]
@@ -41,6 +42,7 @@ def build(engine: HostEngine) -> None:
         *(Entry(path[1:], source) for path, source in libraries(programs).items()),
         Entry("etc/passwd", text="root:x:0:0::/root:/bin/sh\npostgres:x:70:70::/tmp:/bin/sh\n"),
         Entry(DATA[1:], mode=0o777),
+        Entry("dump", mode=0o777),
         Entry("start", text=_START),
     ]
     settings = (
