@@ -16,6 +16,7 @@ from skep.controller.loop.wakeups import Wakeups
 from skep.model.alerts import Receiver
 from skep.model.engine import StaticCluster
 from skep.model.errors import StaleTermError
+from skep.model.leadership import Host
 from skep.model.restic import Repository
 from skep.model.views import Caller, KeyView
 from skep.plugins.flavors.combo import ComboFlavor
@@ -103,6 +104,7 @@ class Simulation:
     resync_s: float = Options().resync_s
     receivers: tuple[Receiver, ...] = ()
     repositories: dict[str, Repository] = field(default_factory=dict)
+    host: Host | None = None
     senders: FakeSenders = field(default_factory=FakeSenders)
 
     def begin(self, crash_at: int = 0) -> Life:
@@ -142,7 +144,11 @@ class Simulation:
         return ControlPlane(
             ports,
             Options(
-                resync_s=self.resync_s, overview=self.overview, receivers=self.receivers, repositories=self.repositories
+                resync_s=self.resync_s,
+                overview=self.overview,
+                receivers=self.receivers,
+                repositories=self.repositories,
+                host=self.host,
             ),
         )
 

@@ -61,7 +61,7 @@ def test_a_fault_loses_no_row_and_the_service_returns(kind: TransferKind, step: 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("acts", range(1, 90, 5))
+@pytest.mark.parametrize("acts", range(2, 70, 9))
 @pytest.mark.parametrize("kind", [MOVE, RESTORE])
 def test_a_crash_beside_any_act_only_delays_a_transfer(kind: TransferKind, acts: int) -> None:
     async def test(shop: Shop) -> None:

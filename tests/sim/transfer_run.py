@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from itertools import count
 from typing import Any
 
+from skep.model import leadership
 from skep.model.restic import HELPER_LABEL
 from skep.model.spec import Key
 from skep.model.transfers import Step, Transfer, TransferKind, TransferRequest
@@ -151,6 +152,7 @@ async def suffer(shop: Shop, fault: str, source: Machine, target: Machine) -> No
         await shop.sim.clock.sleep(5)
         await shop.restart()
     elif fault == "leader":
+        shop.sim.host = leadership.Host("second", "second")
         old, shop.life = shop.life, shop.sim.begin()
         old.gate.pause()
         shop.sim.core = shop.core
@@ -190,7 +192,7 @@ async def check_end(shop: Shop, source: Machine, target: Machine) -> Transfer:
         assert again.state == "succeeded", again
     has_moved = transfer.state == "succeeded" or transfer.failed_step is Step.START
     home = target if has_moved else source
-    await shop.sim.until(lambda _: shop.runs_on() == [home.id] and not shop.jobs(), 120)
+    await shop.sim.until(lambda _: shop.runs_on() == [home.id] and not shop.jobs(), 240)
     before = len(shop.rows)
     await shop.sim.clock.sleep(2)
     assert (shop.labelled(), len(shop.rows) > before) == ([home.id], True), transfer

@@ -43,7 +43,7 @@ class _Work:
     """This server's work on one transfer. Times are monotonic.
 
     stage, done_bytes: how far the transfer had come at `stage_s` and `progress_s`.
-    doubt_s: when a request to create a job may last have been sent without a response.
+    doubted: by job, when a request to create it may last have been sent without a response.
     refused: the jobs that could not be created, with their outcomes.
     """
 
@@ -53,7 +53,7 @@ class _Work:
     done_bytes: int = 0
     progress_s: float = 0.0
     sight_s: float = -math.inf
-    doubt_s: float = -math.inf
+    doubted: dict[str, float] = field(default_factory=dict)
     error: str = ""
     refused: dict[str, JobState] = field(default_factory=dict)
 
@@ -106,7 +106,8 @@ class Driver:
             key = (stored.transfer.cluster, stored.transfer.volume, stored.transfer.id)
             work, known = self._work.get(key) or (_Work(), None)
             if known is None and self._tasks:
-                work.doubt_s = self._clock.monotonic_s() if stored.serial and self._is_shared else -math.inf
+                inherited = (*stored.jobs, *stored.spent) if self._is_shared else ()
+                work.doubted = {job.name: self._clock.monotonic_s() for job in inherited}
                 following = self._follow(key, work)
                 try:
                     self._tasks.create_task(following, name=f"transfer {' '.join(key)}")
@@ -237,7 +238,7 @@ class Driver:
             except RejectedError as error:
                 work.refused[job.name] = JobState(Failure(Cause.NOT_STARTED, str(error)))
             except UnavailableError:
-                work.doubt_s = self._clock.monotonic_s()
+                work.doubted[job.name] = self._clock.monotonic_s()
                 raise
         for user in facts.sight.users if facts.sight and stored.transfer.step is Step.STOP else ():
             if user.is_unsettled:
@@ -263,14 +264,14 @@ class Driver:
     async def _retire(self, stored: StoredTransfer, job: StoredJob, work: _Work) -> StoredJob | None:
         """Stop and remove a job. Returns what is left of it.
 
-        One that writes to a volume stays until its end is certain, and until no late request can create it again.
+        It stays until no late request can create it again. One that writes to a volume stays until its end is certain.
         """
         transfer, order, writes = stored.transfer, steps.order_of(stored, job), job.step in steps.RESTORES
         if not await self._has_cluster(transfer):
             return None
         is_overdue = not (writes or transfer.is_active) and self._clock.wall_s() - transfer.ended_s > steps.END_S
         try:
-            if writes and self._since(work.doubt_s) < LATE_S:
+            if self._since(work.doubted.get(job.name, -math.inf)) < LATE_S:
                 is_sealed = job.is_sealed or (await self._jobs.stop(order) and bool(await self._jobs.observe(order)))
                 return replace(job, is_sealed=is_sealed)
             if not (job.has_ended or is_overdue or await self._jobs.stop(order)):

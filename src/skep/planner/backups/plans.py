@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from itertools import count
 
 from skep.model.backup_policy import STOP_DEADLINE_S, BackupPolicy
-from skep.model.durations import duration_text
+from skep.model.durations import duration_text, time_text
 from skep.model.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, did_you_mean
 from skep.model.json import list_at, object_at
@@ -323,11 +323,6 @@ def refusals(
 
 
 # --- Snapshots and space
-
-
-def time_text(time_s: float) -> str:
-    """`2026-01-02T03:00:00Z`."""
-    return f"{datetime.fromtimestamp(time_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def with_snapshots(
