@@ -28,4 +28,4 @@ def test_a_service_shows_the_volume_that_it_waits_for(page: Page, site: Site) ->
 
     other = next(node.name for node in site.overview().nodes if node.id != home.id)
     site.call(site.core.volumes.pin, VolumeRequest("shop_data", "ann", force=True), other)
-    expect(volumes.get_by_role("link")).to_have_text(other)
+    expect(volumes.get_by_role("link")).to_have_text(["shop_data", other])

@@ -25,6 +25,7 @@ const SCREENS = {
   group: () => import("./screens/group.js"),
   machine: () => import("./screens/machine.js"),
   run: () => import("./screens/run.js"),
+  volume: () => import("./screens/volume.js"),
   change: () => import("./screens/change.js"),
   apply: () => import("./screens/apply.js"),
 };

@@ -53,10 +53,17 @@ export function actionButton(action, subject, options = {}) {
   if (action === "change") {
     return h("a", { key: action, class: `button ${options.class ?? ""}`, href: changeAddress(target) }, label);
   }
-  const onclick = async () =>
-    (await import("./dialog.js")).openDialog(action, target, titleOf(action, target), options);
-  const props = { key: options.key ?? action, type: "button", class: options.class, "aria-haspopup": "dialog" };
-  return h("button", { ...props, onclick, onkeydown: ignoreHeldEnter }, label);
+  const open = async () => (await import("./dialog.js")).openDialog(action, target, titleOf(action, target), options);
+  return dialogButton(label, open, { key: options.key ?? action, class: options.class });
+}
+
+/** @param {string} label @param {() => unknown} open @param {import("../core/dom.js").Props} props */
+export function dialogButton(label, open, props) {
+  return h(
+    "button",
+    { type: "button", "aria-haspopup": "dialog", ...props, onclick: open, onkeydown: ignoreHeldEnter },
+    label,
+  );
 }
 
 /** A service of a stack is changed through its stack. @param {Target} target */
@@ -160,10 +167,16 @@ export function actionButtons(subject, signal) {
   return keep(element);
 }
 
+/** A drain leaves its node active until the data has moved. @param {string} id */
+function isMovingData(id) {
+  return store.problemsOf("node", id).some(({ reason }) => reason === "NodeMovingData");
+}
+
 /** @param {string} id */
 function nodeCommands(id) {
   const node = store.nodes.get(id);
   if (!node?.nodeId || node.state === "leaving" || node.state === "lost" || store.isStale(node)) return [];
+  if (isMovingData(id)) return ["activate"];
   return { active: ["drain"], pause: ["activate", "drain"], drain: ["activate"] }[node.availability] ?? [];
 }
 

@@ -2,7 +2,7 @@
 
 import { h, icon, loadStyles } from "../core/dom.js";
 import { capitalized } from "../core/format.js";
-import { localTimes } from "../core/time.js";
+import { message } from "../core/messages.js";
 
 /** @import { FieldView } from "../core/schema.js" */
 /** @import { Plan, PlanItem } from "./plan.js" */
@@ -16,6 +16,9 @@ const ICONS = {
   stop: "remove",
   replace: "replace",
   move: "replace",
+  moved: "replace",
+  restored: "replace",
+  "backed up": "create",
   unchanged: "ok",
   paused: "on-purpose",
   stopped: "on-purpose",
@@ -35,7 +38,7 @@ export function planView({ items, cautions, notes }) {
   return [
     cautions.map((text) => caution(`${text}.`)), // First, so that a long plan cannot push them out of view.
     items.length > 0 && h("ul", { class: "plan" }, items.map(itemView)),
-    notes.map((text) => h("p", { class: "dim" }, localTimes(capitalized(text).replace(/\.?$/, ".")))),
+    notes.map((text) => h("p", { class: "dim" }, message(capitalized(text).replace(/\.?$/, ".")))),
   ];
 }
 
@@ -55,9 +58,10 @@ export function totalsView(plan) {
 }
 
 /** @param {PlanItem} item */
-function itemView({ name, change, fields, effects, facts = {} }) {
+function itemView({ name, change, fields, effects, facts = {}, steps = [] }) {
   const given = Object.entries(facts).filter(([, value]) => value);
   const rows = [...fields.map(fieldRow), ...given.map(([label, value]) => row(label, value))];
+  const numbered = steps.map((text) => h("li", null, capitalized(text)));
   const caption = h("caption", { class: "sr-only" }, `Fields of ${name}`);
   return h(
     "li",
@@ -68,7 +72,8 @@ function itemView({ name, change, fields, effects, facts = {} }) {
       null,
       h("p", null, h("strong", null, name), " ", h("span", { class: "dim" }, change)),
       rows.length > 0 && h("table", { class: "plan-fields" }, caption, h("tbody", null, rows)),
-      effects.map((text) => text && h("p", null, capitalized(text))),
+      effects.map((text) => text && h("p", null, message(capitalized(text)))),
+      steps.length > 0 && h("ol", { class: "plan-steps" }, numbered),
     ),
   );
 }

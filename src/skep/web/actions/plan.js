@@ -2,7 +2,7 @@
 
 import { counted } from "../core/format.js";
 import { store } from "../core/store.js";
-import { timestamp } from "../core/time.js";
+import { duration, timestamp } from "../core/time.js";
 
 /** @import { DrainEffectView, EffectView, FieldView, NodeChangeView, PlanView } from "../core/schema.js" */
 /** @import { ServicePlanView, StackPlanView } from "../core/schema.js" */
@@ -12,6 +12,7 @@ import { timestamp } from "../core/time.js";
  * @property {string} change
  * @property {FieldView[]} fields
  * @property {string[]} effects
+ * @property {string[]} [steps] They are taken in this order.
  * @property {Record<string, string>} [facts] Values that do not change. Empty ones are left out.
  */
 /** @typedef {Record<string, Record<string, number>>} Totals By noun and verb: `{replica: {create: 2}}`. */
@@ -147,8 +148,13 @@ function serviceEffect({ change, restarts, replicas }, unreachable) {
 }
 
 /** @param {NodeChangeView} change */
-export function drainPlan({ node, effects }) {
+export function drainPlan({ node, effects, moves }) {
   const plan = emptyPlan();
+  for (const { volumes, target, repository, stops, stopSeconds, notes } of moves) {
+    const facts = { Node: `${node.name} → ${target}`, Repository: repository, Outage: outageText(stops, stopSeconds) };
+    plan.items.push({ name: volumes.join(", "), change: "moved", fields: [], effects: notes, facts });
+    addTotal(plan, "volume", "move", volumes.length);
+  }
   for (const one of effects) {
     plan.items.push({ name: one.service, change: one.effect, fields: [], effects: drainEffects(one) });
     if (one.needsForce) plan.cautions.push(`Unsafe for ${one.service}: ${one.detail}`);
@@ -158,6 +164,12 @@ export function drainPlan({ node, effects }) {
   if (!effects.length) plan.notes.push(`No replicas run on ${node.name}`);
   plan.notes.push("The node takes no replicas until you activate it");
   return plan;
+}
+
+/** @param {string[]} services @param {number} limitSeconds 0 if there is no limit. */
+export function outageText(services, limitSeconds) {
+  if (!services.length) return "none";
+  return services.join(", ") + (limitSeconds ? `, for at most ${duration(limitSeconds)}` : "");
 }
 
 /** @param {DrainEffectView} effect */

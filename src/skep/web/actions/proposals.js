@@ -91,12 +91,13 @@ async function proposeRemoval(target) {
 /**
  * @param {string} action
  * @param {string} id
- * @returns {Promise<Proposal>}
+ * @param {{moveData?: boolean, repository?: string}} [data] Moves the node's volumes before a drain.
+ * @returns {Promise<Proposal & {holdsData: boolean}>}
  */
-async function proposeForNode(action, id) {
+export async function proposeForNode(action, id, data = {}) {
   const { nodeId, cluster } = store.nodes.get(id) ?? {};
   const path = `${pathOf({ kind: "node", name: nodeId || id })}/${action}`;
-  const change = /** @type {NodeChangeView} */ (await send("POST", path, { cluster, dryRun: true }));
+  const change = /** @type {NodeChangeView} */ (await send("POST", path, { cluster, ...data, dryRun: true }));
   const force = change.effects.some((effect) => effect.needsForce);
   const startsEmpty = change.effects.some(({ effect, volumes }) => volumes.length && effect !== "stop");
   const harm = startsEmpty ? "start without their data" : "lose availability";
@@ -106,6 +107,7 @@ async function proposeForNode(action, id) {
     hasChanges: change.node.availability !== (action === "drain" ? "drained" : "active"),
     consent: force ? `Drain even though services ${harm}` : "",
     dependsOnCluster: true,
-    run: (why) => send("POST", path, { cluster, why, ...(force ? { force } : {}) }),
+    holdsData: change.effects.some((effect) => effect.pinned),
+    run: (why) => send("POST", path, { cluster, ...data, why, ...(force ? { force } : {}) }),
   };
 }

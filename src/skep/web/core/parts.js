@@ -94,13 +94,17 @@ export function nameInStack({ id, stack }) {
 
 /** Whether the page has a screen for a problem's subject. @param {string} kind @param {string} id */
 export function hasScreen(kind, id) {
-  return kind === "node" ? store.nodes.has(id) : ["workload", "stack", "group"].includes(kind);
+  return kind === "node" ? store.nodes.has(id) : ["workload", "stack", "group", "volume"].includes(kind);
 }
 
 /** A link to an item's screen, with its name as the text. @param {string} kind @param {string} id @param {Props} [props] */
 export function link(kind, id, props) {
   const node = kind === "node" || kind === "machine" ? store.nodes.get(id) : undefined;
-  return h("a", { href: href(kind, id), ...props }, node?.name ?? id);
+  return h(
+    "a",
+    { href: href(kind, id), ...props },
+    node?.name ?? (kind === "volume" ? id.slice(id.indexOf("/") + 1) : id),
+  );
 }
 
 /** The most important word about a node. Empty if it is ready and active. @param {NodeSummary} node */

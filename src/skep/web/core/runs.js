@@ -29,12 +29,12 @@ export function runAddress({ workload, name }) {
   return href("run", `${workload}/${name}`);
 }
 
-/** @param {Run} run */
+/** @param {Pick<Run, "state">} run */
 export function runIcon({ state }) {
   return icon(ICONS[state]);
 }
 
-/** A run's state with its icon. @param {Run} run */
+/** A run's state with its icon. @param {Pick<Run, "state" | "count">} run */
 export function runBadge(run) {
   const text = run.count > 1 ? `${run.state} ${run.count} times` : run.state;
   return h("span", { class: `badge ${ICONS[run.state]}` }, runIcon(run), h("span", null, text));

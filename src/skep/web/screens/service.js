@@ -12,7 +12,7 @@ import { revisionList } from "./details/revisions.js";
 import { RunList, scheduleSection, scheduleSummary } from "./details/runs.js";
 import { DetailScreen } from "./details/screen.js";
 import { objectPanel, readiness } from "./details/status.js";
-import { volumeList } from "./details/volumes.js";
+import { mayAffectVolumes, volumeList } from "./details/volumes.js";
 
 /** @import { ReplicaSummary, ServiceSummary } from "../core/schema.js" */
 
@@ -32,7 +32,7 @@ export function render(name, signal) {
   };
   return screen.start({
     hasEvent: (event) => event.key === `workload/${name}`,
-    isAffected: (change) => change.services.has(name),
+    isAffected: (change) => change.services.has(name) || mayAffectVolumes(change, description.status.value?.volumes),
     refresh: () => description.refresh(store.services.has(name)),
     content(events) {
       const service = store.services.get(name);

@@ -12,7 +12,7 @@ import { Pager, portList, Table } from "./details/lists.js";
 import { revisionList } from "./details/revisions.js";
 import { DetailScreen } from "./details/screen.js";
 import { objectPanel, problemNotes, readiness } from "./details/status.js";
-import { volumeList } from "./details/volumes.js";
+import { mayAffectVolumes, volumeList } from "./details/volumes.js";
 
 /** @import { KeyView, MemberView, ServiceSummary, StackServiceView } from "../core/schema.js" */
 /** @import { TableOptions } from "./details/lists.js" */
@@ -59,7 +59,10 @@ export function render(name, signal) {
   const owns = (id) => id.startsWith(`${name}_`) && (store.services.get(id)?.stack ?? name) === name;
   return screen.start({
     hasEvent: ({ key }) => key === `stack/${name}` || owns(key.replace("workload/", "")),
-    isAffected: (change) => change.problems.has(`stack/${name}`) || [...change.services].some(owns),
+    isAffected: (change) =>
+      change.problems.has(`stack/${name}`) ||
+      [...change.services].some(owns) ||
+      mayAffectVolumes(change, description.status.value?.volumes),
     // The overview does not list a stack that has no services yet, so only the server knows whether it exists.
     refresh: () => description.refresh(true),
     content(events) {

@@ -95,7 +95,9 @@ export class Resource {
  * @returns {Resource<DescriptionView>}
  */
 export function statusResource(kind, name, onLoad, signal) {
-  return new Resource(`/v1/${kind}s/${encodeURIComponent(name)}`, onLoad, signal, (view) => !view.converged);
+  /** @param {DescriptionView} view */
+  const isChanging = (view) => !view.converged || view.volumes.some((volume) => volume.transfer);
+  return new Resource(`/v1/${kind}s/${encodeURIComponent(name)}`, onLoad, signal, isChanging);
 }
 
 /** The status and the history of a workload, stack or group. */

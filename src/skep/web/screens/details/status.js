@@ -24,6 +24,7 @@ import { timeline } from "./events.js";
  * @property {readonly ProblemView[]} problems Most urgent first.
  * @property {Child} summary The headline if there is no problem.
  * @property {boolean} isReady
+ * @property {Child} [sign] Stands before the summary, if it is neither ready nor under way.
  * @property {Event[]} events
  * @property {Child} [details]
  * @property {Step[]} [steps] Shown if no problem has a next step.
@@ -31,14 +32,14 @@ import { timeline } from "./events.js";
 
 /** Further problems are collapsed. */
 const PROBLEMS_SHOWN = 3;
-const SHOWN_BY_PAGE = /^skep (wait|(workload|stack|group|job) (describe|history|logs)) /;
+const SHOWN_BY_PAGE = /^skep (wait|(workload|stack|group|job|volume) (describe|history|logs)) /;
 
 /** @param {Status} status */
 export function statusPanel(status) {
   const shown = status.problems.slice(0, PROBLEMS_SHOWN);
   const steps = shown.flatMap((problem) => stepsOf(problem, status));
   const causes = [
-    shown.length === 0 && headline(icon(status.isReady ? "ok" : "under-way"), status.summary),
+    shown.length === 0 && headline(status.sign || icon(status.isReady ? "ok" : "under-way"), status.summary),
     shown.map((problem) => cause(problem, status)),
     moreProblems(status.problems.slice(PROBLEMS_SHOWN), status),
     shown.length > 0 && shown.every(isHandled) && note("handled", "skep is handling this. You do not need to act."),

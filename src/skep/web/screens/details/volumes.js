@@ -1,24 +1,15 @@
-// The volumes of a service or stack, with their nodes.
+// The volumes of a service or stack, with their nodes, sizes, backups and running transfers.
 
+import { volumeButtons } from "../../actions/volume-buttons.js";
 import { h } from "../../core/dom.js";
-import { link } from "../../core/parts.js";
+import { bytes, capitalized } from "../../core/format.js";
 import { store } from "../../core/store.js";
+import { activity, lastBackup, nodeLink, transferProgress, volumeAddress, volumeBadge } from "../../core/volumes.js";
 import { section } from "./lists.js";
 
 /** @import { VolumeView } from "../../core/schema.js" */
+/** @import { Change } from "../../core/store.js" */
 /** @import { Pager } from "./lists.js" */
-
-/** The words for each state, and who acts next. @type {Record<VolumeView["state"], [string, string]>} */
-const STATES = {
-  pinned: ["pinned", ""],
-  "not-pinned": ["not pinned", "under-way"],
-  unavailable: ["unavailable", "needs-you"],
-  lost: ["lost", "needs-you"],
-  "left-behind": ["left behind", "needs-you"],
-  split: ["on several nodes", "under-way"],
-  remote: ["remote", ""],
-  unknown: ["unknown", "under-way"],
-};
 
 /**
  * The section with the volumes, or null if there are none.
@@ -31,15 +22,36 @@ export function volumeList(volumes, pager) {
   return section("Volumes", controls, h("ul", { class: "volume-list" }, items.map(row)));
 }
 
+/**
+ * The events of a volume belong to its cluster.
+ * @param {Change} change
+ * @param {readonly {cluster: string}[] | undefined} volumes
+ */
+export function mayAffectVolumes({ events }, volumes = []) {
+  return events.some(({ key }) => volumes.some(({ cluster }) => key === `cluster/${cluster}`));
+}
+
 /** @param {VolumeView} volume */
-function row({ name, node, nodeId, state }) {
-  const known = nodeId && [...store.nodes.values()].find((one) => one.nodeId === nodeId);
-  const place = node && state !== "remote" && [" on ", known ? link("node", known.id) : node];
-  const [word, attention] = STATES[state];
+function row(volume) {
+  const { name, node, state, transfer } = volume;
+  const title = h("a", { href: volumeAddress(volume) }, h("code", null, name));
+  const problems = store.problemsOf("volume", `${volume.cluster}/${name}`);
+  const buttons = volumeButtons(volume, "plain");
   return h(
     "li",
     { key: name },
-    h("span", { class: "volume-place" }, h("code", null, name), place),
-    h("span", { class: `badge ${attention}` }, word),
+    h("span", { class: "volume-place" }, title, node && state !== "remote" && [" on ", nodeLink(volume)]),
+    volumeBadge(volume),
+    state !== "remote" && h("p", { key: "facts", class: "dim" }, facts(volume)),
+    problems.map(({ id, cause }) => h("p", { key: id, class: "badge needs-you" }, capitalized(cause))),
+    transfer && h("div", { key: "transfer" }, h("b", null, activity(transfer)), transferProgress(transfer)),
+    buttons.length > 0 && h("div", { key: "buttons", class: "volume-buttons" }, buttons),
   );
+}
+
+/** `1.5 GiB · backed up 3 h ago · 1 old copy`. @param {VolumeView} volume */
+function facts(volume) {
+  const { sizeBytes, oldCopies } = volume;
+  const copies = oldCopies.length > 1 ? `${oldCopies.length} old copies` : "1 old copy";
+  return [sizeBytes !== null && `${bytes(sizeBytes)} · `, lastBackup(volume), oldCopies.length > 0 && ` · ${copies}`];
 }

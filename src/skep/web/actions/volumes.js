@@ -1,0 +1,169 @@
+// The dialogs that back a volume up, restore it, move it, cancel these, and delete an old copy.
+
+import { ApiError, send } from "../core/api.js";
+import { h, VERBATIM } from "../core/dom.js";
+import { capitalized, sortedBy } from "../core/format.js";
+import { nodeStatus } from "../core/parts.js";
+import { go } from "../core/router.js";
+import { timestamp } from "../core/time.js";
+import { shortId, volumeAddress } from "../core/volumes.js";
+import { repositoryField, showDialog } from "./dialog.js";
+import { emptyPlan, outageText } from "./plan.js";
+import { pathOf } from "./target.js";
+import { otherNodes } from "./volume-buttons.js";
+
+/** @import { OldCopy, SnapshotView, Transfer, TransferPlanView } from "../core/schema.js" */
+/** @import { VolumeChangeView, VolumeView } from "../core/schema.js" */
+/** @import { Field } from "./dialog.js" */
+/** @import { Proposal } from "./review.js" */
+
+const WORDS = {
+  backup: { verb: "Back up", change: "backed up" },
+  restore: { verb: "Restore", change: "restored" },
+  move: { verb: "Move", change: "moved" },
+};
+
+/** @param {VolumeView} volume */
+export function openBackup(volume) {
+  openTransfer("backup", volume, [], () => ({}));
+}
+
+/** @param {VolumeView} volume @param {SnapshotView} [snapshot] By default the newest backup. */
+export function openRestore(volume, snapshot) {
+  const node = nodeChoice(
+    volume,
+    volume.node && volume.state !== "lost" ? `${volume.node} (its node)` : "Let skep choose",
+  );
+  const name = h("input", { ...VERBATIM, placeholder: "Leave empty to restore in place" });
+  const fields = [
+    { input: node, label: "Node" },
+    { input: name, label: "As a new volume" },
+  ];
+  const chosen = snapshot ? { snapshot: snapshot.id, repository: snapshot.repository } : {};
+  const body = () => ({ ...chosen, node: node.value || null, asName: name.value.trim() || null });
+  openTransfer("restore", volume, fields, body, Boolean(snapshot));
+}
+
+/** @param {VolumeView} volume */
+export function openMove(volume) {
+  const node = nodeChoice(volume, "Choose a node");
+  openTransfer("move", volume, [{ input: node, label: "To node" }], () => (node.value ? { node: node.value } : null));
+}
+
+/** @param {VolumeView} volume @param {string} usual The text for no choice. */
+function nodeChoice(volume, usual) {
+  const options = sortedBy(otherNodes(volume), (node) => node.name).map((node) =>
+    h("option", { value: node.nodeId }, node.name, nodeStatus(node) && ` (${nodeStatus(node)})`),
+  );
+  return h("select", null, h("option", { value: "" }, usual), options);
+}
+
+/**
+ * @param {Transfer["kind"]} kind
+ * @param {VolumeView} volume
+ * @param {Field[]} fields
+ * @param {() => object | null} input The fields of the request. Null until a node is chosen.
+ * @param {boolean} [hasRepository] Whether `input` names it.
+ */
+function openTransfer(kind, volume, fields, input, hasRepository = false) {
+  const title = `${WORDS[kind].verb} ${volume.name}`;
+  const repository = repositoryField();
+  showDialog(title, {
+    fields: volume.repository || hasRepository ? fields : [...fields, repository],
+    hint: () => "Choose a node to see the plan.",
+    async propose() {
+      const given = input();
+      const body = { cluster: volume.cluster, repository: repository.input.value.trim(), ...given };
+      return given && proposeTransfer(kind, volume.name, body, title);
+    },
+    onDone: () => go(volumeAddress(volume)),
+  });
+}
+
+/**
+ * The request names the plan's snapshot, because a newer backup may end before it arrives.
+ * @param {Transfer["kind"]} kind
+ * @param {string} name
+ * @param {object} body
+ * @param {string} label
+ * @returns {Promise<Proposal>}
+ */
+async function proposeTransfer(kind, name, body, label) {
+  const path = `${pathOf({ kind: "volume", name })}/${kind}`;
+  const view = /** @type {TransferPlanView} */ (await send("POST", `${path}/plan`, body));
+  const force = view.losses.length > 0;
+  const confirmed = {
+    ...body,
+    ...(force && { force }),
+    ...(kind === "restore" && { snapshot: view.snapshot || null }),
+  };
+  const item = { name: view.volumes.join(", ") || name, change: WORDS[kind].change, fields: [], facts: factsOf(view) };
+  return {
+    plan: {
+      ...emptyPlan(),
+      items: [{ ...item, effects: [], steps: view.steps }],
+      cautions: view.losses.map(capitalized),
+      notes: view.notes,
+    },
+    label,
+    hasChanges: true,
+    nameToType: force ? name : "",
+    dependsOnCluster: true,
+    run: (why) => send("POST", path, { ...confirmed, why }),
+  };
+}
+
+/** @param {TransferPlanView} view */
+function factsOf({ source, target, repository, snapshot, snapshotSeconds, stops, stopSeconds }) {
+  return {
+    Node: [...new Set([source, target])].filter(Boolean).join(" → "),
+    Repository: repository,
+    Snapshot: snapshot && shortId(snapshot) + (snapshotSeconds ? ` of ${timestamp(snapshotSeconds)}` : ""),
+    Outage: outageText(stops, stopSeconds),
+  };
+}
+
+/** @param {Transfer} transfer */
+export function openCancel({ id, kind, volume, cluster }) {
+  const path = `${pathOf({ kind: "volume", name: volume })}/transfers/${encodeURIComponent(id)}/cancel`;
+  const effects = [
+    "The copy is stopped",
+    kind === "restore" ? "Data that it has replaced is put back" : "",
+    "Services that it has stopped start again where they were",
+  ];
+  showDialog(`Cancel the ${kind} of ${volume}`, {
+    back: "Back",
+    propose: async () => ({
+      plan: { ...emptyPlan(), items: [{ name: `${kind} of ${volume}`, change: "cancelled", fields: [], effects }] },
+      label: `Stop the ${kind}`,
+      hasChanges: true,
+      run: (why) => send("POST", path, { cluster, why }),
+    }),
+    onDone: () => go(volumeAddress({ cluster, name: volume })),
+  });
+}
+
+/** @param {VolumeView} volume @param {OldCopy} copy */
+export function openCopyRemoval(volume, copy) {
+  const { name, cluster } = volume;
+  const path = `${pathOf({ kind: "volume", name })}/remove`;
+  const body = { cluster, node: copy.nodeId || copy.node };
+  showDialog(`Delete the old copy of ${name} on ${copy.node}`, {
+    async propose() {
+      const view = /** @type {VolumeChangeView} */ (await send("POST", path, { ...body, dryRun: true }));
+      const item = { name: `${name} on ${copy.node}`, change: "removed", fields: [], effects: view.steps };
+      return {
+        plan: { ...emptyPlan(), items: [item], cautions: view.losses.map(capitalized), notes: view.notes },
+        label: "Delete the old copy",
+        hasChanges: true,
+        nameToType: name,
+        dependsOnCluster: true,
+        async run(why) {
+          const { error } = /** @type {VolumeChangeView} */ (await send("POST", path, { ...body, why }));
+          if (error) throw new ApiError(502, { error });
+        },
+      };
+    },
+    onDone: () => go(volumeAddress(volume)),
+  });
+}

@@ -1,0 +1,74 @@
+// The words and signs for volumes and their transfers: backups, restores and moves.
+
+import { h } from "./dom.js";
+import { bytes, capitalized } from "./format.js";
+import { message } from "./messages.js";
+import { link } from "./parts.js";
+import { href } from "./router.js";
+import { store } from "./store.js";
+import { since } from "./time.js";
+
+/** @import { Transfer, VolumeView } from "./schema.js" */
+
+/** The words for each state, and who acts next. @type {Record<VolumeView["state"], [string, string]>} */
+const STATES = {
+  pinned: ["pinned", ""],
+  "not-pinned": ["not pinned", "under-way"],
+  unavailable: ["unavailable", "needs-you"],
+  lost: ["lost", "needs-you"],
+  "left-behind": ["left behind", "needs-you"],
+  split: ["on several nodes", "under-way"],
+  local: ["local", ""],
+  remote: ["remote", ""],
+  unknown: ["unknown", "under-way"],
+};
+
+/** @param {{cluster: string, name: string}} volume */
+export function volumeAddress({ cluster, name }) {
+  return href("volume", `${cluster}/${name}`);
+}
+
+/** @param {VolumeView} volume */
+export function volumeBadge({ state, damage }) {
+  const [word, attention] = damage ? ["damaged", "needs-you"] : STATES[state];
+  return h("span", { class: `badge ${attention}` }, word);
+}
+
+/** A node's name, as a link if the node is listed. @param {{node: string, nodeId: string}} place */
+export function nodeLink({ node, nodeId }) {
+  const known = nodeId && [...store.nodes.values()].find((one) => one.nodeId === nodeId);
+  return known ? link("node", known.id) : node;
+}
+
+/** `backed up 3 h ago`. @param {VolumeView} volume */
+export function lastBackup({ backupSeconds }) {
+  return backupSeconds ? ["backed up ", since(backupSeconds, " ago")] : "no backup";
+}
+
+/** The start of a snapshot's ID, as restic shows it. @param {string} id */
+export function shortId(id) {
+  return id.slice(0, 8);
+}
+
+/** `Moving to worker-2`. @param {Transfer} transfer */
+export function activity({ kind, repository, target, asName, error }) {
+  if (error) return `Cleaning up after the ${kind}`;
+  if (kind === "backup") return `Backing up to ${repository}`;
+  return kind === "move" ? `Moving to ${target}` : `Restoring${asName && ` as ${asName}`}${target && ` on ${target}`}`;
+}
+
+/** The step of a running transfer, with a bar if its total is known. @param {Transfer} transfer */
+export function transferProgress(transfer) {
+  const { bytesDone, bytesTotal } = transfer;
+  const done = Math.min(bytesDone, bytesTotal);
+  const amount = bytesTotal
+    ? `${Math.floor((100 * done) / bytesTotal)}% · ${bytes(done)} of ${bytes(bytesTotal)}`
+    : bytesDone > 0 && bytes(bytesDone);
+  return h(
+    "div",
+    { key: "progress", class: "transfer-progress" },
+    h("p", null, message(capitalized(transfer.message || transfer.step))),
+    bytesTotal > 0 && h("progress", { max: bytesTotal, value: done, "aria-label": activity(transfer) }),
+    amount && h("p", { key: "amount", class: "dim" }, amount),
+  );
+}

@@ -1,0 +1,122 @@
+"""Backups, restores and moves in a real browser: their plans, progress and history."""
+
+import re
+
+from playwright.sync_api import Page, expect
+
+from skep.api.access import Role
+from skep.model.transfers import Transfer, TransferKind, TransferRequest
+from tests.fakes.restic import REPOSITORY, Content
+from tests.sim import stack_files
+from tests.web.browser import ConsoleErrors
+from tests.web.looks import assert_usable_in_all_looks
+from tests.web.site import Site
+from tests.web.test_actions import button, confirm, plan_of
+from tests.web.test_details import region
+from tests.web.test_volumes import DATA
+
+SCREEN = "#/volume/managers/shop_data"
+FOR_EVER_S = 3600.0
+
+
+def open_shop(site: Site) -> tuple[str, str]:
+    """Give the database 1 GiB of data and a repository. Returns its node and another one."""
+    restic = site.world.restic
+    restic.open_s = restic.pass_s = restic.last_pass_s = 0.05
+    site.sim.repositories[REPOSITORY.name] = REPOSITORY
+    site.call(lambda: restic.add_secret(site.world.swarms()[0]))
+    site.deploy(stack_files.shop(stack_files.service("api", replicas=2), stack_files.service("db", Mounts=[DATA])))
+    site.settle()
+    home = site.node_of("shop_db.1")
+    site.call(restic.put, site.world.machines[home.machine].host, "shop_data", Content(("row",), 2**30))
+    return home.name, next(node.name for node in site.overview().nodes if node.id != home.id)
+
+
+def finish(site: Site) -> Transfer:
+    site.skip(30)
+    return site.call(site.core.transfers.get, "shop_data", wait_s=30)
+
+
+def test_a_volume_is_backed_up_moved_and_restored(page: Page, site: Site) -> None:
+    home, other = open_shop(site)
+    site.open(page, "#/service/shop_db")
+    expect(region(page, "Volumes")).to_contain_text("no backup")
+    confirm(plan_of(page, "Back up: shop_data", "Outageshop_db, for at most 10 min"), "Back up shop_data")
+    expect(page).to_have_url(re.compile(SCREEN))
+    snapshot = finish(site).snapshot[:8]
+    expect(region(page, "Status")).to_contain_text("The last backup succeeded")
+    expect(region(page, "Snapshots")).to_contain_text(f"{snapshot}1 GiBoffsite")
+
+    dialog = plan_of(page, "Move: shop_data", "Choose a node")
+    dialog.get_by_label("To node").select_option(label=other)
+    expect(dialog).to_contain_text(f"Node{home} → {other}")
+    confirm(dialog, "Move shop_data")
+    assert (finish(site).state, site.node_of("shop_db.1").name) == ("succeeded", other)
+    expect(region(page, "Old copies")).to_contain_text(home)
+    expect(region(page, "Snapshots").get_by_role("button")).to_have_count(2)
+    assert_usable_in_all_looks(page)
+
+    dialog = plan_of(page, f"Restore snapshot {snapshot}", f"shop_data on {other} is replaced")
+    expect(button(dialog, "Restore shop_data")).to_be_disabled()
+    dialog.get_by_label("to confirm").fill("shop_data")
+    assert_usable_in_all_looks(page)
+    confirm(dialog, "Restore shop_data")
+    assert finish(site).snapshot.startswith(snapshot)
+    expect(region(page, "Snapshots")).to_contain_text("Saved before the data was replaced")
+
+    dialog = plan_of(page, f"Delete the copy on {home}", f"old copy of volume shop_data on node {home}")
+    dialog.get_by_label("to confirm").fill("shop_data")
+    confirm(dialog, "Delete the old copy")
+    expect(region(page, "Old copies")).to_have_count(0)
+
+
+def test_a_long_copy_shows_its_progress_and_only_an_admin_cancels_it(page: Page, site: Site) -> None:
+    open_shop(site)
+    site.world.restic.pass_s = FOR_EVER_S
+    site.open(page, "#/stack/shop", Role.VIEWER)
+    expect(region(page, "Volumes")).to_contain_text("no backup")
+    site.call(site.core.transfers.start, TransferRequest(TransferKind.BACKUP, "shop_data", "ann"))
+    site.skip(30)
+    expect(region(page, "Volumes").get_by_role("progressbar", name="Backing up to offsite")).to_be_visible()
+    expect(region(page, "Volumes").get_by_role("button")).to_have_count(0)
+    assert_usable_in_all_looks(page)
+    region(page, "Volumes").get_by_role("link", name="shop_data").click()
+    expect(region(page, "Status")).to_contain_text(re.compile(r"\d+% · [\d.]+ MiB of 1 GiB"))
+    expect(page.locator("main").get_by_role("button")).to_have_count(0)
+    assert not any("snapshots" in words for _, words in site.world.restic.calls)
+
+    page.goto("about:blank")
+    site.open(page, SCREEN)
+    confirm(plan_of(page, "Cancel the backup: shop_data", "copy is stopped"), "Stop the backup")
+    assert finish(site).state == "cancelled"
+    expect(region(page, "History")).to_contain_text("backupcancelled")
+
+    site.world.restic.repository.wrong_password = True
+    site.call(site.core.transfers.start, TransferRequest(TransferKind.BACKUP, "shop_data", "ann"))
+    assert finish(site).state == "failed"
+    expect(region(page, "Status")).to_contain_text("Its last backup failed")
+    expect(region(page, "Status")).to_contain_text("Cannot read repository offsite")
+    assert any("snapshots" in words for _, words in site.world.restic.calls)
+    region(page, "Details").get_by_role("link", name="shop_db").click()
+    expect(region(page, "Volumes")).to_contain_text("Its last backup failed")
+    assert_usable_in_all_looks(page)
+
+
+def test_a_drain_moves_the_data_first(page: Page, site: Site, console_errors: ConsoleErrors) -> None:
+    home, _ = open_shop(site)
+    site.world.restic.pass_s = FOR_EVER_S
+    site.open(page, f"#/machine/{site.node_of('shop_db.1').id}")
+    dialog = plan_of(page, "Drain…", "Unsafe for shop_db")
+    dialog.get_by_label("Move its data").check()
+    expect(dialog).to_contain_text(f"shop_data movedFields of shop_dataNode{home} → ")
+    console_errors.allow("status of 409")
+    dialog.get_by_label("Repository").fill("ofsite")
+    expect(dialog).to_contain_text("no [repositories.ofsite]")
+    dialog.get_by_label("Repository").fill("offsite")
+    expect(dialog).to_contain_text("Repositoryoffsite")
+    assert_usable_in_all_looks(page)
+    confirm(dialog, f"Drain {home}")
+    site.skip(30)
+    assert site.call(site.core.transfers.get, "shop_data").is_active
+    confirm(plan_of(page, "Activate…", "This cancels the drain"), f"Activate {home}")
+    assert (finish(site).state, site.node_of("shop_db.1").name) == ("cancelled", home)
