@@ -128,7 +128,8 @@ def a_shell_ends_with_the_server(skep: Skep, name: str) -> None:
         skep.start()
         assert last_outcome(skep) in (outcome, outcome + LEFT_RUNNING)  # a busy host may outlast the shutdown's grace
         skep.await_converged()
-    assert "Traceback" not in skep.log.read_text()
+    _, traceback, rest = skep.log.read_text().partition("Traceback")
+    assert not traceback, rest
 
 
 def everything_works(skep: Skep, name: str) -> None:

@@ -1,5 +1,6 @@
 """The formats of the log."""
 
+import asyncio
 import json
 import logging
 import re
@@ -7,6 +8,7 @@ import warnings
 
 import pytest
 
+from skep.api.listeners.server import ApiServer, ServerTimeouts
 from skep.system.logs import VALUE_MAX, configure, log
 
 TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z"
@@ -39,3 +41,24 @@ def test_json_lines_are_bounded_and_take_any_value(capsys):
     assert re.fullmatch(TIME, line.pop("timestamp"))
     assert len(line.pop("long")) == VALUE_MAX + 1
     assert line == {"event": "a call failed", "level": "debug", "odd": "{1}", "exception": "ValueError: broken"}
+
+
+async def test_a_request_that_outlasts_a_shutdown_leaves_no_traceback(capsys, monkeypatch, tmp_path_factory):
+    configure("debug")
+    monkeypatch.setattr(logging.root, "handlers", [])  # those of pytest
+    path, begun, stop = tmp_path_factory.mktemp("s") / "s", asyncio.Queue(), asyncio.Event()
+
+    async def hang(scope, receive, send):
+        begun.put_nowait(asyncio.current_task())
+        await asyncio.Event().wait()
+
+    serving = asyncio.create_task(ApiServer(path, hang, ServerTimeouts(grace_s=0)).serve(stop))
+    await asyncio.sleep(0)
+    _, client = await asyncio.open_unix_connection(path)
+    client.write(b"GET / HTTP/1.1\r\nhost: skep\r\n\r\n")
+    request = await begun.get()
+    stop.set()
+    await asyncio.wait([serving, request])
+    client.close()
+    written = capsys.readouterr().err
+    assert ("shutdown" in written, "Traceback" in written) == (True, False), written

@@ -1,5 +1,6 @@
 """The log: a constant message plus fields, on standard error as console text or JSON."""
 
+import asyncio
 import json
 import logging
 import sys
@@ -95,10 +96,13 @@ class _LibraryLines(logging.Handler):
     """Writes the warnings and errors of libraries, such as asyncio and uvicorn, in the log's format."""
 
     def emit(self, record: logging.LogRecord) -> None:
+        error = record.exc_info and record.exc_info[1]
+        if isinstance(error, asyncio.CancelledError):
+            return  # a request has outlasted a shutdown, which uvicorn reports in a line of its own
         write = log.error if record.levelno > logging.WARNING else log.warning
         if record.name.startswith("uvicorn") and record.levelno == logging.WARNING:
             write = log.debug  # a malformed request: its client gets the error, and must not be able to fill the log
-        write(record.getMessage(), logger=record.name, exc_info=record.exc_info and record.exc_info[1])
+        write(record.getMessage(), logger=record.name, exc_info=error)
 
 
 def _log_warning(message: Warning | str, category: type[Warning], *place: object, **rest: object) -> None:
