@@ -4,16 +4,19 @@ import random
 
 import pytest
 
+from skep.model.engine import StaticCluster
 from skep.model.errors import InvalidError
 from skep.model.overview import Attention
 from skep.model.spec import Key
-from skep.model.transfers import TransferKind, TransferState
+from skep.model.transfers import TransferKind, TransferRequest, TransferState
 from skep.model.views import Caller
 from tests.fakes.restic import REPOSITORY
 from tests.sim.backed_up import BackedUp, with_repository
-from tests.sim.controller import workload
+from tests.sim.controller import simulation, workload
 from tests.sim.database import VOLUME
+from tests.sim.loop import run
 from tests.sim.seeds import batches
+from tests.sim.test_alerts import Site, simulated
 
 GOOD = TransferState.SUCCEEDED
 
@@ -140,18 +143,21 @@ async def test_a_failed_backup_needs_you_until_one_succeeds(shop: BackedUp):
     assert "BackupFailed" not in await shop.problems(0)
 
 
-@with_repository
-async def test_a_damaged_repository_needs_you_across_a_restart(shop: BackedUp):
-    shop.set_policy(keep={"last": 1})
-    await shop.deploy()
-    assert await shop.transfer(TransferKind.BACKUP) is GOOD
-    shop.restic.repository.damaged = True
-    await shop.sleep_past(1800, 60)
-    await shop.restart()
-    assert (await shop.problems(5))["RepositoryDamaged"].attention is Attention.NEEDS_YOU
-    assert await shop.transfer(TransferKind.BACKUP) is GOOD
-    await shop.sim.clock.sleep(60)
-    assert len(shop.restic.repository.tagged()) == 2
+@pytest.mark.slow
+def test_a_damaged_repository_needs_you_across_a_restart():
+    async def test(shop: BackedUp):
+        shop.set_policy(keep={"last": 1})
+        await shop.deploy()
+        assert await shop.transfer(TransferKind.BACKUP) is GOOD
+        shop.restic.repository.damaged = True
+        await shop.sleep_past(1800, 60)
+        await shop.restart()
+        assert (await shop.problems(5))["RepositoryDamaged"].attention is Attention.NEEDS_YOU
+        assert await shop.transfer(TransferKind.BACKUP) is GOOD
+        await shop.sim.clock.sleep(60)
+        assert len(shop.restic.repository.tagged()) == 2
+
+    with_repository(test)()
 
 
 @pytest.mark.parametrize("has_backup", [True, False])
@@ -165,3 +171,43 @@ def test_the_problem_of_a_lost_node_names_the_last_backup(has_backup: bool):
         assert advice.endswith(restore if has_backup else f"skep knows of no backup of {VOLUME}.")
 
     with_repository(test)()
+
+
+def database(**backup: object) -> dict[str, object]:
+    return workload("db", 1) | {"Mounts": [{"Source": "data", "Target": "/d", "Backup": {"To": "offsite", **backup}}]}
+
+
+def test_a_failed_backup_is_one_alert_and_a_dead_node_names_the_last_good_one():
+    async def body(site: Site):
+        sim, restic = site.sim, site.sim.world.restic
+        sim.repositories = {"offsite": REPOSITORY}
+        async with sim.running() as core:
+            await sim.apply(database(Schedule="@every 2m", While="running"))
+            await sim.clock.sleep(300)  # the Swarm lacks the repository's secret
+            restic.add_secret(sim.world.swarms()[0])
+            await sim.clock.sleep(400)
+            assert site.titles() == ["Needs you: volume data in prod", "Resolved: volume data in prod"]
+            worker = site.machines[1].host.name
+            if not any("data" in one.host.volumes for one in site.machines[1:2]):
+                move = await core.transfers.start(TransferRequest(TransferKind.MOVE, "data", "ann", node=worker))
+                assert (await core.transfers.get("data", move.id, wait_s=300)).state is GOOD
+            sim.world.stop(site.machines[1])
+            await sim.clock.sleep(60)
+            [down] = [one for one in await core.status.problems() if one.reason == "NodeDown"]
+            assert "The last backup of data is " in down.advice
+
+    simulated(body)
+
+
+def test_a_plain_engine_has_schedules_and_retention_too():
+    async def main():
+        sim = simulation(1)
+        sim.world.add_engine("e1", "web:1")
+        sim.static, sim.repositories = (StaticCluster("farm", ("sim://e1",)),), {"offsite": REPOSITORY}
+        async with sim.running():
+            await sim.apply(database(Schedule="@every 2m", Keep={"Last": 2}))
+            await sim.clock.sleep(120 - sim.clock.wall_s() % 120 + 3 * 120 + 100)
+        confirmed = [words for _, words in sim.world.restic.calls if words[0] == "tag"]
+        assert (len(confirmed), len(sim.world.restic.repository.tagged())) == (4, 2)
+
+    run(main)

@@ -8,12 +8,17 @@ from skep.model.errors import RefusedError
 from skep.model.overview import Attention
 from skep.model.transfers import Step, TransferKind, TransferRequest, TransferState
 from skep.model.views import Caller, NodeChangeView, NodeView
+from tests.fakes.restic import REPOSITORY
+from tests.sim import own_hosts
 from tests.sim.backed_up import BackedUp, with_repository
-from tests.sim.controller import workers
+from tests.sim.controller import workers, workload
+from tests.sim.data_run import DATA
 from tests.sim.database import VOLUME
+from tests.sim.own_hosts import A, B, D, Site, on_hosts
 from tests.sim.seeds import batches
 
 ANN, GOOD = Caller("ann", "new disk"), TransferState.SUCCEEDED
+MOVE = re.compile(r"`skep volume move (\S+) (\S+)`")
 
 
 async def deployed(shop: BackedUp, *more: str) -> tuple[str, str]:
@@ -138,24 +143,27 @@ async def test_a_failed_or_cancelled_move_leaves_the_node_active(shop: BackedUp)
     assert (shop.runs_on(), rows(shop)) == ([home], ("row",))
 
 
-@with_repository
-async def test_a_drain_does_not_interrupt_a_transfer(shop: BackedUp):
-    home, other = await deployed(shop, "one")
-    await unbind(shop, "one")
-    await drain(shop, home)
-    await shop.until(shop.history, 60)
-    with pytest.raises(RefusedError, match=f"{VOLUME}: the move of this volume would fail"):
-        await shop.core.nodes.drain(other, "", ANN)
-    shop.restic.pass_s = 200
-    await shop.until(lambda: shop.history()[-1].step is Step.BACKUP, 900)
-    await shop.core.transfers.start(TransferRequest(TransferKind.BACKUP, "shop_one", "bob"))
-    assert (await ended(shop, home, details := set())).availability == "drained"
-    assert "waiting for the backup of volume shop_one" in details
+@pytest.mark.slow
+def test_a_drain_does_not_interrupt_a_transfer():
+    async def test(shop: BackedUp):
+        home, other = await deployed(shop, "one")
+        await unbind(shop, "one")
+        await drain(shop, home)
+        await shop.until(shop.history, 60)
+        with pytest.raises(RefusedError, match=f"{VOLUME}: the move of this volume would fail"):
+            await shop.core.nodes.drain(other, "", ANN)
+        shop.restic.pass_s = 200
+        await shop.until(lambda: shop.history()[-1].step is Step.BACKUP, 900)
+        await shop.core.transfers.start(TransferRequest(TransferKind.BACKUP, "shop_one", "bob"))
+        assert (await ended(shop, home, details := set())).availability == "drained"
+        assert "waiting for the backup of volume shop_one" in details
+
+    with_repository(test)()
 
 
 async def follow_the_advice(shop: BackedUp) -> str:
     """Run the move that the hold names. Returns its target."""
-    [(volume, node)] = re.findall(r"`skep volume move (\S+) (\S+)`", (await shop.problems(200))["HoldsData"].error)
+    [(volume, node)] = MOVE.findall((await shop.problems(200))["HoldsData"].error)
     assert await shop.transfer(TransferKind.MOVE, volume, node) is GOOD
     await shop.sim.converged(200)
     assert (shop.runs_on(), rows(shop)) == ([node], ("row",))
@@ -192,3 +200,21 @@ async def test_a_held_scale_in_names_a_node_that_stays(shop: BackedUp):
     await shop.sim.apply(workers(0))
     assert await follow_the_advice(shop) == manager
     assert shop.sim.world.group("workers") == []
+
+
+def test_a_held_host_names_a_listed_one_and_leaves_after_the_move():
+    async def body(site: Site):
+        sim, database = site.sim, workload("db", 1) | DATA | {"Constraints": ["node.role==worker"]}
+        sim.repositories["offsite"] = REPOSITORY
+        await site.apply(own_hosts.managers(A), own_hosts.workers(B), database)
+        await sim.converged(120)
+        sim.world.restic.add_secret(site.swarm)
+        await site.apply(own_hosts.workers(D))
+        await sim.clock.sleep(100)
+        [problem] = await sim.core.status.problems()
+        assert MOVE.findall(problem.error) == [("data", D)]
+        await sim.core.transfers.start(TransferRequest(TransferKind.MOVE, "data", "ann", node=D))
+        await sim.converged(300)
+        assert site.roles() == {A: "manager", D: "worker"}
+
+    on_hosts(body)

@@ -31,7 +31,9 @@ async def test_a_refusal_says_that_a_pinned_service_would_wait(shop):
 async def test_a_refusal_says_that_a_service_without_its_constraint_would_start_empty(shop):
     await shop.deploy_with_docker()
     await shop.deploy(adopt=True)
-    with pytest.raises(RefusedError, match=rf"safely: shop_db: it would start empty elsewhere, .* \({VOLUME}\)"):
+    with pytest.raises(
+        RefusedError, match=rf"safely: shop_db: it would start empty elsewhere, .* \({VOLUME}\).* --move-data"
+    ):
         await shop.core.nodes.drain(shop.node().id, "", Caller("ann"))
 
 

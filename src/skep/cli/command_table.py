@@ -143,7 +143,14 @@ DRAIN = (
     switch("dry_run", "--dry-run", "--pretend", help="Show the effects and change nothing."),
     switch("force", "--force", help="Drain even if services stop, or start without their data."),
     switch("move_data", "--move-data", help="First move the node's pinned volumes to other nodes."),
-    option("repository", "--to", metavar="REPOSITORY", default="", help="The repository through which they move."),
+    option(
+        "repository",
+        "--to",
+        metavar="REPOSITORY",
+        default="",
+        completes="repository",
+        help="The repository through which they move.",
+    ),
     switch("detach", "-d", "--detach", help="Start the drain and exit without waiting."),
     switch("wait", "--wait", help="Wait until the node is drained (the default)."),
     option(

@@ -28,10 +28,10 @@ def full_key(client: Client, text: str) -> str:
 
 
 def event_key(client: Client, text: str) -> str:
-    """Like `full_key`, for `skep logs`: accepts clusters, and names the right command for a replica."""
+    """Like `full_key`, for `skep logs`: accepts clusters and repositories, and names the command for a replica."""
     kind, slash, name = text.partition("/")
     if slash:
-        if kind not in {"group", "workload", "stack", "cluster"} or not name:
+        if kind not in {"group", "workload", "stack", "cluster", "repository"} or not name:
             raise Failure(f"{text} is not a valid key: use group/ID, workload/NAME, stack/NAME or cluster/NAME")
         return text
     views = _views(client) if "." in text else ()

@@ -64,10 +64,14 @@ class Crash:
 
 @dataclass(frozen=True, slots=True)
 class MoveAdvice:
-    """A node that suits a volume and that no group is about to remove. `node` is empty if there is none."""
+    """A node that suits a volume and that no group is about to remove. `node` is empty if there is none.
+
+    obstacle: why no node suits it, whether that stays or not.
+    """
 
     volume: str
     node: str = ""
+    obstacle: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -406,7 +406,7 @@ class DrainEffectView:
 
     `effect` is move (replacements start first), replace (replicas stop first) or stop (no replacement). `needsForce`
     marks a loss of availability, which `detail` explains. `volumes` are the volumes and host paths left behind.
-    `pinned` says that they are pinned to the node, so that a drain with `moveData` would take them along.
+    `pinned` says that a drain with `moveData` would take some of them along.
     """
 
     service: str

@@ -61,11 +61,12 @@ def _way_to_move(members: Sequence[Member], way_to_room: str) -> str:
     if not members:
         return ""
     advice = [move for one in members for move in one.advice] if way_to_room else []
+    why = next((f" ({move.obstacle})" for move in advice if move.obstacle), "")
     if ready := [f"`skep volume move {move.volume} {move.node}`" for move in advice if move.node]:
         stuck = ", ".join(move.volume for move in advice if not move.node)
-        rest = f". No node that stays fits {stuck} yet: {way_to_room}" if stuck else ""
+        rest = f". No node that stays fits {stuck} yet{why}: {way_to_room}" if stuck else ""
         return f"To move the data, run {' and '.join(ready)}{rest}"
     command = f"`skep volume move {_only({volume for one in members for volume in one.volumes})} NODE`"
     if advice:
-        return f"No node that stays fits the data yet: {way_to_room}, and then run {command}"
+        return f"No node that stays fits the data yet{why}: {way_to_room}, and then run {command}"
     return f"To move the data to a node that stays, run {command}"

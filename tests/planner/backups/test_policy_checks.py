@@ -67,7 +67,7 @@ def test_a_plan_names_the_next_backup_and_its_outage() -> None:
         "volume again, for at most 10m. All backups are kept"
     ]
     [note] = notes([DB], [mounting(backup=BackupPolicy("offsite", keep=Keep(daily=7), while_="running"))])
-    assert all(part in note for part in ("only by `skep volume backup data`", "No service stops", "kept: 7 daily"))
+    assert all(part in note for part in ("only by `skep volume backup data`", "No service stops", "kept: daily 7"))
 
 
 def test_a_plan_is_silent_unless_the_policy_or_the_outage_changes() -> None:

@@ -77,7 +77,11 @@ def test_an_ambiguous_host_name_gives_way_to_the_id() -> None:
     ("advice", "health", "told"),
     [
         ((MoveAdvice("xx", "b"),), Health.HEALTHY, "To move the data, run `skep volume move xx b`. To give"),
-        ((MoveAdvice("xx"),), Health.HEALTHY, "yet: add a host, and then run `skep volume move xx NODE`. To give"),
+        (
+            (MoveAdvice("xx", "", "no"),),
+            Health.HEALTHY,
+            "(no): add a host, and then run `skep volume move xx NODE`. To give",
+        ),
         (
             (MoveAdvice("xx", "b"), MoveAdvice("yy")),
             Health.HEALTHY,

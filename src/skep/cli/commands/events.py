@@ -33,7 +33,8 @@ def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form:
     """Show skep's decisions and their reasons.
 
     Prints one line per event, oldest first. KEY selects one object: group/ID, workload/NAME, stack/NAME,
-    cluster/NAME, or a unique name. For the output of containers, use `skep workload logs` or `skep stack logs`.
+    cluster/NAME, repository/NAME, or a unique name. For the output of containers, use `skep workload logs` or
+    `skep stack logs`.
 
     \b
     Examples:

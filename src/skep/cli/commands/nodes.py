@@ -75,6 +75,7 @@ def drain(
         raise Failure("--to is used only with --move-data")
     body: View = {"cluster": cluster, "why": why, "force": force, "dryRun": dry_run}
     if move_data:
+        client.tells_waits = False  # a healthy server needs seconds for each volume
         change = client.post(_path(name, "drain"), body | {"moveData": True, "repository": repository}, MEASURE_S)
     else:
         change = client.post(_path(name, "drain"), body)

@@ -66,8 +66,11 @@ def _moves(survey: Survey, sources: Iterable[str], avoided: set[str]) -> dict[st
     found: dict[str, tuple[MoveAdvice, ...]] = dict.fromkeys(sources, ())
     for source in filter(None, map(survey.data.node, found)):
         for volumes in movable(survey, source.id):
-            target = next((one for one in targets(survey, volumes, source)[0] if one.id not in avoided), None)
-            found[source.id] += (MoveAdvice(volumes[0], name_of(target, survey.data.nodes) if target else ""),)
+            nodes, obstacle = targets(survey, volumes, source)
+            target = next((one for one in nodes if one.id not in avoided), None)
+            found[source.id] += (
+                MoveAdvice(volumes[0], name_of(target, survey.data.nodes) if target else "", obstacle),
+            )
             if target:
                 survey = replace(survey, data=after_move(survey.data, volumes, source.id, target.id))
     return found

@@ -32,6 +32,7 @@ from skep.model.nodes import (
 )
 from skep.model.service_drain import nodes_left
 from skep.model.views import DrainEffectView
+from skep.model.volumes import volumes_on
 from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, active_runs, moving, pending_replicas
 from skep.planner.backups.targets import after_move
 from skep.planner.explain.drain_effects import drain_effects, harm, move_effects, transfer_effect
@@ -133,7 +134,9 @@ class DrainQueue:
         """Predict a drain from the current state of the Swarm, after these moves."""
         manager = await self._clusters.manager(cluster)
         tasks = await manager.tasks({"desired-state": ["running", "ready"]})
-        remote = {pin.volume for pin in (await self._pins.stored(cluster)).values() if pin.exempt == "remote"}
+        pins = (await self._pins.stored(cluster)).values()
+        remote = {pin.volume for pin in pins if pin.exempt == "remote"}
+        own = {pin.volume for pin in pins if pin.node_id == node.id and not pin.exempt}.union(volumes_on(node))
 
         def is_shared(volume: str) -> bool:
             return cluster in self._pins.shared or volume in remote
@@ -147,7 +150,8 @@ class DrainQueue:
         transfer = self._pins.transfers.busy_nodes(cluster).get(node.id)
         if transfer and not any(transfer.volume in move.volumes for move in moves):
             first.append(transfer_effect(transfer))
-        return (*first, *drain_effects(node, data.nodes, data.services, data.tasks, is_shared, scheduled))
+        effects = drain_effects(node, data.nodes, data.services, data.tasks, is_shared, scheduled)
+        return (*first, *(replace(one, pinned=not own.isdisjoint(one.volumes)) for one in effects))
 
     async def add(self, cluster: str, node: Node, drain: Drain) -> tuple[DrainEffectView, ...]:
         """Pause the node and queue its drain. Raises RefusedError for a harmful drain, unless it is forced."""

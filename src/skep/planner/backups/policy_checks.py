@@ -133,5 +133,5 @@ def _described(volume: str, promise: _Promise, now_s: float) -> str:
 def _kept(keep: Keep | None) -> str:
     if keep is None:
         return "All backups are kept"
-    rules = (f"{count} {one.name}" for one in fields(keep) if (count := getattr(keep, one.name)))
+    rules = (f"{one.name} {count}" for one in fields(keep) if (count := getattr(keep, one.name)))
     return f"From the next backup on, only these are kept: {', '.join(rules)}"

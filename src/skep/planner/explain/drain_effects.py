@@ -68,7 +68,7 @@ def _of_runs(effect: DrainEffectView, node: Node, service: Service, is_scheduled
     pinned = tuple(volume for volume in local_volumes(service.spec) if volume in volumes_on(node))
     if is_scheduled and pinned and is_open(node) and not (effect.replicas or is_global(service.spec)):
         detail = f"its scheduled runs would fail without volume {', '.join(pinned)} until the node is active again"
-        return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned, pinned=True)
+        return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned)
     return None
 
 
@@ -81,7 +81,7 @@ def _with_data(
         return effect
     if pinned:
         detail = f"it would stop, and wait for volume {', '.join(pinned)} until the node is active again"
-        return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned, pinned=True)
+        return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned)
     on_disk = (one for one in map(mount_of, written_mounts(service)) if is_on_disk(one.driver, one.options))
     own = (one for one in on_disk if one.type == "bind" or not (one.source and is_shared(one.source)))
     volumes = tuple(one.source or f"the anonymous volume at {one.target}" for one in own)
