@@ -139,7 +139,7 @@ class ActivateBody(Body):
 class DrainBody(ActivateBody):
     """cluster: the node's cluster; defaults to searching all. why: a reason, shown with the node and in events.
     force: drain even if services lose availability. dryRun: only report the effects.
-    moveData: first move the node's pinned volumes. repository: for these moves; defaults as for any move."""
+    moveData: first move the node's pinned volumes. repository: used only for these moves."""
 
     force: bool = False
     move_data: bool = False

@@ -9,7 +9,6 @@ from skep.api.schemas import answer, answers
 from skep.controller.commands.clusters import ClusterCommands
 from skep.controller.operations.nodes import Nodes
 from skep.controller.status.status import Status
-from skep.model.errors import Fault, InvalidError
 from skep.model.views import (
     Caller,
     ClusterView,
@@ -78,8 +77,6 @@ def nodes_router(nodes: Nodes) -> APIRouter:
     async def drain(name: str, request: Request, body: DrainBody | None = None) -> NodeChangeView:
         """Start to drain a node. name: its hostname, ID or address, or its machine's ID or logical ID."""
         body = body or DrainBody()
-        if body.repository and not body.move_data:
-            raise InvalidError([Fault("is used only with moveData", "repository")])
         return await nodes.drain(
             name,
             body.cluster,

@@ -71,14 +71,8 @@ def drain(
     """
     if detach and wait:
         raise Failure("--detach cannot be combined with --wait")
-    if repository and not move_data:
-        raise Failure("--to is used only with --move-data")
     body: View = {"cluster": cluster, "why": why, "force": force, "dryRun": dry_run}
-    if move_data:
-        client.tells_waits = False  # a healthy server needs seconds for each volume
-        change = client.post(_path(name, "drain"), body | {"moveData": True, "repository": repository}, MEASURE_S)
-    else:
-        change = client.post(_path(name, "drain"), body)
+    change = _request_drain(client, name, body, repository, move_data=move_data)
     node, effects = change["node"], change["effects"]
     name = plain(node["name"])
     if form == "table":
@@ -125,6 +119,16 @@ def _path(name: str, action: str) -> str:
     if not name or "/" in name:
         raise Failure(f"{name!r} is not a node's hostname, ID or address. List the nodes with `skep node ls`")
     return f"/v1/nodes/{quoted(name)}/{action}"
+
+
+def _request_drain(client: Client, name: str, body: View, repository: str, *, move_data: bool) -> View:
+    """An older server refuses the fields of --move-data, so they are sent only if needed."""
+    if repository and not move_data:
+        raise Failure("--to is used only with --move-data")
+    if not move_data:
+        return dict(client.post(_path(name, "drain"), body))
+    client.tells_waits = False  # a healthy server needs seconds for each volume
+    return dict(client.post(_path(name, "drain"), body | {"moveData": True, "repository": repository}, MEASURE_S))
 
 
 def _show_plan(change: View) -> None:
