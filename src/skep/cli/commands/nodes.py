@@ -87,7 +87,7 @@ def drain(
         emit(change, form, lambda: [f"Node {name} is draining. To see its progress, run: skep node ls"])
     else:
         state = "already drained" if node["availability"] == "drained" and not change["changed"] else "drained"
-        change["node"] = _wait_until_drained(client, node, timeout_s)
+        change = {**change, "node": _wait_until_drained(client, node, timeout_s)}
         emit(change, form, lambda: [f"Node {name} is {state}. To use it again, run: skep activate {name}"])
         if change["node"]["detail"] and node["availability"] == "draining":
             flush()
@@ -128,7 +128,7 @@ def _request_drain(client: Client, name: str, body: View, repository: str, *, mo
     if not move_data:
         return dict(client.post(_path(name, "drain"), body))
     client.tells_waits = False  # a healthy server needs seconds for each volume
-    return dict(client.post(_path(name, "drain"), body | {"moveData": True, "repository": repository}, MEASURE_S))
+    return dict(client.post(_path(name, "drain"), {**body, "moveData": True, "repository": repository}, MEASURE_S))
 
 
 def _show_plan(change: View) -> None:
