@@ -28,7 +28,7 @@ from skep.model.engine import (
     Volume,
 )
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
-from skep.model.hosts import HostFacts, HostSpec
+from skep.model.hosts import EngineVersions, HostBoot, HostCommand, HostFacts, HostSpec
 from skep.model.json import JsonObject, RawJson
 from skep.model.leadership import Lease
 from skep.model.logs import LogLine, LogOptions
@@ -364,6 +364,32 @@ class MachineLogins(Protocol):
 
     async def forget_host_keys(self, prefix: str, kept: Collection[str]) -> None:
         """Forget the host keys of the machines whose names begin with `prefix`, except those in `kept`."""
+
+
+class HostControl(Protocol):
+    """Root's commands and reboots on the host of an `ssh://` endpoint. RejectedError if the login cannot become root.
+
+    An `id` has letters, digits, `-`, `_` and `.`, and starts with a letter or digit.
+    """
+
+    async def boot(self, endpoint: str) -> HostBoot: ...
+    async def engine_versions(self, endpoint: str) -> EngineVersions:
+        """Read apt's package lists as they are, without updating them."""
+
+    async def start(self, endpoint: str, id: str, command: str) -> None:
+        """Start a shell command that outlives the connection and this server, unless `id` was started before."""
+
+    async def command(self, endpoint: str, id: str) -> HostCommand:
+        """The command's state, also after a reboot. Does not wait for it."""
+
+    async def forget(self, endpoint: str, id: str) -> None:
+        """Remove the command's files, unless it is running. It is then absent, and `start` would run it again."""
+
+    async def reboot(self, endpoint: str, boot_id: str) -> None:
+        """Begin a reboot, unless the host has left this boot or is about to. Only a new `boot_id` shows its success.
+
+        RejectedError if the host's `reboot` fails. The next call then tries again.
+        """
 
 
 class Clusters(Protocol):

@@ -112,7 +112,19 @@ from skep.model.views import (
     Info,
 )
 from skep.planner.draft import BURST_MAX
-from skep.ports import Clock, Engines, Fence, InstancePlugin, MachineLogins, Plugins, Secrets, Senders, Store, no_fence
+from skep.ports import (
+    Clock,
+    Engines,
+    Fence,
+    HostControl,
+    InstancePlugin,
+    MachineLogins,
+    Plugins,
+    Secrets,
+    Senders,
+    Store,
+    no_fence,
+)
 from skep.store.documents import SpecDocument, spec_of
 
 
@@ -186,6 +198,7 @@ class Dependencies:
     fence: checked before each action.
     logins: without them, only instance plugins that know endpoints can form a Swarm.
     shared_volumes: the clusters whose volumes lie on a shared file system, and need no pins.
+    host_control: without it, no host can be maintained.
     """
 
     store: Store
@@ -205,6 +218,7 @@ class Dependencies:
     shared_volumes: frozenset[str] = frozenset()
     server: Server = field(default_factory=Server)
     senders: Senders = field(default_factory=_NoSenders)
+    host_control: HostControl | None = None
 
 
 class LeaderTask(Protocol):

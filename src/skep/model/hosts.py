@@ -83,3 +83,44 @@ class HostRecord:
     def is_free_to_move(self) -> bool:
         """Whether another group may take it. A manager's own group demotes it first, under the quorum rules."""
         return not self.leaving and self.role is Role.WORKER
+
+
+# --- Maintenance
+
+
+@dataclass(frozen=True, slots=True)
+class HostBoot:
+    """A host's present boot. `needs_reboot`: its packages ask for one, in /var/run/reboot-required."""
+
+    boot_id: str
+    needs_reboot: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class EngineVersions:
+    """The installed Engine, and the one that apt would install, such as `26.1.5`. Empty if apt does not know."""
+
+    installed: str = ""
+    candidate: str = ""
+
+
+class CommandState(StrEnum):
+    """CUT_OFF: the command began, and a reboot or a kill ended it before it had an exit code."""
+
+    ABSENT = "absent"
+    RUNNING = "running"
+    EXITED = "exited"
+    CUT_OFF = "cut off"
+
+
+@dataclass(frozen=True, slots=True)
+class HostCommand:
+    """A detached command on a host.
+
+    exit_code: set if it has exited.
+    output: the last lines of stdout and stderr, without control characters. They may hold the user's secrets.
+    """
+
+    state: CommandState
+    exit_code: int | None = None
+    output: str = ""

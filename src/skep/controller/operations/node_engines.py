@@ -236,23 +236,28 @@ class NodeEngines:
         name = node.name
         if node.state == "down":
             raise UnavailableError(f"node {name} is down")
-        configured = (await self._static.sight(cluster)).engines if self._static.has(cluster) else ()
-        endpoint = next((engine.endpoint for engine in configured if engine.node_id == node.id), "")
         if (
-            endpoint := endpoint
+            endpoint := await self._configured_endpoint(cluster, node)
             or await self._host_endpoint(cluster, node)
             or await self._machine_endpoint(cluster, node)
         ):
             return self._engines.engine(endpoint)
-        if template := self._templates.get(cluster):
-            try:
-                return self._engines.engine(node_endpoint(template, address_of(node), node.hostname))
-            except ValueError as error:
-                raise NoNodeEndpointError(f"cannot use node_endpoint for node {node.id}: {error}") from error
-        raise NoNodeEndpointError(
-            f"skep has no endpoint for the engine of node {name}. Set node_endpoint in [clusters.{cluster}], or start "
-            f"the server with --node-endpoint '{cluster}=ssh://root@{{address}}'"
-        )
+        if endpoint := self._template_endpoint(cluster, node):
+            return self._engines.engine(endpoint)
+        raise NoNodeEndpointError(f"skep has no endpoint for the engine of node {name}. {_set_template(cluster)}")
+
+    async def login_of(self, cluster: str, node: Node) -> str:
+        """Return the `ssh://` endpoint of a node's host, after its engine has confirmed that it is this node.
+
+        Raises NoNodeEndpointError if there is none, and UnavailableError if the engine does not respond.
+        """
+        known = (await self._host_endpoint(cluster, node), await self._configured_endpoint(cluster, node))
+        endpoint = next(filter(_is_ssh, known), "") or self._template_endpoint(cluster, node)
+        if not _is_ssh(endpoint):
+            raise NoNodeEndpointError(f"skep does not reach node {node.name} by SSH. {_set_template(cluster)}")
+        if (await self._engines.engine(endpoint).info()).node_id != node.id:
+            raise NoNodeEndpointError(f"{endpoint} leads to another host than node {node.name}")
+        return endpoint
 
     async def if_known(self, cluster: str, node: Node) -> Engine | None:
         """Like `of_node`, but returns None if the node has no endpoint, and is no machine of an unlisted group."""
@@ -271,6 +276,18 @@ class NodeEngines:
         groups = (self._observations.seen(document.key) for document in await self._catalog.list(Kind.GROUP))
         members = (member for seen in groups if seen and seen.cluster == cluster for member in seen.observed.members)
         return next((member.id for member in members if member.node and member.node.id == node_id), "")
+
+    async def _configured_endpoint(self, cluster: str, node: Node) -> str:
+        """Return the endpoint of the node if the cluster's settings list it, or ""."""
+        configured = (await self._static.sight(cluster)).engines if self._static.has(cluster) else ()
+        return next((engine.endpoint for engine in configured if engine.node_id == node.id), "")
+
+    def _template_endpoint(self, cluster: str, node: Node) -> str:
+        """Return the endpoint of the node if the cluster has `node_endpoint`, or ""."""
+        try:
+            return node_endpoint(self._templates.get(cluster, ""), address_of(node), node.hostname)
+        except ValueError as error:
+            raise NoNodeEndpointError(f"cannot use node_endpoint for node {node.id}: {error}") from error
 
     async def _host_endpoint(self, cluster: str, node: Node) -> str:
         """Return the endpoint of the node if a group of hosts has it, or ""."""
@@ -304,6 +321,17 @@ class NodeEngines:
         except NotFoundError:
             return None
         return plugin if can(plugin, Reachable) else None
+
+
+def _is_ssh(endpoint: str) -> bool:
+    return endpoint.startswith("ssh://")
+
+
+def _set_template(cluster: str) -> str:
+    return (
+        f"Set node_endpoint in [clusters.{cluster}], or start the server with "
+        f"--node-endpoint '{cluster}=ssh://root@{{address}}'"
+    )
 
 
 def _machine_of(node: Node, group: LastReconcile) -> Member | None:
