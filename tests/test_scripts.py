@@ -115,13 +115,13 @@ def test_the_state_directory_follows_the_xdg_convention_for_users(tmp_path: Path
     assert bash("echo $SKEP_STATE_DIR", SKEP_STATE_DIR="/srv/skep").stdout.strip() == "/srv/skep"
 
 
-def find_python(folder: Path, **programs: str) -> subprocess.CompletedProcess[str]:
+def find_python(folder: Path, preferred: str = "", **programs: str) -> subprocess.CompletedProcess[str]:
     """Search a PATH that has only these shell scripts, in a checkout without .venv."""
     for name, script in programs.items():
         program = folder / name.replace("_", ".")
         program.write_text(f"#!/bin/sh\n{script}\n")
         program.chmod(0o755)
-    return bash(f"venv={folder}/.venv PATH={folder} find_python")
+    return bash(f"venv={folder}/.venv PATH={folder} find_python", FIRST_PYTHON=preferred)
 
 
 def python_of(minor: int) -> str:
@@ -142,11 +142,9 @@ def test_an_old_python_and_a_broken_shim_are_passed_over(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize(("minor", "found"), [(10, 13), (11, 11)])
-def test_the_first_python_is_preferred_if_it_is_new_enough(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, minor: int, found: int
-) -> None:
-    monkeypatch.setenv("FIRST_PYTHON", str(tmp_path / "first"))
-    assert find_python(tmp_path, first=python_of(minor), python3=python_of(13)).stdout == f"/opt/3.{found}\n"
+def test_the_first_python_is_preferred_if_it_is_new_enough(tmp_path: Path, minor: int, found: int) -> None:
+    run = find_python(tmp_path, str(tmp_path / "first"), first=python_of(minor), python3=python_of(13))
+    assert run.stdout == f"/opt/3.{found}\n"
 
 
 def test_an_existing_venv_keeps_its_python(tmp_path: Path) -> None:
