@@ -383,12 +383,12 @@ class HostControl(Protocol):
         """The command's state, also after a reboot. Does not wait for it."""
 
     async def forget(self, endpoint: str, id: str) -> None:
-        """Remove the command's files, unless it is running. It is then absent, and `start` would run it again."""
+        """Remove the text and output of a command that has ended. Its state stays for 30 days."""
 
     async def reboot(self, endpoint: str, boot_id: str) -> None:
         """Begin a reboot, unless the host has left this boot or is about to. Only a new `boot_id` shows its success.
 
-        RejectedError if the host's `reboot` fails. The next call then tries again.
+        RejectedError if the `reboot` of an earlier call has failed. The next call then tries again.
         """
 
 

@@ -53,13 +53,25 @@ if [ ! -s /etc/machine-id ]; then
     done
     # Without an init system, packages start their services only if this program allows it.
     ln -s /bin/true /usr/sbin/policy-rc.d
+    install /seed/reboot /usr/sbin/reboot
 fi
+# Containers share the kernel's boot ID.
+cat /proc/sys/kernel/random/uuid >/run/boot_id
+mount --bind /run/boot_id /proc/sys/kernel/random/boot_id
+echo $$ >/run/main.pid
 mkdir /run/lock
 [ ! -x /etc/init.d/docker ] || service docker start
 service ssh start
 touch /run/booted
 exec sleep infinity
 """
+
+_REBOOT = """#!/bin/sh
+echo reboot >>/var/log/reboots
+[ ! -x /etc/init.d/docker ] || service docker stop
+kill "$(cat /run/main.pid)"
+"""
+"""The hosts' `reboot` ends their container. Only a restart policy starts it again."""
 
 _OPTIONS = (
     "--init",
@@ -128,6 +140,14 @@ class SshHost:
         self.network.engine.docker("start", self.container)
         eventually(self._boot_fault, "")
 
+    def return_after_reboots(self) -> None:
+        """Without this call, `reboot` leaves the host off."""
+        self.network.engine.docker("update", "--restart=unless-stopped", self.container)
+
+    def reboots(self) -> int:
+        """How often `reboot` was called."""
+        return len(self.run("cat /var/log/reboots 2>/dev/null || true").split())
+
     def _boot_fault(self) -> str:
         done = self.call("ls /run/booted; [ ! -x /etc/init.d/docker ] || docker version")
         if done.returncode == 0:
@@ -182,6 +202,7 @@ class SshHost:
         _make_key(self._seed / _HOST_KEY)
         shutil.copy(self.network.key.with_suffix(".pub"), self._seed / "authorized_keys")
         shutil.copy(self.network.hub.ca, self._seed / "hub.pem")
+        (self._seed / "reboot").write_text(_REBOOT)
 
     def _create(self, image: str) -> None:
         network = self.network

@@ -36,6 +36,7 @@ from skep.system.folders import home_or_root, plugins_folder
 from skep.system.http_client import UrlFetch
 from skep.system.logs import log
 from skep.system.ssh.connections import Ssh, SshLogins
+from skep.system.ssh.host_control import SshHostControl
 from skep.system.ssh.keys import MachineKeys
 
 # --- This host's engine
@@ -154,6 +155,7 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
         node_endpoints=_node_endpoints(settings),
         shared_volumes=frozenset(settings.shared_volumes),
         logins=SshLogins(ssh, keys),
+        host_control=SshHostControl(ssh),
         fence=access.fence,
         server=_server(settings, host, engines, images),
     )

@@ -1,0 +1,177 @@
+"""Runs a user's command on a host, detached and only once, and reboots the host.
+
+Each command has a folder there. Its runner holds `lock` for as long as it lives, creates `started` before the command
+begins, and `code` after its end. A folder with `started`, a free lock and no `code` was therefore cut off.
+"""
+
+import re
+import shlex
+
+from skep.model.errors import RejectedError, UnavailableError, shortened
+from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
+from skep.specs.endpoints import ssh_target
+from skep.system.ssh.connections import Ssh
+
+COMMANDS = "/var/lib/skep-host/commands"
+REBOOTS = "/run/skep-host"
+"""In memory, so that a host with a full disk reboots too."""
+KEPT_DAYS = 30
+"""How long a host remembers that a command has run."""
+CALL_S = 60.0
+PATIENCE_S = 5.0
+"""How long a call waits for the next login to a host whose last login failed."""
+OUTPUT_LINES = 20
+OUTPUT_BYTES = 4096
+SIGNALLED = 128
+"""A shell reports a death by a signal with a higher exit code."""
+
+_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,199}")
+_ESCAPE = re.compile(r"\x1b(\[[0-?]*[ -/]*[@-~]|[78])")
+_VERSION = re.compile(r"(?:\d+:)?(\d+(?:\.\d+)*)")
+
+# dpkg keeps the files that people have edited, and apt waits for an unattended upgrade that holds its lock.
+_APT_CONFIG = 'Dpkg::Options { "--force-confdef"; "--force-confold"; }; DPkg::Lock::Timeout "600";\n'
+
+_RUNNER = """\
+exec 9>lock
+flock -w 30 9 && mkdir started || exit
+sync . || sync
+here=$PWD
+export DEBIAN_FRONTEND=noninteractive APT_LISTCHANGES_FRONTEND=none UCF_FORCE_CONFFOLD=1 APT_CONFIG="$here/apt.conf"
+(cd / && umask 022 && exec sh "$here/command") >output 2>&1 9>&-
+echo $? >code.new && { sync output code.new; mv code.new code; }
+rm -f command
+sync .
+"""
+
+# A scope outlives the login, which systemd-logind may clear away. Unlike a service, needrestart never restarts it.
+_COMMON = f"""\
+set -e
+umask 077
+export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
+has_systemd() {{ [ -d /run/systemd/system ]; }}
+write() {{ printf %s "$2" >"$1.$$"; mv "$1.$$" "$1"; }}
+state() {{
+    if [ ! -d "$1/started" ]; then echo {CommandState.ABSENT}
+    elif [ ! -e "$1/code" ] && ! flock -sn "$1/lock" true; then echo {CommandState.RUNNING}
+    elif [ -e "$1/code" ]; then echo {CommandState.EXITED}
+    else echo {CommandState.CUT_OFF}
+    fi
+}}
+report() {{
+    state "$1"
+    cat "$1/code" 2>/dev/null || echo
+    tail -c {OUTPUT_BYTES} "$1/output" 2>/dev/null || true
+}}
+start() {{
+    [ ! -d "$1/started" ] || return 0
+    mkdir -p "$1"
+    cd "$1"
+    write command "$2"
+    write apt.conf {shlex.quote(_APT_CONFIG)}
+    write runner {shlex.quote(_RUNNER)}
+    scope=
+    ! has_systemd || scope="systemd-run --quiet --scope --unit=skep-${{1##*/}}-$$"
+    setsid $scope sh runner </dev/null >>errors 2>&1 &
+    while [ ! -d started ] && kill -0 $! 2>/dev/null; do sleep 0.1; done
+    [ -d started ] || {{ cat errors >&2; return 1; }}
+}}
+"""
+
+_BOOT = """\
+cat /proc/sys/kernel/random/boot_id
+[ ! -e /var/run/reboot-required ] || echo required
+"""
+
+_VERSIONS = """\
+command -v apt-cache >/dev/null || exit 0
+export LC_ALL=C
+for package in docker-ce docker.io moby-engine; do
+    set -- $(dpkg-query -Wf '${db:Status-Want} ${db:Status-Status} ${Version}' $package 2>/dev/null)
+    [ "${2-}" = installed ] || continue
+    echo "$3"
+    if [ "$1" = hold ]; then echo "$3"; else apt-cache policy $package | sed -n 's/^ *Candidate: //p'; fi
+    break
+done
+"""
+
+_SWEEP = f"""\
+for old in $(find {COMMANDS} -mindepth 1 -maxdepth 1 -mtime +{KEPT_DAYS}); do
+    [ "$(state "$old")" = {CommandState.RUNNING} ] || rm -rf "$old"
+done
+"""
+
+_FORGET = f"""\
+case $(state "$folder") in
+    {CommandState.EXITED} | '{CommandState.CUT_OFF}') cd "$folder"; rm -f command output errors runner apt.conf ;;
+esac
+"""
+
+_REBOOT = f"""\
+[ "$(cat /proc/sys/kernel/random/boot_id)" = "$boot" ] || exit 0
+! has_systemd || [ "$(systemctl is-system-running)" != stopping ] || exit 0
+code=$(cat {REBOOTS}/reboot/code 2>/dev/null || echo 0)
+if [ "$code" != 0 ] && [ "$code" -le {SIGNALLED} ]; then
+    {{ echo "reboot exited with code $code"; cat {REBOOTS}/reboot/output; }} >&2
+    rm -r {REBOOTS}/reboot
+    exit 1
+fi
+start {REBOOTS}/reboot 'sync; reboot'
+"""
+
+
+class SshHostControl:
+    """Implements ports.HostControl. `ssh` calls the fence before each script."""
+
+    def __init__(self, ssh: Ssh) -> None:
+        self._ssh = ssh
+
+    async def boot(self, endpoint: str) -> HostBoot:
+        boot_id, _, required = (await self._run(endpoint, "read the boot ID", _BOOT)).partition("\n")
+        return HostBoot(boot_id, bool(required))
+
+    async def engine_versions(self, endpoint: str) -> EngineVersions:
+        lines = (await self._run(endpoint, "read the Engine's version", _VERSIONS)).splitlines()
+        return EngineVersions(*(found[1] if found else "" for found in map(_VERSION.match, lines[:2])))
+
+    async def start(self, endpoint: str, id: str, command: str) -> None:
+        if re.search("[\0\ud800-\udfff]", command):
+            raise RejectedError("the command must be UTF-8 text without NUL characters")
+        await self._run(endpoint, "start the command", f"start {_folder(id)} {shlex.quote(command)}\n{_SWEEP}")
+
+    async def command(self, endpoint: str, id: str) -> HostCommand:
+        told = await self._run(endpoint, "read the command's state", f"report {_folder(id)}")
+        try:
+            word, code, output = told.split("\n", 2)
+            state = CommandState(word)
+            return HostCommand(state, int(code) if state is CommandState.EXITED else None, _last_lines(output))
+        except ValueError:
+            raise RejectedError(f"{_folder(id)} on {ssh_target(endpoint).host} is damaged") from None
+
+    async def forget(self, endpoint: str, id: str) -> None:
+        await self._run(endpoint, "remove the command's files", f"folder={_folder(id)}\n{_FORGET}")
+
+    async def reboot(self, endpoint: str, boot_id: str) -> None:
+        await self._run(endpoint, "begin the reboot", f"boot={shlex.quote(boot_id)}\n{_REBOOT}")
+
+    async def _run(self, endpoint: str, purpose: str, script: str) -> str:
+        target = ssh_target(endpoint)
+        done = await self._ssh.run(target, _COMMON + script, sudo=True, timeout_s=CALL_S, patience_s=PATIENCE_S)
+        if done.code:
+            error = UnavailableError if done.code > SIGNALLED else RejectedError
+            why = shortened(_last_lines(done.stderr).replace("\n", "; "), 600) or f"exit code {done.code}"
+            raise error(f"cannot {purpose} on {target.host} as root: {why}")
+        return done.stdout
+
+
+def _folder(id: str) -> str:
+    if not _ID.fullmatch(id):
+        raise RejectedError(f"{id!r} is not a valid ID of a command")
+    return f"{COMMANDS}/{id}"
+
+
+def _last_lines(output: str) -> str:
+    """Of a line that a progress bar has rewritten, only the last text remains."""
+    lines = (line.rstrip("\r").rpartition("\r")[2] for line in _ESCAPE.sub("", output).split("\n"))
+    shown = ("".join(filter(str.isprintable, line.expandtabs())).rstrip() for line in lines)
+    return "\n".join([line for line in shown if line][-OUTPUT_LINES:])

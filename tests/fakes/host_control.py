@@ -1,0 +1,138 @@
+"""Commands and reboots on simulated hosts."""
+
+from collections import defaultdict
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from skep.model.errors import RejectedError, UnavailableError
+from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
+from tests.fakes.host import Host
+from tests.fakes.kernel import Kernel
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """How a command goes. It runs for ever if `takes_s` is None."""
+
+    exit_code: int = 0
+    output: str = ""
+    takes_s: float | None = 30.0
+    needs_reboot: bool = False
+
+
+@dataclass
+class Started:
+    text: str
+    boot_id: str
+    output: str
+    exit_code: int | None = None
+
+
+@dataclass
+class System:
+    """A host's operating system. Tests set the first fields, and read `commands` and `reboots`.
+
+    shutdown_s, off_s: the host answers for this long after a reboot has begun, and is then off, for ever if None.
+    """
+
+    outcome: Outcome = field(default_factory=Outcome)
+    versions: EngineVersions = field(default_factory=lambda: EngineVersions("26.1.5", "26.1.5"))
+    has_sudo: bool = True
+    reboot_error: str = ""
+    shutdown_s: float = 2.0
+    off_s: float | None = 40.0
+    commands: dict[str, Started] = field(default_factory=dict)
+    reboots: int = 0
+    needs_reboot_in: str = ""
+    rebooting_from: str = ""
+    failed_reboot: str = ""
+
+
+def boot_id(host: Host) -> str:
+    return f"{host.name}-{host.started_s}"
+
+
+class FakeHostControl:
+    """Implements ports.HostControl. `systems` are keyed by the host's name. The kernel's faults strike each change."""
+
+    def __init__(self, kernel: Kernel, host_of: Callable[[str], Host | None]) -> None:
+        self._kernel, self._host_of = kernel, host_of
+        self.systems: defaultdict[str, System] = defaultdict(System)
+
+    async def boot(self, endpoint: str) -> HostBoot:
+        host, system = await self._log_in(endpoint)
+        return HostBoot(boot_id(host), system.needs_reboot_in == boot_id(host))
+
+    async def engine_versions(self, endpoint: str) -> EngineVersions:
+        return (await self._log_in(endpoint))[1].versions
+
+    async def start(self, endpoint: str, id: str, command: str) -> None:
+        host, system = await self._log_in(endpoint)
+        self._may_break(self._kernel.faults.refuse)
+        if id not in system.commands:
+            outcome = system.outcome
+            started = system.commands[id] = Started(command, boot_id(host), outcome.output)
+            if outcome.takes_s is not None:
+                self._kernel.later(outcome.takes_s, self._end, host, started, outcome)
+            self._note("run on host", host)
+        self._may_break(self._kernel.faults.lose)
+
+    def _end(self, host: Host, started: Started, outcome: Outcome) -> None:
+        if host.running and boot_id(host) == started.boot_id:
+            started.exit_code = outcome.exit_code
+            if outcome.needs_reboot:
+                self.systems[host.name].needs_reboot_in = started.boot_id
+
+    async def command(self, endpoint: str, id: str) -> HostCommand:
+        host, system = await self._log_in(endpoint)
+        if (started := system.commands.get(id)) is None:
+            return HostCommand(CommandState.ABSENT)
+        unended = CommandState.RUNNING if started.boot_id == boot_id(host) else CommandState.CUT_OFF
+        state = unended if started.exit_code is None else CommandState.EXITED
+        return HostCommand(state, started.exit_code, started.output)
+
+    async def forget(self, endpoint: str, id: str) -> None:
+        if (await self.command(endpoint, id)).state in (CommandState.EXITED, CommandState.CUT_OFF):
+            (await self._log_in(endpoint))[1].commands[id].output = ""
+
+    async def reboot(self, endpoint: str, boot_id: str) -> None:
+        host, system = await self._log_in(endpoint)
+        self._may_break(self._kernel.faults.refuse)
+        self._reboot(host, system, boot_id)
+        self._may_break(self._kernel.faults.lose)
+
+    def _reboot(self, host: Host, system: System, wanted: str) -> None:
+        if wanted != boot_id(host):
+            return
+        if system.failed_reboot:
+            error, system.failed_reboot = system.failed_reboot, ""
+            raise RejectedError(f"cannot begin the reboot on {host.name} as root: {error}")
+        if system.reboot_error:
+            system.failed_reboot = system.reboot_error
+        elif system.rebooting_from != wanted:
+            system.rebooting_from, system.reboots = wanted, system.reboots + 1
+            self._kernel.later(system.shutdown_s, self._halt, host, system)
+            self._note("reboot", host)
+
+    def _halt(self, host: Host, system: System) -> None:
+        with self._kernel.deed(by_us=True):
+            host.halt()
+        if system.off_s is not None:
+            self._kernel.later(system.off_s, host.boot)
+
+    async def _log_in(self, endpoint: str) -> tuple[Host, System]:
+        await self._kernel.take(self._kernel.timings.act_s)
+        host = self._host_of(endpoint)
+        if host is None or not host.running or self._kernel.now_s() < host.cut_until_s:
+            raise UnavailableError(f"cannot reach {endpoint}: No route to host")
+        if not self.systems[host.name].has_sudo:
+            raise RejectedError(f"cannot work on {host.name} as root: sudo: a password is required")
+        return host, self.systems[host.name]
+
+    def _may_break(self, chance: float) -> None:
+        if self._kernel.happens(chance):
+            raise UnavailableError("the connection broke")
+
+    def _note(self, act: str, host: Host) -> None:
+        self._kernel.acts[act] += 1
+        self._kernel.changed(f"{act} {host.name}", by_us=True)
