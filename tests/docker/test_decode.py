@@ -165,7 +165,20 @@ def test_nodes_with_and_without_a_managers_part() -> None:
         "Description":{"Hostname":"h","Engine":{"EngineVersion":"20","Labels":{"e":"1"}}},
         "Status":{"State":"down","Message":"heartbeat failure","Addr":"10.0.0.2"}}"""
     assert decode.read_node(msgspec.json.decode(worker, type=decode.NodeAnswer)) == Node(
-        "w", 7, "h", "10.0.0.2", "worker", "drain", "down", "heartbeat failure", "", False, "", {}, {"e": "1"}
+        "w",
+        7,
+        "h",
+        "10.0.0.2",
+        "worker",
+        "drain",
+        "down",
+        "heartbeat failure",
+        "",
+        False,
+        "",
+        {},
+        {"e": "1"},
+        engine_version="20",
     )
     manager = b'{"ID":"m","ManagerStatus":{"Leader":true,"Reachability":"reachable","Addr":"10.0.0.1:2377"}}'
     node = decode.read_node(msgspec.json.decode(manager, type=decode.NodeAnswer))

@@ -638,6 +638,7 @@ class _NodeSpec(Struct, rename="pascal"):
 
 
 class _EngineDescription(Struct, rename="pascal"):
+    engine_version: str = ""
     labels: dict[str, str] | None = None
 
 
@@ -707,6 +708,7 @@ def read_node(answer: NodeAnswer) -> Node:
         os_type=answer.description.platform.os,
         architecture=answer.description.platform.architecture,
         capacity=answer.description.resources.read(),
+        engine_version=engine.engine_version if engine else "",
     )
 
 
@@ -804,7 +806,7 @@ def read_task(answer: TaskAnswer) -> Task:
     ports = (status.port_status.ports if status.port_status else None) or []
     # Engine 26 lists each port twice, for IPv4 and for IPv6.
     on_host = dict.fromkeys((port.published_port, port.target_port) for port in ports if port.publish_mode == "host")
-    image, reserved, run = _facts_of_template(bytes(answer.spec))
+    image, reserved, run, networks = _facts_of_template(bytes(answer.spec))
     return Task(
         id=answer.id,
         service_id=answer.service_id,
@@ -824,6 +826,7 @@ def read_task(answer: TaskAnswer) -> Task:
         reserved=reserved,
         image=image,
         run=run,
+        networks=networks,
         job_iteration=answer.job_iteration.index if answer.job_iteration else None,
     )
 
@@ -848,22 +851,28 @@ class _TaskContainer(Struct, rename="pascal"):
     labels: _TaskLabels | None = None
 
 
+class _TaskNetwork(Struct, rename="pascal"):
+    target: str = ""
+
+
 class _TaskSpec(Struct, rename="pascal"):
+    networks: list[_TaskNetwork] | None = None
     container_spec: _TaskContainer | None = None
     resources: _TaskResources | None = None
 
 
 @recent
-def _facts_of_template(text: bytes) -> tuple[str, Compute, str]:
-    """A task's image, its reservations, and the name of its run."""
+def _facts_of_template(text: bytes) -> tuple[str, Compute, str, tuple[str, ...]]:
+    """A task's image, its reservations, the name of its run, and its networks."""
     try:
         spec = json.decode(text, type=_TaskSpec)
     except msgspec.DecodeError:
-        return "", Compute(), ""
+        return "", Compute(), "", ()
     reservations = spec.resources.reservations if spec.resources else None
     container = spec.container_spec or _TaskContainer()
     run = container.labels.run if container.labels else ""
-    return container.image, reservations.read() if reservations else Compute(), run
+    networks = tuple(one.target for one in spec.networks or ())
+    return container.image, reservations.read() if reservations else Compute(), run, networks
 
 
 _HASHED = ("ContainerSpec", "Resources", "Networks", "RestartPolicy", "LogDriver", "ForceUpdate")

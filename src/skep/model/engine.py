@@ -95,6 +95,7 @@ class Node:
     os_type: str = ""
     architecture: str = ""
     capacity: Compute = NO_COMPUTE
+    engine_version: str = ""
 
     @property
     def name(self) -> str:
@@ -161,7 +162,8 @@ LIVE = frozenset({"running", "ready"})
 class Task:
     """A task of a service, in its current state since `since_s`. `ports` are host-mode (published, target) pairs.
     `template` and `placement` are the service's hashes from when the task was created. `oom_killed` is not in a
-    manager's listing: the controller asks the task's node. `run` names the run that it belongs to, if any."""
+    manager's listing: the controller asks the task's node. `run` names the run that it belongs to, if any. `networks`
+    are the IDs of those that its spec names."""
 
     id: str
     service_id: str
@@ -183,6 +185,7 @@ class Task:
     image: str = ""
     oom_killed: bool = False
     run: str = ""
+    networks: tuple[str, ...] = ()
 
     @property
     def runs(self) -> bool:

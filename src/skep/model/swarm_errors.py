@@ -54,6 +54,11 @@ def is_failed_start(error: str) -> bool:
     return error.startswith(_START_FAILED)
 
 
+def is_out_of_space(error: str) -> bool:
+    """Whether the node's disk has no block or inode left."""
+    return "no space left on device" in error.lower()
+
+
 MUST_EXIST = "skep-must-exist"
 """A volume's option that no driver knows. Docker rejects a task that would have to create the volume with it."""
 

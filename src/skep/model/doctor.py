@@ -1,0 +1,122 @@
+"""The findings of `skep doctor`, and the reports of its jobs.
+
+The docstrings of `Finding` and `Checkup` become OpenAPI descriptions, so they use the JSON field names.
+"""
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from skep.model.disks import DiskUse
+
+PROBE_LABEL = "skep.doctor"
+"""On the services and networks of a checkup. They never outlast it for long."""
+
+
+class Check(StrEnum):
+    """The subject of a finding, in the order of the output."""
+
+    QUORUM = "quorum"
+    NODES = "nodes"
+    VERSIONS = "versions"
+    SUBNET = "subnet"
+    CERTIFICATES = "certificates"
+    DISK = "disk"
+    INODES = "inodes"
+    CLOCK = "clock"
+    LOGS = "logs"
+    IPVS = "ipvs"
+    VOLUMES = "volumes"
+    NAMES = "names"
+    OVERLAY = "overlay"
+
+
+class CheckResult(StrEnum):
+    """The result of a check, worst first."""
+
+    FAILED = "failed"
+    UNKNOWN = "unknown"
+    """The check should have been made, and could not."""
+    WARNING = "warning"
+    NOT_CHECKED = "not-checked"
+    """The node is down, drained or paused, or the check does not apply."""
+    OK = "ok"
+
+    @property
+    def fails(self) -> bool:
+        """Whether it makes the whole checkup fail."""
+        return self in (CheckResult.FAILED, CheckResult.UNKNOWN)
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """The result of one check. `detail` says what was seen, and `advice` what to do about it.
+
+    `node` and `nodeId` are empty if the check is of the whole Swarm. `network` is the name of a subnet's network, or
+    the kind of network that was probed if that is not the default one.
+    """
+
+    check: Check
+    result: CheckResult
+    detail: str
+    advice: str = ""
+    node: str = ""
+    node_id: str = ""
+    network: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Checkup:
+    """All findings on a Swarm at the wall time `atSeconds`. It has `passed` unless one is `failed` or `unknown`."""
+
+    cluster: str
+    at_s: float
+    passed: bool
+    findings: tuple[Finding, ...]
+
+
+# --- Reports of jobs
+
+
+class Obstacle(StrEnum):
+    """The kind of reason for which a node has not reported."""
+
+    ABSENT = "absent"
+    """It takes no jobs: it is down, drained or paused, or does not run Linux."""
+    NO_IMAGE = "no-image"
+    NO_SPACE = "no-space"
+    OTHER = "other"
+
+
+@dataclass(frozen=True, slots=True)
+class NoReport:
+    """Why a node has not reported."""
+
+    obstacle: Obstacle
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class Validity:
+    """The wall times between which a certificate is valid."""
+
+    from_s: float
+    until_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class NodeReport:
+    """What a job has seen on its node. A field is None if the job could not find it out.
+
+    disks: the file system of the images, and that of Docker's data directory if it is another one.
+    clock_s: by how much its clock is ahead of skep's.
+    logs: the bytes of each container's log, by the container's name. Only the largest are listed.
+    volumes: the named local volumes that are not empty.
+    """
+
+    disks: tuple[DiskUse, ...] = ()
+    clock_s: float | None = None
+    logs: tuple[tuple[str, int], ...] | None = None
+    has_ipvs: bool | None = None
+    volumes: frozenset[str] | None = None
+    certificate: Validity | None = None
+    root_certificate: Validity | None = None
