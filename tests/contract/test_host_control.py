@@ -31,8 +31,8 @@ class FakeBed:
     def __init__(self) -> None:
         self._kernel = Kernel(SystemClock(), Random(1), Faults(), QUICK)
         host = Host("host", "10.0.0.1", self._kernel, running=True)
-        self.control = FakeHostControl(self._kernel, lambda _: host)
-        self._system = self.control.systems["host"] = System(shutdown_s=0.1, off_s=0.1)
+        self._system = System(shutdown_s=0.1, off_s=0.1)
+        self.control = FakeHostControl(self._kernel, lambda _: host, {"host": self._system})
 
     def script(self, outcome: Outcome) -> str:
         self._system.outcome = outcome

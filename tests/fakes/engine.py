@@ -32,14 +32,14 @@ T = TypeVar("T")
 
 
 class FakeEngines:
-    """Engines by `sim://machine`; a machine that is not there does not answer."""
+    """Engines by `sim://machine` or `ssh://machine`; a machine that is not there does not answer."""
 
     def __init__(self, net: Net) -> None:
         self._net = net
 
     def engine(self, endpoint: str) -> "FakeEngine":
-        if not endpoint.startswith(SCHEME):
-            raise InvalidError([Fault(f"{endpoint}: engines are reached by {SCHEME} only")])
+        if not endpoint.startswith((SCHEME, "ssh://")):
+            raise InvalidError([Fault(f"{endpoint}: engines are reached by {SCHEME} and ssh:// only")])
         return FakeEngine(self._net, endpoint)
 
 

@@ -47,7 +47,7 @@ class Calls:
         return None
 
     def _host(self) -> Host:
-        host = self._net.host(self._endpoint.removeprefix(SCHEME))
+        host = self._net.host(self._endpoint.partition("://")[2])
         if host is None or not host.running:
             raise UnavailableError(f"{self._endpoint}: connection refused")
         return host

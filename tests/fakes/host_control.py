@@ -1,7 +1,6 @@
 """Commands and reboots on simulated hosts."""
 
-from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from skep.model.errors import RejectedError, UnavailableError
@@ -55,9 +54,8 @@ def boot_id(host: Host) -> str:
 class FakeHostControl:
     """Implements ports.HostControl. `systems` are keyed by the host's name. The kernel's faults strike each change."""
 
-    def __init__(self, kernel: Kernel, host_of: Callable[[str], Host | None]) -> None:
-        self._kernel, self._host_of = kernel, host_of
-        self.systems: defaultdict[str, System] = defaultdict(System)
+    def __init__(self, kernel: Kernel, host_named: Callable[[str], Host | None], systems: Mapping[str, System]) -> None:
+        self._kernel, self._host_named, self._systems = kernel, host_named, systems
 
     async def boot(self, endpoint: str) -> HostBoot:
         host, system = await self._log_in(endpoint)
@@ -81,7 +79,7 @@ class FakeHostControl:
         if host.running and boot_id(host) == started.boot_id:
             started.exit_code = outcome.exit_code
             if outcome.needs_reboot:
-                self.systems[host.name].needs_reboot_in = started.boot_id
+                self._systems[host.name].needs_reboot_in = started.boot_id
 
     async def command(self, endpoint: str, id: str) -> HostCommand:
         host, system = await self._log_in(endpoint)
@@ -92,8 +90,10 @@ class FakeHostControl:
         return HostCommand(state, started.exit_code, started.output)
 
     async def forget(self, endpoint: str, id: str) -> None:
-        if (await self.command(endpoint, id)).state in (CommandState.EXITED, CommandState.CUT_OFF):
-            (await self._log_in(endpoint))[1].commands[id].output = ""
+        host, system = await self._log_in(endpoint)
+        started = system.commands.get(id)
+        if started and (started.exit_code is not None or started.boot_id != boot_id(host)):
+            started.output = ""
 
     async def reboot(self, endpoint: str, boot_id: str) -> None:
         host, system = await self._log_in(endpoint)
@@ -122,12 +122,12 @@ class FakeHostControl:
 
     async def _log_in(self, endpoint: str) -> tuple[Host, System]:
         await self._kernel.take(self._kernel.timings.act_s)
-        host = self._host_of(endpoint)
+        host = self._host_named(endpoint.removeprefix("ssh://"))
         if host is None or not host.running or self._kernel.now_s() < host.cut_until_s:
             raise UnavailableError(f"cannot reach {endpoint}: No route to host")
-        if not self.systems[host.name].has_sudo:
+        if not self._systems[host.name].has_sudo:
             raise RejectedError(f"cannot work on {host.name} as root: sudo: a password is required")
-        return host, self.systems[host.name]
+        return host, self._systems[host.name]
 
     def _may_break(self, chance: float) -> None:
         if self._kernel.happens(chance):

@@ -210,7 +210,7 @@ class AloneEngine(FakeEngine):
     """A client of an engine that may stand alone. Every call is noted in the history when it begins."""
 
     def _alone(self) -> AloneHost | None:
-        host = self._net.host(self._endpoint.removeprefix("sim://"))
+        host = self._net.host(self._endpoint.partition("://")[2])
         return host if isinstance(host, AloneHost) else None
 
     async def containers(self, labels: Mapping[str, str]) -> Sequence[Container]:

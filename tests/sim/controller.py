@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import hashlib
 import json
+from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from dataclasses import dataclass, field
 from random import Random
@@ -26,9 +27,10 @@ from skep.plugins.registry import PluginRegistry
 from skep.ports import Engines, FlavorPlugin, InstancePlugin, MachineLogins
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore
+from tests.fakes.host_control import System
 from tests.fakes.kernel import Faults
 from tests.fakes.senders import FakeSenders
-from tests.sim.faults import Gate, GatedClock, GatedEngines, GatedStore, gated_instances
+from tests.sim.faults import Gate, GatedClock, GatedEngines, GatedStore, gated_host_control, gated_instances
 from tests.sim.loop import SimClock
 from tests.sim.world import World, keeps_quorum, one_init
 
@@ -106,6 +108,7 @@ class Simulation:
     repositories: dict[str, Repository] = field(default_factory=dict)
     host: Host | None = None
     senders: FakeSenders = field(default_factory=FakeSenders)
+    systems: defaultdict[str, System] = field(default_factory=lambda: defaultdict(System))
 
     def begin(self, crash_at: int = 0) -> Life:
         """A new controller process; it takes over the term of any other one."""
@@ -139,6 +142,7 @@ class Simulation:
             node_endpoints=self.node_endpoints,
             shared_volumes=self.shared_volumes,
             logins=self.logins,
+            host_control=gated_host_control(self.world, self.systems, gate),
             mark_of_login=self._mark_of_login,
         )
         return ControlPlane(

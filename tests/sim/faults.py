@@ -5,13 +5,14 @@ life's calls never return, and those that were not sent yet are never sent.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, TypeVar, cast
 from weakref import WeakKeyDictionary
 
 from skep.ports import Versioned
 from skep.store.memory import MemoryStore
 from tests.fakes.engine import FakeEngine, FakeEngines
+from tests.fakes.host_control import FakeHostControl, System
 from tests.fakes.instances import SimInstances
 from tests.sim.container_hosts import AloneEngine
 from tests.sim.loop import SimClock
@@ -172,6 +173,7 @@ _Engine = _gated(
 _Instances = _gated(
     SimInstances, acts="provision boot destroy start load_images", reads="describe outdated_images endpoint"
 )
+_HostControl = _gated(FakeHostControl, acts="start forget reboot", reads="boot engine_versions command")
 
 
 class GatedEngines(FakeEngines):
@@ -189,3 +191,9 @@ def gated_instances(world: World, gate: Gate) -> SimInstances:
     instances = _Instances(world.instances._machines)
     instances.gate = gate
     return cast(SimInstances, instances)
+
+
+def gated_host_control(world: World, systems: Mapping[str, System], gate: Gate) -> FakeHostControl:
+    control = _HostControl(world.kernel, world.host, systems)
+    control.gate = gate
+    return cast(FakeHostControl, control)

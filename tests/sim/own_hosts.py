@@ -39,10 +39,10 @@ class SimHosts(SshInstances):
 
     def host(self, properties: RawJson, address: str) -> HostSpec:
         name = json.loads(properties).get("Hosts", {}).get(address, address)
-        return replace(super().host(properties, address), endpoint=f"sim://{name}")
+        return replace(super().host(properties, address), endpoint=f"ssh://{name}")
 
     async def _log_in(self, endpoint: str) -> OwnHost:
-        host = self._site.hosts.get(endpoint.removeprefix("sim://"))
+        host = self._site.hosts.get(endpoint.removeprefix("ssh://"))
         await self._site.sim.clock.sleep(host.login_s if host and host.is_on else 3)
         if host is None or not host.is_on or host.login_error:
             raise UnavailableError(host.login_error if host and host.is_on else "No route to host")

@@ -1,6 +1,7 @@
 """Groups of people's own hosts: they join, change and leave, and are never replaced."""
 
 import asyncio
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 
@@ -466,5 +467,27 @@ def test_lost_and_refused_calls_only_delay_a_change(seed: int) -> None:
             await site.sim.converged(2000)
         wanted = {A: "worker", B: "manager", C: "manager", D: "manager", F: "worker"}
         assert (site.roles(), site.sim.world.violations) == (wanted, [])
+
+    run(main)
+
+
+@pytest.mark.parametrize(
+    ("template", "error"),
+    [
+        ("ssh://{address}", ""),
+        ("", "does not reach node 10.8.0.2 by SSH"),
+        ("sim://{address}", "does not reach node 10.8.0.2 by SSH"),
+        (f"ssh://{A}", "leads to another host than node 10.8.0.2"),
+    ],
+)
+def test_the_login_of_a_node_is_by_ssh_and_leads_to_that_node(template: str, error: str) -> None:
+    async def main() -> None:
+        site = new_site(docker=True)
+        site.sim.static, site.sim.node_endpoints = (StaticCluster("prod", (f"sim://{A}",)),), {"prod": template}
+        await site.by_hand([A], [B])
+        async with site.sim.running() as core:
+            node = next(one for one in await site.sim.world.engines.engine(f"sim://{A}").nodes() if one.addr == B)
+            with pytest.raises(RefusedError, match=error) if error else nullcontext():
+                assert await core.node_engines.login_of("prod", node) == f"ssh://{B}"
 
     run(main)
