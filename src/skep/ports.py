@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Protocol, TypeGuard, TypeVar, runtime_checkable
 
 from skep.model.alerts import Message, Receiver, ReceiverAnswer
+from skep.model.cleaning import HeldImage
 from skep.model.engine import (
     Compute,
     Container,
@@ -257,6 +258,15 @@ class Engine(Protocol):
 
     async def image_ids(self) -> Mapping[str, str]:
         """`name:tag` to image ID, for all tagged images."""
+
+    async def images(self) -> Sequence[HeldImage]:
+        """All images, also untagged ones."""
+
+    async def remove_image(self, image: HeldImage) -> None:
+        """Remove an image with all its names, never by force. Succeeds if it is missing.
+
+        ConflictError if a container or another image uses it, or its tags have changed. It then keeps its tags.
+        """
 
     async def import_image(self, image: str, tar: AsyncIterator[bytes], changes: Sequence[str]) -> str: ...
     async def image(self, image: str) -> Image | None:

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from skep.docker.node_image import EXAMPLE_IMAGE
+from skep.model.cleaning import HeldImage
 from skep.model.engine import DataVolume
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RejectedError, UnavailableError
 from skep.model.lookups import LookupFailure, RegistryError
@@ -93,6 +94,32 @@ async def images_travel_from_engine_to_engine(bed: Bed) -> None:
     assert (await bed.worker.image_ids())[image] == id
 
 
+async def an_image_is_removed_whole_or_not_at_all(bed: Bed) -> None:
+    engine, first = bed.worker, f"skep/{name()}:1"
+    id = await engine.import_image(first, parts(empty_tar()), [])
+
+    async def listed() -> list[HeldImage]:
+        return [one for one in await engine.images() if one.id == id]
+
+    [outdated] = await listed()
+    tags = (f"localhost:9/{first}", first, f"{first}-b")
+    for tag in tags:
+        await engine.tag_image(id, tag)
+    with pytest.raises(ConflictError):
+        await engine.remove_image(outdated)
+    [image] = await listed()
+    assert image.tags == tags
+    container = await engine.create_container(name(), body("n", Image=first))
+    with pytest.raises(ConflictError):
+        await engine.remove_image(image)
+    assert [one.tags for one in await listed()] == [tags]
+    await engine.remove_container(container)
+    for _ in range(2):
+        await engine.remove_image(image)
+    assert await listed() == []
+    assert EXAMPLE_IMAGE in await engine.image_ids()
+
+
 async def what_no_registry_gives_is_not_pulled(bed: Bed) -> None:
     assert not await bed.worker.pull_image("localhost:9/skep/is-not-there:1", timeout_s=5)
     for look_up in (bed.worker.resolve_digest, bed.worker.pin_image):
@@ -160,6 +187,7 @@ CHECKS: list[Check] = [
     a_data_volume_is_immutable_and_stays_while_in_use,
     a_new_container_joins_a_further_network,
     images_travel_from_engine_to_engine,
+    an_image_is_removed_whole_or_not_at_all,
     what_no_registry_gives_is_not_pulled,
     what_no_registry_gives_is_not_fetched,
     an_image_is_asked_for_by_name_or_id,

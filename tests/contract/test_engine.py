@@ -21,7 +21,9 @@ from skep.system.clock import SystemClock
 from tests.cli.shell import PROGRAM
 from tests.contract import engine_containers, engine_local, engine_objects, engine_runs, engine_swarm, test_store
 from tests.contract.engine_bed import Bed, Check, name, swarm_of_two
+from tests.engines.debian import engine_programs
 from tests.engines.host import HostEngine
+from tests.engines.host import host_engine as new_engine
 from tests.fakes.store_swarm import KEY
 from tests.sim.loop import SimClock, run
 from tests.sim.world import World
@@ -130,3 +132,16 @@ def test_state_moves_through_a_real_swarm_and_back(tmp_path: Path, on_real_bed: 
 
     on_real_bed(check)
     assert read_store(store) == state | {"restored": b"1"}
+
+
+@pytest.mark.docker
+@pytest.mark.slow
+async def test_the_containerd_store_removes_an_image_whole_or_not_at_all(tmp_path: Path) -> None:
+    with new_engine(containerd_store=engine_programs(tmp_path)) as host:
+        engines = DockerEngines()
+        try:
+            engine = engines.engine(host.endpoint)
+            await build_example_image(engine)
+            await engine_local.an_image_is_removed_whole_or_not_at_all(Bed(engines, engine, engine, "", ""))
+        finally:
+            await engines.close()

@@ -249,7 +249,8 @@ class FakeEngine(LocalCalls):
         await self._reach()
         if failure := LookupFailure.SILENT if image.startswith("localhost:9/") else self._net.registry_failure:
             raise RegistryError(failure, f"could not look up {image}: the registry is {failure}")
-        digest = self._net.registry.get(image)
+        if (digest := self._net.registry.get(image)) == "":
+            return None
         return image if "@" in image else f"{image}@{digest}" if digest else None
 
 

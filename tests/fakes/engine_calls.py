@@ -21,7 +21,7 @@ class Net(Protocol):
     def kernel(self) -> Kernel: ...
     @property
     def registry(self) -> Mapping[str, str]:
-        """Images that a registry would answer for, with their digests."""
+        """Images that a registry would answer for, with their digests. It has any `name@digest` that is not ""."""
 
     @property
     def registry_failure(self) -> LookupFailure | None:

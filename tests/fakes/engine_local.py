@@ -7,6 +7,7 @@ from functools import partial
 from hashlib import sha256
 from itertools import count
 
+from skep.model.cleaning import HeldImage
 from skep.model.engine import KILLED_CODE, Container, ContainerOrigin, Image, Network, Volume, VolumeUse
 from skep.model.errors import ConflictError, NoImageError, NotFoundError, RejectedError, UnavailableError
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
@@ -227,6 +228,19 @@ class LocalCalls(Calls):
 
     async def image_ids(self) -> Mapping[str, str]:
         return dict((await self._reach()).images)
+
+    async def images(self) -> Sequence[HeldImage]:
+        return (await self._reach()).held_images()
+
+    async def remove_image(self, image: HeldImage) -> None:
+        def remove(host: Host) -> None:
+            if any(one.id == image.id and one.tags != image.tags for one in host.held_images()):
+                raise ConflictError(f"could not remove image {image.id}: its tags have just changed")
+            if any(one.shown.image_id == image.id for one in host.containers.values()):
+                raise ConflictError(f"conflict: unable to delete {image.id}: a container is using it")
+            host.images = {name: id for name, id in host.images.items() if id != image.id}
+
+        await self._act("remove image", remove)
 
     async def image(self, image: str) -> Image | None:
         """With the digest that a registry has for its name; a reference with another digest finds nothing."""

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
+from skep.model.cleaning import HeldImage
 from skep.model.engine import Container, EngineEvent, Network, Volume
 from skep.model.json import JsonObject
 from tests.fakes.kernel import Kernel
@@ -59,6 +60,7 @@ class Host:
     labels: the engine labels that are in effect; written_labels: those in its file, in effect after a reload.
     cut_until_s: nobody but the Swarm reaches it until then. sick: it runs and answers nobody.
     made_for: the platforms of images, where somebody knows them. image_volumes: the paths of their `VOLUME`s.
+    builds: the digests, ages and sizes of images, by ID. An untagged image is in `images` under its ID.
     """
 
     name: str
@@ -70,6 +72,7 @@ class Host:
     labels: dict[str, str] = field(default_factory=dict)
     written_labels: dict[str, str] = field(default_factory=dict)
     images: dict[str, str] = field(default_factory=dict)
+    builds: dict[str, HeldImage] = field(default_factory=dict)
     image_volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
     made_for: dict[str, tuple[str, ...]] = field(default_factory=dict)
     containers: dict[str, FakeContainer] = field(default_factory=dict)
@@ -90,6 +93,15 @@ class Host:
     def answers(self) -> bool:
         """Whether a client gets an answer."""
         return self.alive and self.kernel.now_s() >= self.cut_until_s
+
+    def held_images(self) -> list[HeldImage]:
+        return [
+            replace(
+                self.builds.get(id, HeldImage(id)),
+                tags=tuple(sorted(name for name, its in self.images.items() if its == id != name)),
+            )
+            for id in dict.fromkeys(self.images.values())
+        ]
 
     def emit(self, type: str, action: str, id: str, **attributes: str) -> None:
         for listener in self.listeners:

@@ -41,6 +41,7 @@ from skep.docker.decode import (
 )
 from skep.docker.endpoints import Access
 from skep.docker.exec import DockerProcess, run_exec
+from skep.docker.held_images import HeldImageCalls
 from skep.docker.logs import LogCalls
 from skep.docker.lookups import LookupCalls
 from skep.docker.objects import ObjectCalls
@@ -414,7 +415,7 @@ class _ImageConfig(Struct):
     Config: dict[str, Any] | None = None
 
 
-class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
+class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageCalls, LogCalls):
     """One Docker Engine, usually created by DockerEngines. The owner must close it."""
 
     def __init__(

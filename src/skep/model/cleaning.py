@@ -1,0 +1,99 @@
+"""The images of a node, the reasons to keep them, and the result of a cleaning.
+
+The docstrings of the views become OpenAPI descriptions, so they use the JSON field names.
+"""
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from skep.model.disks import DiskUse
+
+
+@dataclass(frozen=True, slots=True)
+class HeldImage:
+    """An image in an engine's list. `digests` are `name@sha256:…`. The containerd store gives them to built images too.
+
+    own_bytes: the size of the layers that no other image has. None before Engine 23.
+    """
+
+    id: str
+    tags: tuple[str, ...] = ()
+    digests: tuple[str, ...] = ()
+    created_s: float = 0.0
+    size_bytes: int = 0
+    own_bytes: int | None = None
+
+
+class Keep(StrEnum):
+    """Why an image stays. If several reasons apply, the first one is given."""
+
+    IN_USE = "in-use"
+    SCHEDULED = "scheduled"
+    STOPPED = "stopped"
+    WORKLOAD = "workload"
+    REVISION = "revision"
+    SERVICE = "service"
+    LISTED = "listed"
+    HELPER = "helper"
+    NO_REGISTRY = "no-registry"
+    UNKNOWN = "unknown"
+    """A registry did not say whether it has the image."""
+    REFUSED = "refused"
+    """The engine did not remove it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Need:
+    """An image that must stay, by any kind of reference."""
+
+    image: str
+    reason: Keep
+    detail: str
+
+
+@dataclass(frozen=True, slots=True)
+class ImageView:
+    """An image on a node. `createdSeconds` is the wall time of its build.
+
+    `sizeBytes` includes the layers that it shares with other images. `ownBytes` does not, and is null if unknown.
+    `reason` says why it is kept, with fixed values for programs, and `detail` says so for people. Both are unset for
+    an image that is removed.
+    """
+
+    id: str
+    name: str
+    created_s: float
+    size_bytes: int
+    own_bytes: int | None
+    reason: Keep | None = None
+    detail: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeCleaningView:
+    """The images of one node, oldest first. If `error` is set, the node was not cleaned, or only in part.
+
+    The removed images take between `freedMinBytes` and `freedMaxBytes`, because images share layers.
+    `diskBefore` and `diskAfter` are null unless they were measured, and `diskError` says why a measurement failed.
+    A dry run measures nothing: it has the last measurement, if any.
+    """
+
+    node: str
+    id: str
+    removed: tuple[ImageView, ...] = ()
+    kept: tuple[ImageView, ...] = ()
+    freed_min_bytes: int = 0
+    freed_max_bytes: int = 0
+    error: str = ""
+    disk_before: DiskUse | None = None
+    disk_after: DiskUse | None = None
+    disk_error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class CleaningView:
+    """The cleaning of a cluster, or its plan. It lists every node."""
+
+    cluster: str
+    dry_run: bool
+    nodes: tuple[NodeCleaningView, ...]
