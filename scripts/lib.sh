@@ -202,6 +202,7 @@ missing_vm_packages() {
 missing_test_servers() {
   has sshd || echo openssh-server
   has etcd || echo etcd-server
+  has docker-registry || echo docker-registry
   compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || echo postgresql
 }
 

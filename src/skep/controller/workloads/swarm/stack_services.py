@@ -34,7 +34,7 @@ from skep.controller.workloads.swarm.status import TaskCounts
 from skep.controller.workloads.swarm.workload import SLOT, Workload
 from skep.model.engine import PinnedImage, Service
 from skep.model.errors import NotReadyError
-from skep.model.images import is_of_tag, same_image
+from skep.model.images import is_of_tag, repository, same_image
 from skep.model.json import JsonObject, object_at
 from skep.model.plan import ActionKind, NoteKind, Reason
 from skep.model.service_drain import halts_on_failure, is_updating, leaving
@@ -74,6 +74,11 @@ class ClientLogins:
     def remember(self, stack: str, logins: Mapping[str, str]) -> None:
         """Replace a stack's logins: values of X-Registry-Auth, by image."""
         self._logins[stack] = logins
+
+    def for_image(self, image: str) -> str | None:
+        """A login of any stack for the repository of this image."""
+        known = (one for logins in self._logins.values() for one in logins.items())
+        return next((login for name, login in known if login and repository(name) == repository(image)), None)
 
     def of(self, spec: WorkloadSpec) -> str | None:
         origin = origin_of(spec)

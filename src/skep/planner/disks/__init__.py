@@ -1,0 +1,1 @@
+"""Decides which images leave a node, and when its disk is a problem."""

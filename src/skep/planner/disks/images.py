@@ -1,0 +1,138 @@
+"""Decides whether an image may leave a node: only if nothing needs it, and its registry can provide it again."""
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from skep.model.cleaning import HeldImage, ImageView, Keep, Need, NodeCleaningView
+from skep.model.engine import Container, Service
+from skep.model.images import build_of, is_id, normal, registry_host, repository, unaliased
+from skep.model.json import JsonObject, list_at, object_at, value_at
+from skep.model.lookups import RegistryError
+
+Answers = Mapping[str, str | RegistryError]
+"""The digest that the registry has for each reference. It is empty if the registry has no such image."""
+
+_SHORT_ID = re.compile(r"(?:sha256:)?([0-9a-f]{4,64})")
+
+
+@dataclass(frozen=True, slots=True)
+class Lookup:
+    """The decision needs the registry's answer about this reference."""
+
+    reference: str
+
+
+# --- Needs
+
+
+def images_in(service: JsonObject) -> Iterator[str]:
+    """The image of a service's spec, and the images that it mounts."""
+    container = object_at(service, "TaskTemplate", "ContainerSpec")
+    mounted = (value_at(one, "Source") for one in list_at(container, "Mounts") if value_at(one, "Type") == "image")
+    return (str(image) for image in (container.get("Image"), *mounted) if image)
+
+
+def service_needs(services: Iterable[Service]) -> Iterator[Need]:
+    """Any service can get a task on any node, and Docker can roll it back."""
+    for one in services:
+        yield from (Need(image, Keep.SERVICE, f"service {one.name}") for image in images_in(one.spec))
+        for image in images_in(one.previous_spec or {}):
+            yield Need(image, Keep.SERVICE, f"the previous version of service {one.name}")
+
+
+def container_needs(containers: Iterable[Container]) -> Iterator[Need]:
+    """Containers hold their images in every state. Running ones come first."""
+    for one in sorted(containers, key=lambda one: one.state != "running"):
+        state = "" if one.state == "running" else f" ({one.state})"
+        yield Need(one.image_id or one.image, Keep.IN_USE, f"container {one.name}{state}")
+
+
+def by_reason(needs: Iterable[Need]) -> list[Need]:
+    """One need for each reference, the most telling first."""
+    order, first = list(Keep), dict[str, Need]()
+    for need in sorted(needs, key=lambda need: order.index(need.reason)):
+        first.setdefault(need.image, need)
+    return list(first.values())
+
+
+# --- One image
+
+
+def decide(image: HeldImage, needs: Sequence[Need], answers: Answers) -> Need | Lookup | None:
+    """The reason to keep the image, or the next question for a registry. None if the image may be removed."""
+    if need := next((need for need in needs if _is_named(image, need.image)), None):
+        return need
+    repositories = dict.fromkeys(map(repository, (*image.tags, *image.digests)))
+    if not image.digests:
+        return Need(image.id, Keep.NO_REGISTRY, "built or loaded here, so no registry has it")
+    for name in repositories:
+        if obstacle := _unless_in_registry(image, name, answers):
+            return obstacle
+    tags = (need for need in needs if _is_tag(need.image) and repository(need.image) in repositories)
+    return next(filter(None, (_if_tagged_in_registry(image, need, answers) for need in tags)), None)
+
+
+def _is_named(image: HeldImage, reference: str) -> bool:
+    name, _, digest = reference.partition("@")
+    if (short := _SHORT_ID.fullmatch(name)) and image.id.removeprefix("sha256:").startswith(short[1]):
+        return True
+    if reference == image.id or digest in _digests(image):
+        return True
+    has_tag = not digest or ":" in name.rpartition("/")[2]
+    return has_tag and normal(name) in map(normal, image.tags)
+
+
+def _is_tag(reference: str) -> bool:
+    return "@" not in reference and not is_id(reference)
+
+
+def _digests(image: HeldImage) -> set[str]:
+    return {image.id, *(one.partition("@")[2] for one in image.digests)}
+
+
+def _unless_in_registry(image: HeldImage, name: str, answers: Answers) -> Need | Lookup | None:
+    """A digest proves nothing by itself: the image may be built here, or deleted from the registry since its pull."""
+    failure = None
+    for reference in dict.fromkeys(unaliased(one) for one in image.digests if repository(one) == name):
+        answer = answers.get(reference)
+        if answer is None:
+            return Lookup(reference)
+        if isinstance(answer, RegistryError):
+            failure = Need(image.id, Keep.UNKNOWN, str(answer))
+        elif answer:
+            return None
+    return failure or Need(image.id, Keep.NO_REGISTRY, f"{registry_host(name)} does not have this build of {name}")
+
+
+def _if_tagged_in_registry(image: HeldImage, need: Need, answers: Answers) -> Need | Lookup | None:
+    """Nodes pull by digest, so only the registry knows which of their images the tag of a revision names."""
+    answer = answers.get(reference := normal(need.image))
+    if answer is None:
+        return Lookup(reference)
+    if isinstance(answer, RegistryError):
+        return Need(image.id, Keep.UNKNOWN, f"{need.detail} may need it: {answer}")
+    return need if answer in _digests(image) else None
+
+
+# --- Results
+
+
+def oldest_first(images: Iterable[HeldImage]) -> list[HeldImage]:
+    """By the time of their build. An engine does not record when an image was last used."""
+    return sorted(images, key=lambda image: (image.created_s, image.id))
+
+
+def image_view(image: HeldImage, kept: Need | None) -> ImageView:
+    """Names the image by a tag, or else by the start of its digest or ID."""
+    digests = (f"{repository(one)}@{build_of(one)}" for one in image.digests)
+    name = next(iter([*sorted(map(unaliased, image.tags)), *digests]), build_of(image.id))
+    reason, detail = (kept.reason, kept.detail) if kept else (None, "")
+    return ImageView(image.id, name, image.created_s, image.size_bytes, image.own_bytes, reason, detail)
+
+
+def node_view(name: str, id: str, images: Sequence[ImageView], error: str) -> NodeCleaningView:
+    """Sum up the images of a node."""
+    removed = tuple(one for one in images if one.reason is None)
+    least, most = sum(one.own_bytes or 0 for one in removed), sum(one.size_bytes for one in removed)
+    return NodeCleaningView(name, id, removed, tuple(one for one in images if one.reason), least, most, error)
