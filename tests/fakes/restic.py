@@ -255,7 +255,8 @@ class _Job:
         ticks = max(1, round((self.restic.last_pass_s if reads_all else self.restic.pass_s) / TICK_S))
         is_shared = bool(writers(self.host, self.volume))
         for done in range(ticks):
-            self._print({"message_type": "status", "total_bytes": size_bytes, key: size_bytes * done // ticks})
+            total = 1 if key == "bytes_skipped" else size_bytes  # only the changed files that it has found so far
+            self._print({"message_type": "status", "total_bytes": total, key: size_bytes * done // ticks})
             yield
             is_shared = is_shared or bool(writers(self.host, self.volume))
             yield from self._reach("Load(<data/0123456789>)", writes=key == "bytes_done")
@@ -317,7 +318,8 @@ class _Job:
         content = before if not always and before.rows and before.stamp == found.content.stamp else found.content
         self.restic.put(self.host, self.volume, replace(before, torn=True, stamp=-1))
         self._changed(f"overwrites {self.volume}")
-        is_shared = yield from self._copy(content.size_bytes, "bytes_restored", reads_all=always)
+        key = "bytes_skipped" if before.rows else "bytes_restored"
+        is_shared = yield from self._copy(content.size_bytes, key, reads_all=always)
         if content.size_bytes - before.size_bytes >= self.restic.free_bytes[self.host.name]:
             raise _ExitError(DISK_FULL_CODE, "")
         self.restic.put(self.host, self.volume, replace(content, torn=content.torn or is_shared))

@@ -51,6 +51,15 @@ async def test_a_job_on_a_silent_node_may_still_write(bed: SimBed) -> None:
 
 
 @on_a_worker
+async def test_the_total_of_a_restore_includes_unchanged_files(bed: SimBed) -> None:
+    volume, bed.restic.last_pass_s = await new_volume(bed), 60
+    snapshot = saved(await bed.run(Backup(volume)))
+    await bed.jobs.create(order := bed.order(Restore(volume, snapshot.id, volume, read_all=True)))
+    state = await bed.until(order, lambda state: state.done_bytes > snapshot.size_bytes / 2)
+    assert state.done_bytes <= state.total_bytes
+
+
+@on_a_worker
 async def test_a_result_on_a_dead_node_is_no_success(bed: SimBed) -> None:
     await bed.jobs.create(order := bed.order(Backup(await new_volume(bed))))
     await bed.clock.sleep(60)

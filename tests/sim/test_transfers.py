@@ -70,6 +70,7 @@ async def test_a_backup_stops_the_writer_on_purpose_and_keeps_one_snapshot(shop)
     reasons = [one.reason for one in shop.core.event_log.since(0)]
     assert [one for one in reasons if one.startswith("Backup")] == ["BackupStarted", "BackupSucceeded"]
     assert "NeedsYou" not in reasons
+    assert [one.message for one in shop.core.event_log.since(0) if "by a user" in one.message] == []
     assert await shop.problems(20) == {}
 
 
@@ -280,6 +281,17 @@ async def test_a_move_back_saves_the_old_copy_and_an_old_copy_is_never_used_by_i
     assert (shop.copies(), (await view(shop)).state) == ([target.id], "unknown")
     await shop.open()
     assert shop.runs_on() == [source.id]
+
+
+@with_shop
+async def test_the_progress_of_a_pass_over_existing_files_counts_the_whole_volume(shop):
+    _, target = await shop.open()
+    shop.restic.last_pass_s = 60
+    await shop.start(MOVE, node=target.id)
+    await shop.reach(Step.RESTORE)
+    await shop.sim.clock.sleep(30)
+    transfer = (await view(shop)).transfer
+    assert (transfer.bytes_done, transfer.bytes_total) == (pytest.approx(2048, rel=0.2), 4096)
 
 
 @with_shop

@@ -223,7 +223,7 @@ class Driver:
         after = await self._records.change_transfer(transfer, advanced)
         if waits and waits[0].limit_s == math.inf:
             work.progress_s = self._clock.monotonic_s()
-        self._records.show(transfer, _progress(transfer, waits[0], facts.jobs) if waits else None)
+        self._records.show(transfer, _progress(stored, waits[0], facts.jobs) if waits else None)
         if after and not after.transfer.is_active:
             await self._event_log.announce(f"cluster/{transfer.cluster}", *end_event(after.transfer))
             self._places.clusters.announce(transfer.cluster)  # a group may have waited for one of its nodes
@@ -284,7 +284,11 @@ class Driver:
         return None
 
 
-def _progress(transfer: Transfer, wait: Wait, jobs: Mapping[str, JobState | None]) -> Progress:
-    states = [one for one in jobs.values() if one]
+def _progress(stored: StoredTransfer, wait: Wait, jobs: Mapping[str, JobState | None]) -> Progress:
+    """The total of a restore's job grows while it compares files, so the snapshot's size counts until it is reached."""
+    step, states = stored.transfer.step, [one for one in jobs.values() if one]
     done, total = sum(one.done_bytes for one in states), sum(one.total_bytes for one in states)
-    return Progress(transfer.step, wait.why, done, total)
+    if total and step in (Step.FIRST_RESTORE, Step.RESTORE):
+        volumes = {job.volume for job in stored.jobs}
+        total = max(total, sum(one.size_bytes or 0 for one in stored.cargo if one.volume in volumes))
+    return Progress(step, wait.why, done, total)

@@ -87,11 +87,12 @@ def progress(order: Order, repository: Repository | None, node: str, log: Sequen
     """The state of a running job, from the end of its log."""
     status = _last(log, "status")
     done = sum(number_at(status, name) for name in ("bytes_done", "bytes_restored", "bytes_skipped"))
+    total = number_at(status, "total_bytes") + number_at(status, "bytes_skipped")  # restic leaves unchanged files out
     retries = [line.text for line in log if line.stderr and _RETRY.search(line.text)]
     detail = _public(_RETRY.split(retries[-1])[-1], repository) if retries else ""
     gives_up = sum(bool(_FAILED_OPENING.match(text)) for text in retries) >= OPENINGS_MAX and not status
     outcome = _failure(Cause.UNREACHABLE, order, node, detail) if gives_up else None
-    return JobState(outcome, True, True, done, number_at(status, "total_bytes"), detail)
+    return JobState(outcome, True, True, done, total, detail)
 
 
 # --- Failures

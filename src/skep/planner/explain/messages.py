@@ -54,7 +54,7 @@ _WHY = {
     Reason.SUPERSEDED: "superseded by a newer spec",
     Reason.REMOVED: "the spec was deleted",
     Reason.DRIFTED: "changed outside skep",
-    Reason.STOPPING: "stopped by a user",
+    Reason.STOPPING: "a stop was requested",
 }
 
 TRIED_AGAIN = "the spec is unchanged; failed actions are retried"
