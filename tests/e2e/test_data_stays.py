@@ -2,110 +2,17 @@
 
 import json
 import shutil
-import subprocess
-import threading
-from collections.abc import Iterator
-from contextlib import suppress
-from dataclasses import dataclass, field
-from itertools import count
-from pathlib import Path
-from typing import Any
 
 import pytest
 
-from tests.e2e.conftest import MakeSkep
-from tests.e2e.machine import ask, docker
-from tests.e2e.specs import changed, document, quickstart
-from tests.e2e.test_stacks import HOST_NETWORK, WAIT, Stack
+from tests.e2e.machine import docker
+from tests.e2e.shop import VOLUME, Shop, shop_fixture  # noqa: F401 - a fixture
+from tests.e2e.specs import changed, document
+from tests.e2e.test_stacks import WAIT
 from tests.e2e.waiting import eventually
-from tests.e2e.world import Seen, World
-from tests.engines import postgres
+from tests.engines.postgres import DATA
 
 pytestmark = pytest.mark.docker
-
-VOLUME = "shop_data"
-PAUSE_S = 0.5
-
-
-@dataclass
-class Shop:
-    """The stack, and a client that commits to whichever server runs. `committed` are the acknowledged rows."""
-
-    world: World
-    stack: Stack
-    groups: str
-    committed: set[int] = field(default_factory=set)
-    ended: threading.Event = field(default_factory=threading.Event)
-
-    def servers(self) -> list[tuple[Seen, str]]:
-        """The machine and ID of each container of the database, as the machines' own engines tell."""
-        listed = ((one, ask(self.world.socket(one), "/containers/json") or []) for one in self.world.machines())
-        return [
-            (one, c["Id"]) for one, found in listed for c in found if VOLUME in [m.get("Name") for m in c["Mounts"]]
-        ]
-
-    def sql(self, server: tuple[Seen, str], statement: str) -> str:
-        return docker(self.world.socket(server[0]), "exec", server[1], "psql", "-Atc", statement)
-
-    def commit_all_the_time(self) -> None:
-        for id in count():
-            if self.ended.wait(PAUSE_S):
-                return
-            for server in self.servers():
-                with suppress(subprocess.SubprocessError):
-                    self.sql(server, f"INSERT INTO rows VALUES ({id})")
-                    self.committed.add(id)
-
-    def verify(self) -> tuple[Seen, str]:
-        """Wait for new rows, and require all earlier ones, one copy, and no second server. Returns the server."""
-        before = len(self.committed)
-        eventually(lambda: len(self.committed) > before + 2, True)
-        [server], committed = self.servers(), set(self.committed)
-        assert committed <= set(map(int, self.sql(server, "SELECT id FROM rows").split()))
-        docker(self.world.socket(server[0]), "exec", server[1], "test", "!", "-e", postgres.SECOND_SERVER)
-        volumes = {one.name: ask(self.world.socket(one), "/volumes") for one in self.world.machines()}
-        copies = [name for name, found in volumes.items() if found and VOLUME in [v["Name"] for v in found["Volumes"]]]
-        assert copies == [server[0].name]
-        return server
-
-    def node(self) -> dict[str, Any]:
-        """The node that has the volume's label."""
-        nodes = ask(self.world.manager(), "/nodes")
-        [node] = [one for one in nodes if f"skep.volume.{VOLUME}" in one["Spec"]["Labels"]]
-        return node
-
-    def await_waiting(self) -> None:
-        """Wait until status names the volume and its node."""
-        said = f"waits for volume {VOLUME} on node {self.node()['Description']['Hostname']}"
-        eventually(lambda: said in self.world.skep.call("status").stdout, True)
-        assert "Needs you" in self.world.skep.call("status").stdout
-        assert self.servers() == []
-
-
-@pytest.fixture(scope="module")
-def shop(make_skep: MakeSkep, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
-    skep = make_skep()
-    postgres.build(skep.engine)
-    groups = "---\n".join(document(quickstart(skep), f"ID: {name}") for name in ("managers", "workers"))
-    groups = changed(groups, "Images: [skep/web:1]", f"Images: [{postgres.IMAGE}]", 2)
-    skep.apply(groups)
-    db = {
-        "image": postgres.IMAGE,
-        "volumes": [f"data:{postgres.DATA}"],
-        "deploy": {"placement": {"constraints": ["node.role==worker"]}, "restart_policy": {"delay": "1s"}},
-    }
-    world, folder = World(skep), Path(tmp_path_factory.mktemp("shop"))
-    found = Shop(world, Stack(world, folder, "shop", {"db": db}, {**HOST_NETWORK, "volumes": {"data": {}}}), groups)
-    client = threading.Thread(target=found.commit_all_the_time)
-    client.start()
-    try:
-        assert f"volume {VOLUME} is new, and will be pinned" in found.stack.deploy()
-        yield found
-    finally:
-        found.ended.set()
-        client.join()
-    skep.stop()
-    skep.engine.docker("rm", "-fv", *(machine.id for machine in world.machines()))
 
 
 def test_the_database_waits_for_its_drained_node(shop: Shop) -> None:
@@ -118,6 +25,22 @@ def test_the_database_waits_for_its_drained_node(shop: Shop) -> None:
     shop.await_waiting()
     skep.run("activate", name)
     shop.verify()
+
+
+def test_the_database_is_backed_up_moved_and_restored(shop: Shop) -> None:
+    home, container = shop.verify()
+    docker(shop.world.socket(home), "exec", "-u0", container, "sh", "-c", f"chown 70:71 {DATA}; chmod 2750 {DATA}")
+    away, saved, unsaved = shop.other_worker(), shop.back_up(), max(shop.committed)
+
+    shop.volume("move", shop.name_of(away), *WAIT)
+    assert shop.verify(old_copies=[home])[0] == away
+    assert docker(shop.world.socket(away), "exec", shop.servers()[0][1], "stat", "-c%u:%g %a", DATA) == "70:71 2750"
+
+    [backup] = [one["snapshot"] for one in shop.transfers() if one["kind"] == "backup"]
+    with shop.going_back_to(saved):
+        shop.volume("restore", "--at", backup, "--yes", *WAIT)
+    shop.volume("rm", "--node", shop.name_of(home), "--yes")
+    assert unsaved not in shop.rows(shop.verify())
 
 
 @pytest.mark.slow
@@ -210,7 +133,7 @@ def test_the_pin_outlives_the_state(shop: Shop) -> None:
     skep, server = shop.world.skep, shop.verify()
     skep.stop()
     for path in skep.state.iterdir():
-        if path.name != "m":  # the client reaches the machines through it
+        if path.name not in ("m", "skep.toml"):  # the client reaches the machines through the first
             shutil.rmtree(path) if path.is_dir() else path.unlink()
     skep.start()
     skep.apply(shop.groups)
