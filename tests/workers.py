@@ -8,7 +8,8 @@ TESTS = Path(__file__).parent
 
 ONE_WORLD = tuple(
     f"tests/e2e/test_{name}.py"
-    for name in "quickstart alerts drift front_door healing logs neighbours releases schedules web rollout".split()  # noqa: SIM905
+    for names in ("quickstart alerts doctor drift front_door healing", "logs neighbours releases schedules web rollout")
+    for name in names.split()
 )
 """They use the quickstart's cluster, which is made once. The rollouts come last, so that no test has to undo them."""
 

@@ -12,6 +12,7 @@ from skep.controller.control_plane import Server
 from skep.controller.operations.logs.stream import LogStream
 from skep.controller.status.overview.feed import Feed
 from skep.model.alerts import ReceiverAnswer
+from skep.model.doctor import Checkup
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.images import ImageName
@@ -190,6 +191,7 @@ class FrontDouble:
         self.processes: list[EchoProcess] = []
         self.containers = LogCluster()
         self.volumes, self.transfers = VolumesDouble(), TransfersDouble()
+        self.doctor, self.checkup = SimpleNamespace(examine=self.examine), Checkup("managers", 0.0, True, ())
         self.alerts = SimpleNamespace(test=self.test_receiver)
         self.node_lists = deque([NodeListView((NODE,))])
         self.drain_effects: tuple[DrainEffectView, ...] = ()
@@ -199,6 +201,10 @@ class FrontDouble:
         self.nodes = SimpleNamespace(list=self.list_nodes, drain=self.drain, activate=self.activate)
         self.clusters, self.lifecycle = _Clusters(self), SimpleNamespace(plan=self.of_verb, carry_out=self.carry_out)
         self.runs = self.run_logs = self.schedules = self.service_changes = SimpleNamespace()
+
+    async def examine(self, cluster: str) -> Checkup:
+        self._ask()
+        return self.checkup
 
     async def test_receiver(self, name: str) -> ReceiverAnswer:
         self._ask()

@@ -170,12 +170,13 @@ class LocalCalls(Calls):
         return ""
 
     async def logs(self, id: str, options: LogOptions, *, task: bool = False) -> AsyncGenerator[list[LogLine]]:
-        """Only restic's jobs have a log. Like a manager, this waits for a node that does not respond."""
-        if self._kernel.restic is None or id not in self._kernel.restic.logs:
+        """Only skep's own jobs have a log. Like a manager, this waits for a node that does not respond."""
+        jobs = next((one for one in (self._kernel.restic, self._kernel.probes) if one and id in one.logs), None)
+        if jobs is None:
             raise RejectedError("the simulated container does not provide logs")
         await self._reach()
         yield []
-        host, lines = self._kernel.restic.logs[id]
+        host, lines = jobs.logs[id]
         while not host.alive:
             await self._kernel.clock.sleep(1)
         yield lines[-(options.tail or 0) :]

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 from skep.ports import Clock
 
 if TYPE_CHECKING:
+    from tests.fakes.probes import FakeProbes
     from tests.fakes.restic import FakeRestic
 
 
@@ -95,6 +96,7 @@ class Kernel:
     history: list[str] = field(default_factory=list)
     acting: bool = False
     restic: "FakeRestic | None" = None
+    probes: "FakeProbes | None" = None
 
     @contextmanager
     def deed(self, by_us: bool) -> Iterator[None]:

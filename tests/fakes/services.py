@@ -6,12 +6,14 @@ from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from skep.model.doctor import PROBE_LABEL
 from skep.model.engine import Service, Task, Volume
 from skep.model.errors import ConflictError, NotFoundError, RecreateRequiredError, SpecRefusedError
 from skep.model.images import unaliased
 from skep.model.json import JsonObject
 from skep.model.restic import HELPER_LABEL
 from skep.model.swarm_errors import MUST_EXIST
+from tests.fakes.probes import Condition
 from tests.fakes.tasks import (
     SimService,
     SimTask,
@@ -374,7 +376,10 @@ class Orchestrator:
             if MUST_EXIST in json.dumps(mount) and mount["Source"] not in node.host.volumes:
                 self._fail(service, task, "rejected", f'create {mount["Source"]}: invalid option: "{MUST_EXIST}"')
                 return
-        if not restic and not holds(node.host.images, task.image):
+        probes = self._kernel.probes if PROBE_LABEL in (container.get("Labels") or {}) else None
+        if probes and self._holds_back(service, task, node, probes.hosts[node.host.name]):
+            return
+        if not (restic or probes) and not holds(node.host.images, task.image):
             self._fail(service, task, "rejected", f"No such image: {task.image}")
             return
         now_s, wall_s = self._kernel.now_s(), self._kernel.clock.wall_s()
@@ -386,11 +391,25 @@ class Orchestrator:
         told = _EXIT.search(task.template)
         if restic:
             restic.start(task.id, node.host, container, partial(_process, task), partial(self._exit, service, task))
+        elif probes:
+            runs = partial(_runs, task)
+            probes.start(
+                task.id, self._swarm, node, json.loads(task.made_of), runs, partial(self._exit, service, task, 0)
+            )
         elif told:
             self._kernel.later(self._kernel.timings.task_fail_s, self._exit, service, task, int(told[1]))
         if unaliased(task.image).partition("@")[0] in self.bad_images:
             self._kernel.later(self._kernel.timings.task_fail_s, self._die, service, task)
         self.reconcile()
+
+    def _holds_back(self, service: SimService, task: SimTask, node: "SimNode", own: Condition) -> bool:
+        """Reject or delay a probe, if its node does that."""
+        wait_s = task.created_s + own.start_s - self._kernel.clock.wall_s() if own.start_s else 0.0
+        if own.error:
+            self._fail(service, task, "rejected", own.error)
+        elif wait_s > 0:
+            self._kernel.later(wait_s + 0.01, self._start, service, task, node)
+        return bool(own.error) or wait_s > 0
 
     def _exit(self, service: SimService, task: SimTask, code: int) -> None:
         if task.state == "running":
@@ -477,6 +496,10 @@ class Orchestrator:
 
 def _process(task: SimTask) -> str:
     return "running" if task.container_id and not task.over else "killed" if task.state == "failed" else "stopped"
+
+
+def _runs(task: SimTask) -> bool:
+    return _process(task) == "running"
 
 
 def _may_run(service: SimService, node: "SimNode") -> bool:

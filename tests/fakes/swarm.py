@@ -236,6 +236,7 @@ class SimSwarm:
             labels=dict(node.labels),
             engine_labels=dict(node.host.labels) if node.reported else {},
             created_s=node.created_s,
+            engine_version="20.10.24" if node.reported else "",
         )
 
     def named(self, node_id: str) -> SimNode:

@@ -106,6 +106,7 @@ class Simulation:
     resync_s: float = Options().resync_s
     receivers: tuple[Receiver, ...] = ()
     repositories: dict[str, Repository] = field(default_factory=dict)
+    doctor: dict[str, str] = field(default_factory=dict)
     host: Host | None = None
     senders: FakeSenders = field(default_factory=FakeSenders)
     systems: defaultdict[str, System] = field(default_factory=lambda: defaultdict(System))
@@ -152,6 +153,7 @@ class Simulation:
                 overview=self.overview,
                 receivers=self.receivers,
                 repositories=self.repositories,
+                doctor=self.doctor,
                 host=self.host,
             ),
         )

@@ -10,6 +10,7 @@ from tests.fakes.engine import FakeEngine, FakeEngines
 from tests.fakes.host import Host
 from tests.fakes.instances import Machine, Machines, SimInstances
 from tests.fakes.kernel import Faults, Kernel, Observer, Timings
+from tests.fakes.probes import FakeProbes
 from tests.fakes.restic import FakeRestic
 from tests.fakes.swarm import SimSwarm
 from tests.sim.container_hosts import AloneHost, Behaviour
@@ -26,6 +27,7 @@ class World:
     ) -> None:
         self.kernel = Kernel(clock, random, faults or Faults(), timings or Timings())
         self.restic = self.kernel.restic = FakeRestic(self.kernel)
+        self.probes = self.kernel.probes = FakeProbes(self.kernel)
         self.registry: dict[str, str] = {}
         self.registry_failure: LookupFailure | None = None
         self.alone: dict[str, AloneHost] = {}

@@ -513,6 +513,7 @@ COMMANDS = (
     Command(
         "cluster describe", "clusters:cluster_describe", [argument("name", metavar="NAME", completes="cluster"), OUTPUT]
     ),
+    Command("doctor", "doctor:doctor", [argument("name", metavar="CLUSTER", completes="cluster"), OUTPUT]),
     Command(
         "recover",
         "clusters:recover",

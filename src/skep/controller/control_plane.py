@@ -18,6 +18,7 @@ from skep import __version__
 from skep.controller.admission.checks import Checks
 from skep.controller.admission.conflicts import ConflictCheck
 from skep.controller.admission.preview import EffectPredictor, Preview
+from skep.controller.admission.subnet_checks import SubnetChecks
 from skep.controller.admission.swarm_safety import SafetyCheck
 from skep.controller.admission.validation import ClusterKinds, Validator
 from skep.controller.admission.volume_checks import VolumeChecks
@@ -25,6 +26,7 @@ from skep.controller.alerts.alerts import Alerts
 from skep.controller.alerts.courier import CourierParts
 from skep.controller.alerts.results import Results
 from skep.controller.automation.backup_schedules import BackupSchedules
+from skep.controller.automation.doctor_schedules import DoctorSchedules
 from skep.controller.automation.run_schedules import RunSchedules
 from skep.controller.automation.scheduler import Scheduler, Schedules
 from skep.controller.backups.driver import Driver
@@ -45,6 +47,9 @@ from skep.controller.commands.dry_runs import DryRuns
 from skep.controller.commands.intake import Intake
 from skep.controller.commands.lifecycle import Lifecycle
 from skep.controller.commands.writer import SpecWriter
+from skep.controller.doctor.doctor import Doctor
+from skep.controller.doctor.probes import Probes
+from skep.controller.doctor.records import CheckupRecords
 from skep.controller.groups.backend import GroupBackend
 from skep.controller.groups.data_guard import DataGuard
 from skep.controller.groups.homes import GroupHomes
@@ -138,6 +143,7 @@ class Options:
     own_machine: logical ID of the machine that skep runs on.
     host: this server, if it shares its store with others.
     overview: keep the overview up to date, and record its problems as events. Alerts need it.
+    doctor: the schedules of checkups, by cluster.
     """
 
     controller: str = "skep"
@@ -155,6 +161,7 @@ class Options:
     receivers: tuple[Receiver, ...] = ()
     repositories: Mapping[str, Repository] = field(default_factory=dict)
     backup_image: str = HELPER_IMAGE
+    doctor: Mapping[str, str] = field(default_factory=dict)
     limits: Limits = field(default_factory=Limits)
 
 
@@ -236,6 +243,7 @@ class ControlPlane:
         self._build_state(world, options)
         self._build_operations(world, options)
         self._build_volumes(world, options)
+        self.doctor = self._doctor(world, options)
         self._build_commands(world)
         self.alerts = self._alerts(world, options)
         self._leader_tasks: dict[str, LeaderTask] = {
@@ -249,6 +257,8 @@ class ControlPlane:
             "transfers": self._transfer_driver,
             **self._backup_tasks(world),
             "data drains": self._data_drains,
+            "probes": self.doctor.probes,
+            "checkups": self._scheduler(DoctorSchedules(self.doctor)),
         }
         """They start in this order, on which the seeds of the simulation depend."""
 
@@ -365,6 +375,11 @@ class ControlPlane:
             world.wakeups,
         )
 
+    def _doctor(self, world: Dependencies, options: Options) -> Doctor:
+        probes = Probes(world.store, self._jobs, self.observations, world.clock)
+        records = CheckupRecords(world.store, options.doctor, self.observations, self.status.monitor.set_problems)
+        return Doctor(self._jobs, probes, records, self.pins, self._group_images, options.backup_image, world.clock)
+
     def _scheduler(self, schedules: Schedules) -> Scheduler:
         return Scheduler(self._world.store, schedules, self.observations, self._world.clock)
 
@@ -394,6 +409,7 @@ class ControlPlane:
             ConflictCheck(catalog, topology, plugins, static),
             SafetyCheck(catalog, topology, plugins, clusters, static, self.observations, elsewhere, self._reach),
             VolumeChecks(catalog, topology, clusters, static, self.pins, self._options.repositories, world.clock),
+            SubnetChecks(catalog, topology, clusters, static),
         )
 
     def _stack_kind(self, world: Dependencies, parts: KindParts) -> StackKind:
@@ -546,6 +562,8 @@ class ControlPlane:
         await self._drain_queue.begin()
         await self._data_drains.begin(is_restored=is_restored)
         await self._run_records.load()
+        await self.doctor.probes.begin()
+        await self.doctor.records.begin(term)
         if self._options.host:
             await self._late_calls.begin(documents, records)
         return records, documents

@@ -13,8 +13,8 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
+from skep.model import images
 from skep.model.errors import NoImageError, NotFoundError, RejectedError, SkepError, UnavailableError
-from skep.model.images import normal
 from skep.ports import Engine
 
 # --- File system of an image (blocking I/O)
@@ -194,7 +194,7 @@ RECIPE = 1
 """Version of the image's contents. It is part of the tag, so that an outdated image is not reused."""
 CHUNK_BYTES = 1024 * 1024
 
-EXAMPLE_IMAGE = "skep/web:1"
+EXAMPLE_IMAGE = images.EXAMPLE_IMAGE
 EXAMPLE_SCRIPT = (
     'trap "exit 0" TERM INT; echo "hello from $(hostname)" > /www/index.html; httpd -f -p 8080 -h /www & wait'
 )
@@ -282,7 +282,7 @@ class NodeImages:
 
 async def build_example_image(engine: Engine, name: str = EXAMPLE_IMAGE) -> str:
     """Builds a busybox image that serves `hello from HOSTNAME` on port 8080, unless it exists."""
-    if normal(name) not in await engine.image_ids():
+    if images.normal(name) not in await engine.image_ids():
         command = f'CMD ["sh", "-c", {_quoted(EXAMPLE_SCRIPT)}]'
         await _import(engine, name, example_entries, [command, "EXPOSE 8080", "LABEL skep.image=example"])
     return name

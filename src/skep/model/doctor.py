@@ -74,6 +74,14 @@ class Checkup:
     findings: tuple[Finding, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class CheckupRecord:
+    """The stored state of a cluster's schedule: its latest due time, and the findings that are problems."""
+
+    last_due_s: float = 0.0
+    findings: tuple[Finding, ...] = ()
+
+
 # --- Reports of jobs
 
 
@@ -95,6 +103,14 @@ class NoReport:
     message: str
 
 
+class Ipvs(StrEnum):
+    """Whether a kernel has the load balancer behind virtual IPs and the routing mesh."""
+
+    LOADED = "loaded"
+    LOADABLE = "loadable"
+    MISSING = "missing"
+
+
 @dataclass(frozen=True, slots=True)
 class Validity:
     """The wall times between which a certificate is valid."""
@@ -108,15 +124,15 @@ class NodeReport:
     """What a job has seen on its node. A field is None if the job could not find it out.
 
     disks: the file system of the images, and that of Docker's data directory if it is another one.
-    clock_s: by how much its clock is ahead of skep's.
+    clock_s: by how much its clock is certainly ahead of skep's. Negative if it is behind.
     logs: the bytes of each container's log, by the container's name. Only the largest are listed.
-    volumes: the named local volumes that are not empty.
+    volumes: those of the pinned volumes of which it has a copy that is not empty.
     """
 
     disks: tuple[DiskUse, ...] = ()
     clock_s: float | None = None
     logs: tuple[tuple[str, int], ...] | None = None
-    has_ipvs: bool | None = None
+    ipvs: Ipvs | None = None
     volumes: frozenset[str] | None = None
     certificate: Validity | None = None
     root_certificate: Validity | None = None

@@ -5,6 +5,9 @@ from typing import Literal
 
 HUB = "docker.io"
 
+EXAMPLE_IMAGE = "skep/web:1"
+"""busybox with a web server, as `skep image example` builds it."""
+
 ALIAS_PREFIX = "127.0.0.1:0/"
 """A Swarm node pulls before each task, even if it has the image. Nothing can listen on port 0, so this pull fails at
 once, without a name look-up or any network traffic."""

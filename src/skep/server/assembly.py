@@ -208,5 +208,6 @@ def _options(settings: Settings, host: Host | None) -> Options:
         receivers=settings.notify,
         repositories=settings.repositories,
         backup_image=settings.backup_image,
+        doctor=settings.doctor,
         limits=replace(Limits(), parallel=settings.parallel),
     )

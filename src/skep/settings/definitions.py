@@ -231,7 +231,8 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "backup_image",
         HELPER_IMAGE,
         "image",
-        "Image of the jobs that back up, restore and move volumes. It needs restic 0.18 or newer, and busybox.",
+        "Image of skep's own jobs. Backups, restores and moves need restic 0.18 or newer, and busybox. The probes of "
+        "`skep doctor` need only busybox.",
     ),
     _setting(
         "resync_s",
@@ -386,6 +387,7 @@ class Settings:
     events_kept: int
     notify: tuple[Receiver, ...] = ()
     repositories: Mapping[str, Repository] = field(default_factory=dict)
+    doctor: Mapping[str, str] = field(default_factory=dict)
 
     def tls(self) -> Mapping[str, TlsFiles]:
         """The TLS files by endpoint."""
@@ -473,6 +475,13 @@ system, turn that off:
     shared_volumes = true
 
 skep then removes the pins of the services that it manages, which restarts no container.
+
+## Scheduled checkups
+
+To run [`skep doctor`](doctor.md#on-a-schedule) regularly, give a Swarm a [schedule](jobs.md) in the file:
+
+    [clusters.prod]
+    doctor = "@hourly"
 
 ## Repositories
 

@@ -9,6 +9,7 @@ from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from skep.model.engine import StaticCluster, TlsFiles
 from skep.model.errors import Fault, InvalidError, did_you_mean
+from skep.model.timetable import schedule_fault
 from skep.model.user_text import decode, space_hint
 from skep.settings.definitions import (
     PEER_PORT,
@@ -67,7 +68,7 @@ _FILE_KEYS: Final = ("tlscacert", "tlscert", "tlskey")
 _TLS_KEYS: Final = ("cert_path", *_FILE_KEYS)
 _SWARM_KEYS: Final = ("node_endpoint", "shared_volumes")
 """These need no endpoints, because a manager group may form the cluster."""
-_KEYS: Final = ("endpoints", *_TLS_KEYS, *_SWARM_KEYS)
+_KEYS: Final = ("endpoints", *_TLS_KEYS, *_SWARM_KEYS, "doctor")
 _TLS_SCHEMES: Final = ("tcp://", "https://")
 
 
@@ -88,6 +89,7 @@ class Clusters(NamedTuple):
     tls: tuple[ClusterTls, ...]
     node_endpoints: tuple[NodeEndpoint, ...]
     shared_volumes: tuple[str, ...]
+    doctor: Mapping[str, str]
     faults: tuple[Fault, ...]
 
 
@@ -114,7 +116,21 @@ def read_clusters(sources: ClusterSources) -> Clusters:
     tls = tuple(_tls(files, named, endpoints, templates, faults))
     faults += _tls_conflicts(tls, files)
     shared = _with_shared_volumes(tables, sources.shared_volumes, faults)
-    return Clusters(clusters, tls, tuple(NodeEndpoint(*one) for one in templates.items()), shared, tuple(faults))
+    node_endpoints = tuple(NodeEndpoint(*one) for one in templates.items())
+    return Clusters(clusters, tls, node_endpoints, shared, _doctor_schedules(tables, faults), tuple(faults))
+
+
+def _doctor_schedules(tables: Mapping[str, _Read[Mapping[str, object]]], faults: list[Fault]) -> dict[str, str]:
+    """The `doctor` of each cluster. It has no flag or variable, whose words could not hold a schedule's spaces."""
+    found = {}
+    for name, table in tables.items():
+        given = Given(table.value.get("doctor"), f"{table.given.place}.doctor", table.given.file)
+        if isinstance(given.value, str):
+            found[name] = given.value
+            faults += [given.fault(message)] if (message := schedule_fault(given.value)) else []
+        elif given.value is not None:
+            faults.append(given.fault('must be a schedule in quotes, such as "@hourly"'))
+    return found
 
 
 def _with_shared_volumes(
@@ -221,7 +237,7 @@ def _endpoints_of_tables(
         given = Given(endpoints, f"{one.given.place}.endpoints", one.given.file)
         if isinstance(endpoints, list) and endpoints and all(isinstance(word, str) for word in endpoints):
             found[name] = _Read(",".join(endpoints), given)
-        elif endpoints is not None or one.value.keys().isdisjoint(_SWARM_KEYS):
+        elif endpoints is not None or one.value.keys().isdisjoint((*_SWARM_KEYS, "doctor")):
             faults.append(given.fault('must be a list of URLs, such as ["tcp://10.0.0.1:2376"]'))
     return found
 
@@ -453,6 +469,7 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
     values["call_limit"] = values["call_limit"] or 2 * (cores or os.cpu_count() or 1)
     made: dict[str, Any] = {**values, **tls_paths(given), **store, "notify": notify, "repositories": repositories}
     made |= {"state_dir": state_dir, "config": config, "socket": socket, "shared_volumes": clusters.shared_volumes}
+    made |= {"doctor": clusters.doctor}
     return Settings(**made, clusters=clusters.clusters, cluster_tls=clusters.tls, node_endpoint=clusters.node_endpoints)
 
 

@@ -13,6 +13,7 @@ from typing import Any, TypeVar, get_type_hints
 import msgspec
 
 from skep.model.alerts import Outbox
+from skep.model.doctor import CheckupRecord
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.hosts import HostRecord
 from skep.model.leadership import Home, Host
@@ -245,6 +246,15 @@ BACKUP_SCHEDULES_PATH = "backup-schedule/"
 UPKEEP_PATH = "upkeep/"
 """Followed by the name of a repository. The document is its `UpkeepRecord`."""
 
+DOCTOR_SCHEDULES_PATH = "doctor-schedule/"
+"""Followed by the name of a cluster. The document is the `ScheduleStart` of its checkups."""
+
+CHECKUPS_PATH = "checkup/"
+"""Followed by the name of a cluster that has such a schedule. The document is its `CheckupRecord`."""
+
+PROBES_PATH = "probes/"
+"""Followed by the name of a cluster. The empty document says that probes of a checkup may exist there."""
+
 DATA_DRAINS_PATH = "data-drain/"
 """Followed by the ID of a node. The document is its `DataDrain`."""
 
@@ -313,6 +323,7 @@ def event_path(seq: int) -> str:
 def encode(
     document: SpecDocument
     | AdoptedContainers
+    | CheckupRecord
     | ClusterState
     | Event
     | ReportedProblems

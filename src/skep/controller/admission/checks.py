@@ -1,12 +1,14 @@
 """The checks that a spec passes before it is stored, whichever command stores it."""
 
+import asyncio
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from skep.controller.admission.conflicts import ConflictCheck
+from skep.controller.admission.subnet_checks import SubnetChecks
 from skep.controller.admission.swarm_safety import SafetyCheck
 from skep.controller.admission.validation import Validator
-from skep.controller.admission.volume_checks import VolumeChecks
+from skep.controller.admission.volume_checks import DataRequest, VolumeChecks
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Spec
@@ -32,6 +34,12 @@ class Checks:
     conflicts: ConflictCheck
     safety: SafetyCheck
     volumes: VolumeChecks
+    subnets: SubnetChecks
+
+    async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
+        """What each object's plan says about its data, and about the addresses of its networks."""
+        of_data, of_networks = await asyncio.gather(self.volumes.notes(requests), self.subnets.notes(requests))
+        return {key: (*of_data.get(key, ()), *of_networks.get(key, ())) for key in of_data | of_networks}
 
     async def validate(self, origin: str, spec: Spec) -> None:
         """Validate a spec that a command has derived. Faults name `origin` as their file."""

@@ -15,6 +15,7 @@ from skep.controller.volume_pins import Pins
 from skep.controller.workloads.backend import CONTAINERS
 from skep.model.engine import ClusterKind
 from skep.model.errors import Fault, NotFoundError, NotReadyError, UnavailableError
+from skep.model.json import JsonObject
 from skep.model.service_stop import is_stopped
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.views import ChangeView, PlanView, StackPlanView
@@ -43,12 +44,16 @@ READ_S = 10.0
 
 @dataclass(frozen=True, slots=True)
 class DataRequest:
-    """The workloads that a request gives one object. It removes the services `pruned`, and leaves `kept` running."""
+    """The workloads that a request gives one object. It removes the services `pruned`, and leaves `kept` running.
+
+    `networks` are the create requests of a stack's networks.
+    """
 
     key: Key
     workloads: Sequence[WorkloadSpec]
     pruned: Collection[str] = ()
     kept: Collection[str] = ()
+    networks: Sequence[JsonObject] = ()
 
 
 View = TypeVar("View", bound=PlanView | ChangeView)

@@ -5,12 +5,11 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from skep.controller.runs.helper_image import helper_reference
 from skep.controller.runs.jobs import JobDriver, Jobs
 from skep.model.engine import ClusterKind, EngineState
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError, did_you_mean
-from skep.model.images import alias
 from skep.model.logs import LogLine
-from skep.model.lookups import RegistryError
 from skep.model.restic import (
     HELPER_LABEL,
     Backup,
@@ -226,20 +225,11 @@ class ResticJobs:
         return Job(cluster, service_body(helper, name, secrets, network))
 
     async def _swarm_image(self, order: Order, manager: Engine) -> str:
-        """Before each task, a node asks the registry for a tag, but not for an alias or a digest that it has.
-
-        A failed look-up is repeated, but not in an outage.
-        """
-        known, image = self._images.get(order.cluster), self._image
-        if known and ("@" in known or (isinstance(order.action, Backup | Restore) and order.action.read_all)):
-            return known
-        if alias(image) and await manager.image(alias(image)):
-            image = alias(image)
-        elif "@" not in image and not ((held := await manager.image(image)) and held.is_built):
-            with suppress(RegistryError):
-                image = await manager.resolve_digest(image) or image
-        self._images[order.cluster] = image
-        return image
+        """A failed look-up is repeated, but not in an outage."""
+        known = self._images.get(order.cluster)
+        if not (known and ("@" in known or (isinstance(order.action, Backup | Restore) and order.action.read_all))):
+            self._images[order.cluster] = await helper_reference(manager, self._image)
+        return self._images[order.cluster]
 
     # --- Observations
 

@@ -74,5 +74,5 @@ class Intake:
         return await HostChecks(self.hosts).check(parsed, adopt=options.adopt)
 
     async def data_notes(self, admitted: Admitted) -> Notes:
-        """Say what the specs mean for data. Call this before they are stored."""
-        return await self.checks.volumes.notes(admitted.data())
+        """Say what the specs mean for data and for networks. Call this before they are stored."""
+        return await self.checks.notes(admitted.data())

@@ -57,8 +57,8 @@ class Rollback:
 
 
 def data_request(survey: Survey) -> DataRequest:
-    """What the volume checks need to know about a deploy."""
-    return DataRequest(survey.spec.key, survey.workloads, survey.pruned(), survey.kept())
+    """What the checks of volumes and subnets need to know about a deploy."""
+    return DataRequest(survey.spec.key, survey.workloads, survey.pruned(), survey.kept(), survey.spec.contents.networks)
 
 
 @dataclass(frozen=True, slots=True)

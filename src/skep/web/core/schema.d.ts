@@ -57,8 +57,19 @@ export interface ChangeView {
   nextRunSeconds: number;
 }
 
+export type Check = "quorum" | "nodes" | "versions" | "subnet" | "certificates" | "disk" | "inodes" | "clock" | "logs" | "ipvs" | "volumes" | "names" | "overlay";
+
 export interface CheckBody {
   files: Array<FileBody>;
+}
+
+export type CheckResult = "failed" | "unknown" | "warning" | "not-checked" | "ok";
+
+export interface Checkup {
+  cluster: string;
+  atSeconds: number;
+  passed: boolean;
+  findings: Array<Finding>;
 }
 
 export interface ClusterSummary {
@@ -214,6 +225,16 @@ export interface FieldView {
 export interface FileBody {
   name: string;
   text: string;
+}
+
+export interface Finding {
+  check: Check;
+  result: CheckResult;
+  detail: string;
+  advice: string;
+  node: string;
+  nodeId: string;
+  network: string;
 }
 
 export interface GenerationBody {

@@ -1,0 +1,65 @@
+"""The command `doctor`."""
+
+import sys
+from collections import Counter, defaultdict
+
+from skep.cli.api_requests import quoted
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.output import Table, emit, show_whole
+from skep.cli.tables import View
+
+CHECKUP_S = 900.0
+"""A checkup takes seconds, but waits minutes for a node that does not respond, and for a checkup before it."""
+
+CHECKS_NAMED = 2
+"""A row that stands for more checks only counts them."""
+
+
+def doctor(client: Client, name: str, form: str) -> None:
+    """Find the faults of a Swarm that Docker does not report.
+
+    Checks the quorum, the nodes, the free addresses, and the traffic between containers on different nodes. It starts
+    probes on each node, and removes them again. Exits 1 if a check has failed or could not be made.
+
+    \b
+    Examples:
+      skep doctor prod
+      skep doctor prod -o json
+    """
+    if sys.stderr.isatty():
+        sys.stderr.write("Probing the nodes. This takes seconds, or minutes if one does not respond.\n")
+    view = client.post(f"/v1/clusters/{quoted(name)}/doctor", timeout_s=CHECKUP_S)
+    emit(view, form, lambda: show_whole(table(view["findings"])))
+    if not view["passed"]:
+        counts = Counter(one["result"] for one in view["findings"])
+        parts = ((counts["failed"], "failed"), (counts["unknown"], "could not be made"))
+        told = (f"{count} {'check' if count == 1 else 'checks'} {what}" for count, what in parts if count)
+        raise Failure(f"cluster {view['cluster']}: {', and '.join(told)}")
+
+
+def table(findings: list[View]) -> Table:
+    """Findings that differ only in their node share a row, and so do checks that were not made for one reason."""
+    nodes: defaultdict[tuple[str, str, str], list[str]] = defaultdict(list)
+    for one in findings:
+        is_unmade = one["result"] in ("unknown", "not-checked")
+        detail = f"{one['network']}: {one['detail']}" if one["network"] and not is_unmade else one["detail"]
+        nodes[one["check"], one["result"], "; ".join(filter(None, (detail, one["advice"])))].append(one["node"])
+    everyone = {one["node"] for one in findings} - {""}
+    checks: defaultdict[tuple[str, str, str, str], list[str]] = defaultdict(list)
+    for (check, result, detail), names in nodes.items():
+        apart = "" if result in ("unknown", "not-checked") else check
+        checks[_nodes(names, result == "ok" or {*names} == everyone), result.replace("-", " "), detail, apart].append(
+            check
+        )
+    rows = tuple((_checks(names), *row[:3]) for row, names in checks.items())
+    return Table(("CHECK", "NODE", "RESULT", "DETAIL"), rows)
+
+
+def _nodes(names: list[str], may_count: bool) -> str:
+    names = [*dict.fromkeys(names)]
+    return f"{len(names)} nodes" if may_count and len(names) > 1 else ",".join(names)
+
+
+def _checks(names: list[str]) -> str:
+    return ",".join(names) if len(names) <= CHECKS_NAMED else f"{len(names)} checks"

@@ -1,0 +1,78 @@
+"""Warns if a request would leave an overlay network nearly full (planner/doctor/subnets.py)."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from skep.controller.admission.volume_checks import READ_S, DataRequest
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import StaticClusters
+from skep.controller.clusters.topology import Topology
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.workloads.backend import CONTAINERS
+from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError
+from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.planner.doctor import subnets
+from skep.planner.doctor.subnets import grown, planned_user
+from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument, spec_of
+
+
+@dataclass(frozen=True, slots=True)
+class SubnetChecks:
+    """Reads a Swarm only for requests that need more addresses. One that does not respond gets no warning."""
+
+    catalog: SpecCatalog
+    topology: Topology
+    clusters: ClusterRegistry
+    static: StaticClusters
+
+    async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
+        """The warnings of each object."""
+        found: dict[Key, tuple[str, ...]] = {}
+        for cluster, its in (await self._by_cluster(requests)).items():
+            if not (self.static.has(cluster) and self.static.known(cluster).kind in CONTAINERS):
+                try:
+                    async with asyncio.timeout(READ_S):
+                        found |= await self._notes(cluster, its)
+                except (NotFoundError, NotReadyError, RejectedError, UnavailableError, TimeoutError):
+                    continue
+        return found
+
+    async def _by_cluster(self, requests: Sequence[DataRequest]) -> dict[str, list[DataRequest]]:
+        growing = [one for one in requests if any([await self._grows(spec) for spec in one.workloads])]
+        groups = await self.catalog.list(Kind.GROUP) if growing else ()
+        sent = [SpecDocument(one.workloads[0].key, "", 0, False, to_json(one.workloads[0]), ()) for one in growing]
+        found = defaultdict(list)
+        for one, place in zip(growing, self.topology.places([*groups, *sent])[len(groups) :], strict=True):
+            found[place.cluster].append(one)
+        return found
+
+    async def _grows(self, spec: WorkloadSpec) -> bool:
+        """The number of nodes is not known yet, so a change of the mode counts."""
+        user = planned_user(spec)
+        document = await self.catalog.get(spec.key) if user.networks else None
+        stored = spec_of(document.spec) if document and not (document.fault or document.removed) else None
+        is_alike = isinstance(stored, WorkloadSpec) and stored.mode == spec.mode
+        return bool(grown(user, planned_user(stored) if isinstance(stored, WorkloadSpec) and is_alike else None, 1))
+
+    async def _notes(self, cluster: str, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
+        manager = await self.clusters.manager(cluster)
+        networks, nodes = subnets.overlays(await manager.cluster_objects("network")), len(await manager.nodes())
+        ingress = next((one.name for one in networks if subnets.is_ingress(one)), "")
+        before = {one.name: subnets.live_user(one, networks) for one in await manager.services()}
+        after = {name: user for name, user in before.items() if not any(name in one.pruned for one in requests)}
+        after |= {spec.name: planned_user(spec, ingress) for one in requests for spec in one.workloads}
+        new = (body for one in requests for body in one.networks if body.get("Driver") in ("overlay", "", None))
+        sizes = {str(body["Name"]): subnets.capacity(body) or subnets.DEFAULT_ADDRESSES for body in new}
+        sizes |= {one.name: subnets.capacity(one.spec) for one in networks}
+        found = {}
+        for one in requests:
+            names = {name for spec in one.workloads for name in grown(after[spec.name], before.get(spec.name), nodes)}
+            notes = (
+                subnets.subnet_note(name, sizes[name], after.values(), nodes, is_mesh=name == ingress)
+                for name in sorted(names & sizes.keys())
+            )
+            found[one.key] = tuple(filter(None, notes))
+        return found

@@ -1,0 +1,1 @@
+"""Runs the probes of `skep doctor`, removes them, and reports the findings of scheduled checkups."""

@@ -1,0 +1,154 @@
+"""Follows a job on several nodes, and reads their logs until they have said enough."""
+
+import asyncio
+import math
+from collections.abc import AsyncIterator, Collection, Mapping
+from dataclasses import dataclass, replace
+
+from skep.controller.runs.jobs import Jobs
+from skep.model.disks import DiskUse
+from skep.model.doctor import NodeReport, NoReport, Obstacle
+from skep.model.durations import duration_text
+from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError
+from skep.model.json import JsonObject
+from skep.model.logs import LogLine
+from skep.model.runs import Job, JobPart
+from skep.planner.doctor import output
+from skep.planner.doctor.output import ClockBounds
+from skep.planner.doctor.overlay import Links, Reach, links, peers_of
+from skep.planner.doctor.requests import Target
+from skep.ports import Clock
+
+START_S = 120.0
+"""The time for a node to pull the image and start its container."""
+
+LIMIT_S = 240.0
+"""The time for a whole job. It is below the lifetime of its containers."""
+
+POLL_MIN_S, POLL_MAX_S = 0.5, 3.0
+
+AT_ONCE = 16
+"""Logs that a manager is asked for at a time."""
+
+_PASSING = (UnavailableError, NotReadyError, NotFoundError, RejectedError)
+
+
+@dataclass(frozen=True, slots=True)
+class _Log:
+    """A whole log, read between two wall times."""
+
+    lines: list[LogLine]
+    asked_s: float
+    answered_s: float
+
+
+class Reading:
+    """One job. `missing` says why nodes will not report. Only `start` raises an error of the Swarm."""
+
+    def __init__(self, jobs: Jobs, cluster: str, target: Target, clock: Clock) -> None:
+        self._jobs, self._cluster, self._target, self._clock = jobs, cluster, target, clock
+        self._driver = jobs.named(cluster, target.name)
+        self._created_s, self._began_s = clock.wall_s(), clock.monotonic_s()
+        self._started: dict[str, JobPart] = {}
+        self._delays: dict[str, str] = {}
+        self._reads = asyncio.Semaphore(AT_ONCE)
+        self.missing: dict[str, NoReport] = {}
+
+    async def start(self, body: JsonObject) -> None:
+        try:
+            await self._driver.create(Job(self._cluster, body))
+        except RejectedError as error:
+            self.give_up(f"the Swarm refuses the probe: {error}")
+
+    def give_up(self, why: str) -> None:
+        """Expect no report of any node."""
+        self.missing |= dict.fromkeys(self._expected(), NoReport(Obstacle.OTHER, why))
+
+    async def disks(self) -> dict[str, DiskUse | NoReport]:
+        """The results of `disk_job`, by node ID."""
+        found: dict[str, DiskUse] = {}
+        async for logs in self._polls(found):
+            found |= {id: disks[0] for id, log in logs.items() if (disks := output.disks(log.lines))}
+        return {**self._unheard(found), **found}
+
+    async def reports(self) -> dict[str, NodeReport | NoReport]:
+        """The results of `node_job`, by node ID."""
+        found: dict[str, NodeReport] = {}
+        clocks = dict.fromkeys(self._expected(), ClockBounds(self._created_s))
+        complete: set[str] = set()
+        async for logs in self._polls(complete):
+            for id, log in logs.items():
+                clocks[id] = clocks[id].narrowed(log.lines, log.asked_s, log.answered_s)
+                if report := output.node_report(log.lines):
+                    found[id] = replace(report, clock_s=clocks[id].ahead_s)
+            complete |= {id for id, report in found.items() if report.clock_s is not None}
+        return {**self._unheard(found), **found}
+
+    async def links(self, patience_s: float) -> Links:
+        """The results of `probe_job`. A fault must last for `patience_s` after the last probe has started."""
+        peers, until_s = peers_of(self._target.nodes), math.inf
+        first: dict[str, Mapping[str, Reach]] = {}
+        last: dict[str, Mapping[str, Reach]] = {}
+        whole: set[str] = set()
+        async for logs in self._polls(whole):
+            read = {id: output.reaches(log.lines) for id, log in logs.items()}
+            last |= read
+            if all(id in self._started for id in self._expected()):
+                first, until_s = read | first, min(until_s, self._clock.monotonic_s() + patience_s)
+            seen = links(peers, set(self._expected()), last | first, last)
+            whole |= last.keys() - {id for (id, _), reach in seen.items() if not (reach and reach.is_whole)}
+            if all(seen.values()) and self._clock.monotonic_s() >= until_s:
+                break
+        self.missing |= self._unheard(last)
+        return links(peers, set(self._expected()), last | first, last)
+
+    def _expected(self) -> list[str]:
+        return [node.id for node in self._target.nodes if node.id not in self.missing]
+
+    def _unheard(self, heard: Collection[str]) -> dict[str, NoReport]:
+        late = f"the probe did not report within {duration_text(LIMIT_S)}"
+        return {id: self._delayed(id, late) for id in self._expected() if id not in heard} | self.missing
+
+    def _delayed(self, id: str, what: str) -> NoReport:
+        return NoReport(Obstacle.OTHER, ": ".join(filter(None, (what, self._delays.get(id)))))
+
+    async def _polls(self, done: Collection[str]) -> AsyncIterator[dict[str, _Log]]:
+        """Yield the logs of the nodes that are not `done`, until none is left or the time is up."""
+        while (age_s := self._clock.monotonic_s() - self._began_s) < LIMIT_S:
+            if all(id in done for id in self._expected()):
+                return
+            await self._clock.sleep(min(POLL_MAX_S, max(POLL_MIN_S, age_s / 10)))
+            try:
+                await self._observe(age_s)
+            except _PASSING as error:
+                self._delays |= dict.fromkeys(self._expected(), str(error))
+                continue
+            wanted = [id for id in self._expected() if id in self._started and id not in done]
+            logs = await asyncio.gather(*map(self._read, wanted))
+            yield {id: log for id, log in zip(wanted, logs, strict=True) if log}
+
+    async def _observe(self, age_s: float) -> None:
+        if (listed := await self._driver.observe()) is None:
+            self.give_up("the probe was removed")
+            return
+        parts = {part.task.node_id: part for part in listed if part.task}
+        async with self._jobs.manager(self._cluster) as manager:
+            nodes = {node.id: node for node in await manager.nodes()}
+        for id in self._expected():
+            part, gone = parts.get(id, JobPart()), NoReport(Obstacle.ABSENT, "the node has left the Swarm")
+            self._delays[id] = part.detail or self._delays.get(id, "")
+            if why := (output.absence(nodes[id]) or output.failure(part)) if id in nodes else gone:
+                self.missing[id] = why
+            elif part.has_started:
+                self._started[id] = part
+            elif age_s >= START_S:
+                self.missing[id] = self._delayed(id, f"the probe did not start within {duration_text(START_S)}")
+
+    async def _read(self, id: str) -> _Log | None:
+        async with self._reads:
+            asked_s = self._clock.wall_s()
+            try:
+                return _Log([*await self._driver.output(self._started[id], None)], asked_s, self._clock.wall_s())
+            except _PASSING as error:
+                self._delays[id] = str(error)
+                return None

@@ -1,0 +1,1 @@
+"""Decides what `skep doctor` asks of the nodes, and what their answers mean."""

@@ -1,0 +1,136 @@
+"""Reads what the scripts of `requests.py` print, and why a node's job has printed nothing."""
+
+import math
+from base64 import b64decode
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from cryptography import x509
+
+from skep.model.disks import DiskUse
+from skep.model.doctor import Ipvs, NodeReport, NoReport, Obstacle, Validity
+from skep.model.engine import Node
+from skep.model.logs import SECOND_NS, LogLine
+from skep.model.nodes import availability_of
+from skep.model.runs import JobPart, RunState
+from skep.model.swarm_errors import is_failed_pull, is_out_of_space
+from skep.planner.doctor.node_checks import CLOCK_WARNING_S
+from skep.planner.doctor.overlay import Reach
+
+CLOCK_EXACT_S = 2.0
+"""Ticks are a second apart, so more readings would not measure a clock much better."""
+
+
+def absence(node: Node) -> NoReport | None:
+    """Why the node takes no job, if so."""
+    if node.state != "ready":
+        return NoReport(Obstacle.ABSENT, f"the node is {node.state if node.state == 'down' else 'not ready'}")
+    if node.availability != "active":
+        return NoReport(Obstacle.ABSENT, f"the node is {availability_of(node)}")
+    return NoReport(Obstacle.ABSENT, "the node does not run Linux") if node.os_type not in ("", "linux") else None
+
+
+def failure(part: JobPart) -> NoReport | None:
+    """Why a node's container has ended without success, if so."""
+    if part.end is None or part.end.state is RunState.SUCCEEDED:
+        return None
+    error = part.task.error if part.task else ""
+    if is_out_of_space(error):
+        return NoReport(Obstacle.NO_SPACE, "no container starts: no space left on device")
+    if is_failed_pull(error):
+        return NoReport(Obstacle.NO_IMAGE, f"the node cannot get the image {part.image.partition('@')[0]}")
+    return NoReport(Obstacle.OTHER, f"the probe failed: {part.end.message}")
+
+
+def _said(log: Sequence[LogLine], word: str) -> Iterator[list[str]]:
+    """The other words of the whole lines that begin with this one."""
+    lines = (line.text.split() for line in log if not (line.stderr or line.unfinished))
+    return (words[1:] for words in lines if words[:1] == [word])
+
+
+def _numbers(words: Sequence[str], count: int) -> list[int] | None:
+    try:
+        return [int(word) for word in words] if len(words) == count else None
+    except ValueError:
+        return None
+
+
+# --- Nodes
+
+
+def disks(log: Sequence[LogLine]) -> tuple[DiskUse, ...]:
+    """The file systems, each once."""
+    found: dict[int, DiskUse] = {}
+    for block, blocks, unused, free, inodes, inodes_free in filter(None, (_numbers(w, 6) for w in _said(log, "disk"))):
+        found.setdefault(blocks, DiskUse(blocks * block, (blocks - unused) * block, free * block, inodes, inodes_free))
+    return tuple(found.values())
+
+
+def node_report(log: Sequence[LogLine]) -> NodeReport | None:
+    """The report without its clock. None until it is complete."""
+    if not _ticks_s(log):
+        return None
+    logs = tuple((" ".join(words[1:]), 1024 * kib[0]) for words in _said(log, "log") if (kib := _numbers(words[:1], 1)))
+    return NodeReport(
+        disks=disks(log),
+        logs=logs or None,
+        ipvs=next((one for one in Ipvs if [one.value] in _said(log, "ipvs")), None),
+        volumes=next(map(frozenset, _said(log, "volumes")), None),
+        certificate=_validity(log, "node"),
+        root_certificate=_validity(log, "root-ca"),
+    )
+
+
+def _validity(log: Sequence[LogLine], name: str) -> Validity | None:
+    try:
+        certificate = x509.load_der_x509_certificate(b64decode("".join(next(_said(log, name), ()))))
+    except (ValueError, x509.InvalidVersion):
+        return None
+    return Validity(certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp())
+
+
+def _ticks_s(log: Sequence[LogLine]) -> list[float]:
+    return [line.time_ns / SECOND_NS for line in log if line.text == "tick"]
+
+
+@dataclass(frozen=True, slots=True)
+class ClockBounds:
+    """The least and the most by which a node's clock is ahead of skep's. No delay makes them wrong.
+
+    Each tick after the first `ticks` was printed after skep's wall time `since_s`.
+    """
+
+    since_s: float
+    ticks: int = 0
+    least_s: float = -math.inf
+    most_s: float = math.inf
+
+    def narrowed(self, log: Sequence[LogLine], asked_s: float, answered_s: float) -> "ClockBounds":
+        """The bounds after a reading of the whole log between these wall times."""
+        ticks_s = _ticks_s(log)
+        if len(ticks_s) <= self.ticks:
+            return replace(self, since_s=asked_s)
+        least_s, most_s = ticks_s[-1] - answered_s, ticks_s[self.ticks] - self.since_s
+        return ClockBounds(asked_s, len(ticks_s), max(self.least_s, least_s), min(self.most_s, most_s))
+
+    @property
+    def ahead_s(self) -> float | None:
+        """The error that is certain, or None while the clock may be either right or wrong."""
+        certain_s = min(max(0.0, self.least_s), self.most_s)
+        is_right = self.least_s >= -CLOCK_WARNING_S and self.most_s <= CLOCK_WARNING_S
+        is_decided = is_right or abs(certain_s) > CLOCK_WARNING_S or self.most_s - self.least_s <= CLOCK_EXACT_S
+        return certain_s if is_decided else None
+
+
+# --- Probes
+
+
+def reaches(log: Sequence[LogLine]) -> dict[str, Reach]:
+    """The best that a probe has achieved with each peer."""
+    found: dict[str, Reach] = {}
+    for words in _said(log, "peer"):
+        if numbers := _numbers(words[1:], 2):
+            size, mtu = numbers
+            before = found.get(words[0], Reach(size, mtu, 0))
+            found[words[0]] = Reach(max(size, before.size), mtu, before.attempts + 1)
+    return found

@@ -1,0 +1,64 @@
+"""Turns the findings of scheduled checkups into problems."""
+
+from collections.abc import Iterator, Sequence
+
+from skep.model.doctor import Check, CheckResult, Finding
+from skep.model.overview import Attention, ProblemView
+from skep.planner.explain.object_problems import listing
+
+REASONS = {CheckResult.FAILED: "CheckupFailed", CheckResult.WARNING: "CheckupWarning"}
+INCOMPLETE = "CheckupIncomplete"
+
+_REPORTED_ELSEWHERE = (Check.NODES, Check.DISK, Check.INODES)
+"""A node that is down or nearly full is a problem without a checkup."""
+
+
+def _is_trouble(finding: Finding) -> bool:
+    """IPVS that no service needs would be a problem that many users can never end."""
+    is_harmless = finding.check is Check.IPVS and finding.result is CheckResult.WARNING
+    return finding.result in REASONS and finding.check not in _REPORTED_ELSEWHERE and not is_harmless
+
+
+def _key(finding: Finding) -> str:
+    return "/".join(filter(None, (finding.node_id, finding.check, finding.network)))
+
+
+def open_findings(before: Sequence[Finding], found: Sequence[Finding]) -> tuple[Finding, ...]:
+    """The findings to remember after a checkup. A fault stays until its check is made again, or its subject is gone."""
+    unmade = {_key(one) for one in found if one.result in (CheckResult.UNKNOWN, CheckResult.NOT_CHECKED)}
+    kept = (one for one in before if _is_trouble(one) and _key(one) in unmade)
+    return (*kept, *(one for one in found if _is_trouble(one) or one.result is CheckResult.UNKNOWN))
+
+
+def after_refusal(before: Sequence[Finding], why: str) -> tuple[Finding, ...]:
+    """The findings to remember if the cluster of a schedule cannot be checked at all."""
+    unknown = Finding(Check.NODES, CheckResult.UNKNOWN, why, "correct the setting `doctor` of this cluster")
+    return (*filter(_is_trouble, before), unknown)
+
+
+def problems(cluster: str, findings: Sequence[Finding]) -> Iterator[ProblemView]:
+    """A problem for each fault, and one for all checks that could not be made."""
+    for one in filter(_is_trouble, findings):
+        of_kind = f" ({one.network})" if one.node and one.network else ""
+        yield _problem(cluster, _key(one), REASONS[one.result], f"{one.check}{of_kind}: {one.detail}", one)
+    if unknown := [one for one in findings if one.result is CheckResult.UNKNOWN]:
+        nodes, first = sorted({one.node for one in unknown if one.node}), unknown[0]
+        cause = f"some checks could not be made{' on ' + listing(nodes) if nodes else ''}: {first.detail}"
+        yield _problem(cluster, "incomplete", INCOMPLETE, cause, Finding(first.check, first.result, "", first.advice))
+
+
+def _problem(cluster: str, key: str, reason: str, cause: str, about: Finding) -> ProblemView:
+    """The kind `cluster` would stand for an outage."""
+    kind = "node" if about.node else "network" if about.network else "swarm"
+    return ProblemView(
+        id=f"doctor/{cluster}/{key}",
+        attention=Attention.NEEDS_YOU,
+        kind=kind,
+        subject="/".join(filter(None, (cluster, about.node_id or about.network))),
+        name=about.node or about.network or cluster,
+        reason=reason,
+        cause=cause,
+        cluster=cluster,
+        advice=f"{about.advice[:1].upper()}{about.advice[1:]}. The next checkup that passes ends this problem.",
+        command=f"skep doctor {cluster}",
+    )
