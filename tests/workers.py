@@ -15,9 +15,12 @@ ONE_WORLD = tuple(
 
 LONGEST_FIRST = (
     *ONE_WORLD,
+    "tests/e2e/test_backups.py",
+    "tests/e2e/test_backup_faults.py",
     "tests/e2e/test_state_manager_document.py",
     "tests/e2e/test_own_hosts.py",
     "tests/contract/test_workload.py",
+    "tests/e2e/test_data_stays.py",
     "tests/e2e/test_infrakit_document.py",
     "tests/e2e/test_faults.py",
     "tests/plugins/test_instance_docker.py",
@@ -32,7 +35,6 @@ LONGEST_FIRST = (
     "tests/infrakit/programs/test_manager_swarm.py",
     "tests/e2e/test_operations.py",
     "tests/e2e/test_lost_state.py",
-    "tests/e2e/test_data_stays.py",
     "tests/e2e/test_stacks_on_engine.py",
 )
 """By the times that scripts/test prints. A long group that starts late keeps the other workers waiting."""
