@@ -12,6 +12,7 @@ from skep.controller.control_plane import Server
 from skep.controller.operations.logs.stream import LogStream
 from skep.controller.status.overview.feed import Feed
 from skep.model.alerts import ReceiverAnswer
+from skep.model.cleaning import CleaningView, NodeCleaningView
 from skep.model.doctor import Checkup
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
@@ -192,6 +193,7 @@ class FrontDouble:
         self.containers = LogCluster()
         self.volumes, self.transfers = VolumesDouble(), TransfersDouble()
         self.doctor, self.checkup = SimpleNamespace(examine=self.examine), Checkup("managers", 0.0, True, ())
+        self.disks, self.cleaned = SimpleNamespace(clean=self.clean), tuple[NodeCleaningView, ...]()
         self.alerts = SimpleNamespace(test=self.test_receiver)
         self.node_lists = deque([NodeListView((NODE,))])
         self.drain_effects: tuple[DrainEffectView, ...] = ()
@@ -205,6 +207,10 @@ class FrontDouble:
     async def examine(self, cluster: str) -> Checkup:
         self._ask()
         return self.checkup
+
+    async def clean(self, cluster: str, caller: Caller, *, dry_run: bool) -> CleaningView:
+        self._ask()
+        return CleaningView(cluster, dry_run, self.cleaned)
 
     async def test_receiver(self, name: str) -> ReceiverAnswer:
         self._ask()

@@ -37,6 +37,8 @@ class Skep:
     """A command that becomes `skep serve` in another place, such as `SshHosts.enter`."""
     has_engine: bool = field(default=True, kw_only=True)
     """If False, the server runs as on a host without Docker."""
+    disk_check_s: int = field(default=0, kw_only=True)
+    """Off, because tests count containers and problems, and this host's disk may be nearly full."""
 
     @property
     def log(self) -> Path:
@@ -55,6 +57,7 @@ class Skep:
         return inherited | {
             "SKEP_STATE_DIR": str(self.state),
             "SKEP_CONTROLLER": self.controller,
+            "SKEP_DISK_CHECK_S": str(self.disk_check_s),
             "SKEP_LOG_LEVEL": "debug",
             **({"SKEP_ENGINE": self.engine.endpoint} if self.has_engine else {"DOCKER_CONTEXT": "nowhere"}),
         }

@@ -139,7 +139,7 @@ def test_every_fault_of_the_file_is_told_at_once_with_its_place(file: Path) -> N
             f'{at}: clusters.a.endpoints: must be a list of URLs, such as ["tcp://10.0.0.1:2376"]',
             f'{at}: clusters.b.endpoints: must be a list of URLs, such as ["tcp://10.0.0.1:2376"]',
             f"{at}: clusters.b.nonsense: unknown cluster setting; valid settings: endpoints, cert_path, "
-            "tlscacert, tlscert, tlskey, node_endpoint, shared_volumes, doctor",
+            "tlscacert, tlscert, tlskey, node_endpoint, shared_volumes, clean_images, doctor",
             f'{at}: clusters.c.endpoints: must be a list of URLs, such as ["tcp://10.0.0.1:2376"]',
             f"{at}: clusters.d.endpoints: d: 'tcp://d/path': only a host and a port are allowed",
             f"{at}: clusters.e.tlscert: there is no file …/e.pem",

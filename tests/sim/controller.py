@@ -107,6 +107,8 @@ class Simulation:
     receivers: tuple[Receiver, ...] = ()
     repositories: dict[str, Repository] = field(default_factory=dict)
     doctor: dict[str, str] = field(default_factory=dict)
+    disk_check_s: float = 0.0
+    clean_images: frozenset[str] = frozenset()
     host: Host | None = None
     senders: FakeSenders = field(default_factory=FakeSenders)
     systems: defaultdict[str, System] = field(default_factory=lambda: defaultdict(System))
@@ -154,6 +156,8 @@ class Simulation:
                 receivers=self.receivers,
                 repositories=self.repositories,
                 doctor=self.doctor,
+                disk_check_s=self.disk_check_s,
+                clean_images=self.clean_images,
                 host=self.host,
             ),
         )

@@ -167,7 +167,7 @@ def _gated(kind: type[Any], acts: str, reads: str) -> type[Any]:
 _Engine = _gated(
     AloneEngine,
     acts="init_swarm join_swarm leave_swarm update_node remove_node create_service update_service remove_service"
-    " create_container start_container stop_container remove_container fetch_image",
+    " create_container start_container stop_container remove_container fetch_image remove_image",
     reads="info join_tokens nodes services tasks earlier_specs resolve_digest containers container image",
 )
 _Instances = _gated(

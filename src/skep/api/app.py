@@ -16,6 +16,7 @@ from skep.api.limits import BodyLimit
 from skep.api.listeners.web_server import WebServer
 from skep.api.listing import Listing
 from skep.api.revocations import Revocations
+from skep.api.routes.cleaning import cleaning_router
 from skep.api.routes.clusters import clusters_router, nodes_router
 from skep.api.routes.doctor import doctor_router
 from skep.api.routes.dry_runs import dry_run_router
@@ -106,6 +107,7 @@ def _routers(
     yield "/v1/unmanaged-stacks", unmanaged_router(status)
     yield "/v1/clusters", clusters_router(plane.clusters, status)
     yield "/v1/clusters", doctor_router(plane.doctor)
+    yield "/v1/clusters", cleaning_router(plane.disks)
     yield "/v1/nodes", nodes_router(plane.nodes)
     yield "/v1/jobs", jobs_router(plane.schedules)
     yield "/v1/volumes", volumes_router(plane.volumes)

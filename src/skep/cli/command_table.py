@@ -509,6 +509,11 @@ COMMANDS = (
             OUTPUT,
         ],
     ),
+    Command(
+        "cluster clean",
+        "clean:clean",
+        [argument("name", metavar="NAME", completes="cluster"), DRY_RUN, WHY_FOR_EVENT, OUTPUT],
+    ),
     Command("cluster export", "clusters:cluster_export", [argument("name", metavar="NAME", completes="cluster")]),
     Command(
         "cluster describe", "clusters:cluster_describe", [argument("name", metavar="NAME", completes="cluster"), OUTPUT]
@@ -603,7 +608,7 @@ SECTIONS = {
     "job": "Run jobs, and show their schedules, results and output.",
     "node": "List the nodes of Swarms.",
     "volume": "List, pin, back up, restore, move and remove local volumes.",
-    "cluster": "Show the clusters that workloads run on.",
+    "cluster": "Show and clean the clusters that workloads run on.",
     "plugin": "Manage external plugins, and find their leftovers.",
     "certs": "Create, renew, revoke and list TLS certificates.",
     "notify": "Test the receivers of alerts.",

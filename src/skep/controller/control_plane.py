@@ -47,6 +47,10 @@ from skep.controller.commands.dry_runs import DryRuns
 from skep.controller.commands.intake import Intake
 from skep.controller.commands.lifecycle import Lifecycle
 from skep.controller.commands.writer import SpecWriter
+from skep.controller.disks.disks import DiskParts, Disks
+from skep.controller.disks.gauge import Gauge
+from skep.controller.disks.needs import StoredNeeds
+from skep.controller.disks.sweeps import Sweeps
 from skep.controller.doctor.doctor import Doctor
 from skep.controller.doctor.probes import Probes
 from skep.controller.doctor.records import CheckupRecords
@@ -144,6 +148,7 @@ class Options:
     host: this server, if it shares its store with others.
     overview: keep the overview up to date, and record its problems as events. Alerts need it.
     doctor: the schedules of checkups, by cluster.
+    helper_images: the images of skep's own containers, besides `backup_image`.
     """
 
     controller: str = "skep"
@@ -162,6 +167,9 @@ class Options:
     repositories: Mapping[str, Repository] = field(default_factory=dict)
     backup_image: str = HELPER_IMAGE
     doctor: Mapping[str, str] = field(default_factory=dict)
+    disk_check_s: float = 0.0
+    clean_images: frozenset[str] = frozenset()
+    helper_images: tuple[str, ...] = ()
     limits: Limits = field(default_factory=Limits)
 
 
@@ -244,6 +252,7 @@ class ControlPlane:
         self._build_operations(world, options)
         self._build_volumes(world, options)
         self.doctor = self._doctor(world, options)
+        self.disks = self._disks(world, options)
         self._build_commands(world)
         self.alerts = self._alerts(world, options)
         self._leader_tasks: dict[str, LeaderTask] = {
@@ -259,6 +268,7 @@ class ControlPlane:
             "data drains": self._data_drains,
             "probes": self.doctor.probes,
             "checkups": self._scheduler(DoctorSchedules(self.doctor)),
+            **({"disks": self.disks} if options.disk_check_s else {}),
         }
         """They start in this order, on which the seeds of the simulation depend."""
 
@@ -379,6 +389,13 @@ class ControlPlane:
         probes = Probes(world.store, self._jobs, self.observations, world.clock)
         records = CheckupRecords(world.store, options.doctor, self.observations, self.status.monitor.set_problems)
         return Doctor(self._jobs, probes, records, self.pins, self._group_images, options.backup_image, world.clock)
+
+    def _disks(self, world: Dependencies, options: Options) -> Disks:
+        needs = StoredNeeds(self.catalog, self.observations, (options.backup_image, *options.helper_images))
+        sweeps, gauge = Sweeps(world.clusters, world.static, self.node_engines, needs), Gauge(self.doctor)
+        publish, login_for = self.status.monitor.set_problems, self.client_logins.for_image
+        parts = DiskParts(sweeps, gauge, world.store, self.event_log, world.clock, publish, login_for)
+        return Disks(parts, options.disk_check_s, options.clean_images)
 
     def _scheduler(self, schedules: Schedules) -> Scheduler:
         return Scheduler(self._world.store, schedules, self.observations, self._world.clock)

@@ -13,9 +13,10 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane, Dependencies, Options, Server
 from skep.controller.loop.wakeups import Wakeups
+from skep.docker import data_volumes
 from skep.docker.endpoints import Access, check_for_machines, check_permission, docker_folder, find_engine, host_tls
 from skep.docker.engine import DockerEngines
-from skep.docker.node_image import NodeImages, build_example_image, build_restic_image
+from skep.docker.node_image import REGISTRY_IMAGE, NodeImages, build_example_image, build_restic_image
 from skep.docker.registry_auth import Logins
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.errors import NotFoundError, RefusedError
@@ -209,5 +210,8 @@ def _options(settings: Settings, host: Host | None) -> Options:
         repositories=settings.repositories,
         backup_image=settings.backup_image,
         doctor=settings.doctor,
+        disk_check_s=settings.disk_check_s,
+        clean_images=frozenset(settings.clean_images),
+        helper_images=(data_volumes.HELPER_IMAGE, settings.node_image or REGISTRY_IMAGE),
         limits=replace(Limits(), parallel=settings.parallel),
     )

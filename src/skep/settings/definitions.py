@@ -116,8 +116,8 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         str,
         "",
         "NAME=TEMPLATE",
-        "Endpoint of each node's engine in a Swarm, for `skep exec`. Contains {address} or {hostname}, as in "
-        "ssh://root@{address}.",
+        "Endpoint of each node's engine in a Swarm, for `skep exec` and cleaning. Contains {address} or {hostname}, "
+        "as in ssh://root@{address}.",
         shown="none",
         repeated=True,
         in_file="[clusters.NAME]",
@@ -133,6 +133,25 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         shown="none",
         repeated=True,
         in_file="[clusters.NAME]",
+    ),
+    Setting(
+        "clean_images",
+        "--clean-images",
+        "SKEP_CLEAN_IMAGES",
+        str,
+        "",
+        "NAME=true",
+        "Remove unused images from a node of this cluster once its disk is 85 % full, until it is down to 80 %.",
+        shown="none",
+        repeated=True,
+        in_file="[clusters.NAME]",
+    ),
+    _setting(
+        "disk_check_s",
+        600.0,
+        "s",
+        "How often a job measures the disk of each node. 0 turns that off, and with it the problem DiskNearlyFull.",
+        most=DAY_S,
     ),
     _setting(
         "web_listen",
@@ -358,6 +377,8 @@ class Settings:
     cluster_tls: tuple[ClusterTls, ...]
     node_endpoint: tuple[NodeEndpoint, ...]
     shared_volumes: tuple[str, ...]
+    clean_images: tuple[str, ...]
+    disk_check_s: float
     web_listen: str
     web_servers: str
     insecure_http: str
@@ -453,7 +474,7 @@ in once to each host and keeps the connection, so a login may take up to a minut
 
 ## Engines of Swarm nodes
 
-`skep exec` needs the engine of the node that runs the container. skep already knows a cluster's `endpoints` and the
+`skep exec` and [cleaning](disks.md) need the engine of each node. skep already knows a cluster's `endpoints` and the
 machines of its own groups. For all other nodes, set a template:
 
     [clusters.prod]

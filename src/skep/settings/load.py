@@ -66,7 +66,7 @@ T = TypeVar("T")
 _FOLDER_FILES: Final = ("ca.pem", "cert.pem", "key.pem")
 _FILE_KEYS: Final = ("tlscacert", "tlscert", "tlskey")
 _TLS_KEYS: Final = ("cert_path", *_FILE_KEYS)
-_SWARM_KEYS: Final = ("node_endpoint", "shared_volumes")
+_SWARM_KEYS: Final = ("node_endpoint", "shared_volumes", "clean_images")
 """These need no endpoints, because a manager group may form the cluster."""
 _KEYS: Final = ("endpoints", *_TLS_KEYS, *_SWARM_KEYS, "doctor")
 _TLS_SCHEMES: Final = ("tcp://", "https://")
@@ -80,6 +80,7 @@ class ClusterSources(NamedTuple):
     tls: Sequence[Given]
     node_endpoints: Sequence[Given]
     shared_volumes: Sequence[Given]
+    clean_images: Sequence[Given]
 
 
 class Clusters(NamedTuple):
@@ -89,6 +90,7 @@ class Clusters(NamedTuple):
     tls: tuple[ClusterTls, ...]
     node_endpoints: tuple[NodeEndpoint, ...]
     shared_volumes: tuple[str, ...]
+    clean_images: tuple[str, ...]
     doctor: Mapping[str, str]
     faults: tuple[Fault, ...]
 
@@ -115,9 +117,10 @@ def read_clusters(sources: ClusterSources) -> Clusters:
     templates = _node_templates(tables, sources.node_endpoints, faults)
     tls = tuple(_tls(files, named, endpoints, templates, faults))
     faults += _tls_conflicts(tls, files)
-    shared = _with_shared_volumes(tables, sources.shared_volumes, faults)
+    shared = _switched_on("shared_volumes", tables, sources.shared_volumes, faults)
+    cleaned = _switched_on("clean_images", tables, sources.clean_images, faults)
     node_endpoints = tuple(NodeEndpoint(*one) for one in templates.items())
-    return Clusters(clusters, tls, node_endpoints, shared, _doctor_schedules(tables, faults), tuple(faults))
+    return Clusters(clusters, tls, node_endpoints, shared, cleaned, _doctor_schedules(tables, faults), tuple(faults))
 
 
 def _doctor_schedules(tables: Mapping[str, _Read[Mapping[str, object]]], faults: list[Fault]) -> dict[str, str]:
@@ -133,13 +136,13 @@ def _doctor_schedules(tables: Mapping[str, _Read[Mapping[str, object]]], faults:
     return found
 
 
-def _with_shared_volumes(
-    tables: Mapping[str, _Read[Mapping[str, object]]], words: Sequence[Given], faults: list[Fault]
+def _switched_on(
+    key: str, tables: Mapping[str, _Read[Mapping[str, object]]], words: Sequence[Given], faults: list[Fault]
 ) -> tuple[str, ...]:
-    """The clusters whose `shared_volumes` is true."""
+    """The clusters in which this key is true."""
     found: dict[str, bool] = {}
     for name, table in tables.items():
-        given = Given(table.value.get("shared_volumes", False), f"{table.given.place}.shared_volumes", table.given.file)
+        given = Given(table.value.get(key, False), f"{table.given.place}.{key}", table.given.file)
         found[name] = given.value is True
         if not isinstance(given.value, bool):
             faults.append(given.fault("must be true or false, without quotes"))
@@ -461,6 +464,8 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
         ClusterSources(inner.get("clusters"), *(words[name] for name in ("clusters", "cluster_tls", *_SWARM_KEYS)))
     )
     faults += clusters.faults
+    if clusters.clean_images and not values["disk_check_s"]:
+        faults.append(given["disk_check_s"].fault("must not be 0, because clean_images needs the measurements"))
     store = store_values(given, values, state_dir, clusters, faults)
     notify = read_receivers(inner["notify"].value, config, values["events_kept"], faults) if "notify" in inner else ()
     repositories = read_repositories(inner["repositories"].value, config, faults) if "repositories" in inner else {}
@@ -469,7 +474,7 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
     values["call_limit"] = values["call_limit"] or 2 * (cores or os.cpu_count() or 1)
     made: dict[str, Any] = {**values, **tls_paths(given), **store, "notify": notify, "repositories": repositories}
     made |= {"state_dir": state_dir, "config": config, "socket": socket, "shared_volumes": clusters.shared_volumes}
-    made |= {"doctor": clusters.doctor}
+    made |= {"doctor": clusters.doctor, "clean_images": clusters.clean_images}
     return Settings(**made, clusters=clusters.clusters, cluster_tls=clusters.tls, node_endpoint=clusters.node_endpoints)
 
 

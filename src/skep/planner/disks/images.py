@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from skep.model.cleaning import HeldImage, ImageView, Keep, Need, NodeCleaningView
 from skep.model.engine import Container, Service
-from skep.model.images import build_of, is_id, normal, registry_host, repository, unaliased
+from skep.model.images import build_of, is_id, normal, repository, unaliased
 from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.lookups import RegistryError
 
@@ -69,8 +69,11 @@ def decide(image: HeldImage, needs: Sequence[Need], answers: Answers) -> Need | 
     for name in repositories:
         if obstacle := _unless_in_registry(image, name, answers):
             return obstacle
-    tags = (need for need in needs if _is_tag(need.image) and repository(need.image) in repositories)
-    return next(filter(None, (_if_tagged_in_registry(image, need, answers) for need in tags)), None)
+    for need in needs:
+        is_related = _is_tag(need.image) and repository(need.image) in repositories
+        if is_related and (obstacle := _if_tagged_in_registry(image, need, answers)):
+            return obstacle
+    return None
 
 
 def _is_named(image: HeldImage, reference: str) -> bool:
@@ -102,7 +105,7 @@ def _unless_in_registry(image: HeldImage, name: str, answers: Answers) -> Need |
             failure = Need(image.id, Keep.UNKNOWN, str(answer))
         elif answer:
             return None
-    return failure or Need(image.id, Keep.NO_REGISTRY, f"{registry_host(name)} does not have this build of {name}")
+    return failure or Need(image.id, Keep.NO_REGISTRY, f"no registry has this build of {name}")
 
 
 def _if_tagged_in_registry(image: HeldImage, need: Need, answers: Answers) -> Need | Lookup | None:

@@ -72,6 +72,17 @@ export interface Checkup {
   findings: Array<Finding>;
 }
 
+export interface CleanBody {
+  why?: string;
+  dryRun?: boolean;
+}
+
+export interface CleaningView {
+  cluster: string;
+  dryRun: boolean;
+  nodes: Array<NodeCleaningView>;
+}
+
 export interface ClusterSummary {
   id: string;
   kind: string;
@@ -141,6 +152,14 @@ export interface DescriptionView {
   previousBuild: string;
   schedule: ScheduleView | null;
   volumes: Array<VolumeView>;
+}
+
+export interface DiskUse {
+  sizeBytes: number;
+  usedBytes: number;
+  freeBytes: number;
+  inodes: number;
+  inodesFree: number;
 }
 
 export interface DrainBody {
@@ -254,6 +273,16 @@ export interface Image {
   image: string;
 }
 
+export interface ImageView {
+  id: string;
+  name: string;
+  createdSeconds: number;
+  sizeBytes: number;
+  ownBytes: number | null;
+  reason: Keep | null;
+  detail: string;
+}
+
 export interface Info {
   controller: string;
   version: string;
@@ -261,6 +290,8 @@ export interface Info {
   stateDir: string;
   pid: number;
 }
+
+export type Keep = "in-use" | "scheduled" | "stopped" | "workload" | "revision" | "service" | "listed" | "helper" | "no-registry" | "unknown" | "refused";
 
 export interface KeyView {
   key: string;
@@ -360,6 +391,19 @@ export interface NodeChangeView {
   changed: boolean;
   effects: Array<DrainEffectView>;
   moves: Array<DrainMove>;
+}
+
+export interface NodeCleaningView {
+  node: string;
+  id: string;
+  removed: Array<ImageView>;
+  kept: Array<ImageView>;
+  freedMinBytes: number;
+  freedMaxBytes: number;
+  error: string;
+  diskBefore: DiskUse | null;
+  diskAfter: DiskUse | null;
+  diskError: string;
 }
 
 export interface NodeListView {

@@ -1,0 +1,84 @@
+"""`skep cluster clean`."""
+
+import time
+from collections.abc import Iterator
+
+from skep.cli.api_requests import quoted
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.output import Table, age, emit, plain, show_whole
+from skep.cli.tables import View
+from skep.model.disks import DiskUse
+from skep.model.sizes import size_text
+
+CLEAN_S = 3600.0
+"""A node may have hundreds of images, and each takes a lookup and a removal."""
+
+
+def clean(client: Client, name: str, dry_run: bool, why: str, form: str) -> None:
+    """Remove unused images from the nodes of a cluster.
+
+    An image stays if a container, a service, a kept revision or skep itself needs it, or unless its registry confirms
+    that it has it. Containers and volumes are never removed. Exits 1 if a node could not be cleaned.
+
+    \b
+    Examples:
+      skep cluster clean prod --dry-run
+      skep cluster clean prod
+    """
+    view = client.post(f"/v1/clusters/{quoted(name)}/clean", {"dryRun": dry_run, "why": why}, CLEAN_S)
+    emit(view, form, lambda: lines(view, time.time()))
+    if failed := [node["node"] for node in view["nodes"] if node["error"]]:
+        raise Failure(f"{'cannot' if dry_run else 'could not'} clean {', '.join(failed)}")
+
+
+def lines(view: View, now_s: float) -> list[str]:
+    """A row for each image, and then a summary of each node."""
+    dry_run, nodes = view["dryRun"], view["nodes"]
+    rows = tuple(row for node in nodes for row in _rows(node, dry_run, now_s))
+    table = [*show_whole(Table(("NODE", "IMAGE", "AGE", "SIZE", "ACTION", "DETAIL"), rows)), ""] if rows else []
+    summaries = [plain(f"{node['node']}: {' '.join(_summary(node, dry_run))}") for node in nodes]
+    return [*table, *summaries, *(["Nothing was changed."] if dry_run else [])]
+
+
+def _rows(node: View, dry_run: bool, now_s: float) -> Iterator[tuple[str, ...]]:
+    for action, images in (("remove" if dry_run else "removed", "removed"), ("keep" if dry_run else "kept", "kept")):
+        for one in node[images]:
+            built = age(max(0, now_s - one["createdSeconds"])) if one["createdSeconds"] > 0 else ""
+            yield node["node"], one["name"], built, size_text(one["sizeBytes"]), action, one["detail"]
+
+
+def _summary(node: View, dry_run: bool) -> Iterator[str]:
+    removed, kept = len(node["removed"]), node["kept"]
+    verb, unknown = "would remove" if dry_run else "removed", sum(one["reason"] == "unknown" for one in kept)
+    if removed:
+        yield f"{verb} {removed} of {_images(removed + len(kept))} ({_freed(node)})."
+    elif not node["error"]:
+        yield f"{verb} nothing." if unknown else "nothing to remove."
+    if unknown:
+        yield f"The registry could not be asked about {_images(unknown)}."
+    if node["error"]:
+        yield f"{'Then it failed' if removed else 'not cleaned'}: {node['error']}"
+    else:
+        yield from _disk(node)
+
+
+def _images(count: int) -> str:
+    return f"{count} image{'s' * (count != 1)}"
+
+
+def _freed(node: View) -> str:
+    least, most = size_text(node["freedMinBytes"]), size_text(node["freedMaxBytes"])
+    return most if least == most else f"{least} to {most}" if node["freedMinBytes"] else f"up to {most}"
+
+
+def _disk(node: View) -> Iterator[str]:
+    before, after = (
+        one and DiskUse(one["sizeBytes"], one["usedBytes"], one["freeBytes"])
+        for one in (node["diskBefore"], node["diskAfter"])
+    )
+    if node["diskError"]:
+        yield f"Disk not measured: {node['diskError']}"
+    elif now := after or before:
+        change = f"{before.percent}% -> " if before and before.percent != now.percent else ""
+        yield f"Disk {change}{now.percent}% full, {size_text(now.free_bytes)} free."

@@ -1,0 +1,1 @@
+"""Measures the disks of nodes, and removes their unused images."""

@@ -1,0 +1,220 @@
+"""Cleans a cluster on request, and watches its disks. `planner/disks/levels.py` decides."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+
+from skep.controller.disks.gauge import Gauge
+from skep.controller.disks.sweeps import Registries, Site, Sweeps
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.revisions import attribution
+from skep.model.cleaning import CleaningView, ImageView, NodeCleaningView
+from skep.model.doctor import NoReport
+from skep.model.errors import SkepError, StaleTermError
+from skep.model.overview import ProblemView
+from skep.model.views import Caller
+from skep.planner.disks import levels
+from skep.planner.disks.images import node_view
+from skep.planner.disks.levels import Cleaned, DiskState
+from skep.ports import Clock, Store
+from skep.store.documents import PROBLEMS_PATH, ReportedProblems, decode
+from skep.system.logs import log
+
+NODES_AT_ONCE = 10
+
+MEASURE_S = 600.0
+
+FIRST_LOOK_S = 20.0
+"""A user's cleaning waits no longer for the level before it. A full node may never start the job."""
+
+SOON_S = 30.0
+"""The delay of the first measurement if a disk may need it. Groups have listed their machines by then."""
+
+_AUTOMATIC = Caller("skep", "the disk was nearly full")
+
+
+@dataclass(frozen=True, slots=True)
+class DiskParts:
+    """`publish` replaces the problems of a source in the overview. `login_for` is that of `Registries`."""
+
+    sweeps: Sweeps
+    gauge: Gauge
+    store: Store
+    event_log: EventLog
+    clock: Clock
+    publish: Callable[[str, Sequence[ProblemView]], None]
+    login_for: Callable[[str], str | None]
+
+
+class Disks:
+    """Measures every `interval_s`, or never if that is 0. The clusters in `automatic` are cleaned when they need it."""
+
+    def __init__(self, parts: DiskParts, interval_s: float, automatic: Collection[str]) -> None:
+        self._parts, self._clock, self._interval_s, self._automatic = parts, parts.clock, interval_s, automatic
+        self._states: defaultdict[str, defaultdict[str, DiskState]] = defaultdict(lambda: defaultdict(DiskState))
+        self._problems: Sequence[ProblemView] = ()
+        self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+
+    # --- Requests
+
+    async def clean(self, cluster: str, caller: Caller, *, dry_run: bool = False) -> CleaningView:
+        """Remove all images that may go, however full the disks are. One node's failure does not stop the others."""
+        sites, registries = await self._parts.sweeps.sites(cluster), Registries(self._parts.login_for)
+        await self._parts.sweeps.stored.all()
+        if dry_run:
+            return CleaningView(cluster, True, await _each(sites, partial(self._plan, registries)))
+        async with self._turns[cluster]:
+            await self._measure(sites, FIRST_LOOK_S)
+            views = await _each(sites, partial(self._clean, registries, caller))
+            self._report(cluster, sites)
+        return CleaningView(cluster, False, views)
+
+    async def _plan(self, registries: Registries, site: Site) -> NodeCleaningView:
+        view = await self._sweep(site, registries, _never, dry_run=True)
+        return levels.with_disks(view, self._state(site).reading, None)
+
+    # --- Cleaning
+
+    async def _clean(self, registries: Registries, caller: Caller, site: Site) -> NodeCleaningView:
+        """An automatic cleaning measures whenever it may have removed enough. Sizes overstate what a removal frees."""
+        before, unmeasured = self._state(site).reading, list[int]()
+
+        async def is_enough(removed: ImageView) -> bool:
+            unmeasured.append(removed.size_bytes)
+            if caller is not _AUTOMATIC or sum(unmeasured) < (levels.excess_bytes(self._state(site).reading) or 0):
+                return False
+            await self._measure([site])
+            unmeasured.clear()
+            return levels.excess_bytes(self._state(site).reading) is None
+
+        view = await self._sweep(site, registries, is_enough)
+        if unmeasured:
+            await self._measure([site])
+        state = self._state(site)
+        view = levels.with_disks(view, before, state.reading)
+        cleaned = Cleaned(view, self._clock.monotonic_s(), levels.percent_of(state.reading) or 0)
+        self._states[site.cluster][site.id] = replace(state, cleaned=cleaned)
+        if view.removed:
+            text = f"{levels.cleaned_text(view)}, {attribution(caller.who, caller.why)}"
+            await self._parts.event_log.announce(f"cluster/{site.cluster}", "Cleaned", text)
+        return view
+
+    async def _sweep(
+        self,
+        site: Site,
+        registries: Registries,
+        is_enough: Callable[[ImageView], Awaitable[bool]],
+        *,
+        dry_run: bool = False,
+    ) -> NodeCleaningView:
+        seen: list[ImageView] = []
+        try:
+            async with aclosing(self._parts.sweeps.sweep(site, registries, dry_run=dry_run)) as images:
+                async for image in images:
+                    seen.append(image)
+                    if image.reason is None and await is_enough(image):
+                        break
+        except StaleTermError:
+            raise
+        except SkepError as error:
+            return node_view(site.name, site.id, seen, str(error))
+        return node_view(site.name, site.id, seen, "")
+
+    # --- Measuring
+
+    def _state(self, site: Site) -> DiskState:
+        return self._states[site.cluster][site.id]
+
+    async def _measure(self, sites: Sequence[Site], limit_s: float = MEASURE_S) -> None:
+        for site, reading in zip(sites, await self._parts.gauge.measure(sites, limit_s), strict=True):
+            state = levels.with_reading(self._state(site), reading, self._clock.monotonic_s())
+            self._states[site.cluster][site.id] = state
+            if state.failures == 1 and isinstance(reading, NoReport):
+                log.info("cannot measure a disk", cluster=site.cluster, node=site.name, reason=reading.message)
+
+    # --- Watching
+
+    async def run(self) -> None:
+        """A start calls no engine: the first measurement waits too."""
+        with suppress(SkepError):
+            await self._restore()
+        is_awaited = self._problems or self._automatic
+        await self._clock.sleep(min(self._interval_s, SOON_S) if is_awaited else self._interval_s)
+        while True:
+            with suppress(SkepError):
+                names = await self._parts.sweeps.clusters.names()
+                self._set([one for one in self._problems if one.cluster in names])
+                await asyncio.gather(*map(self._watch, names))
+            await self._clock.sleep(self._interval_s)
+
+    async def _watch(self, cluster: str) -> None:
+        """An unreachable cluster has a problem of its own."""
+        try:
+            async with self._turns[cluster]:
+                await self._check(cluster)
+        except SkepError as error:
+            log.debug("cannot check the disks", cluster=cluster, error=str(error))
+        except Exception:
+            log.exception("checking the disks failed with an unexpected error", cluster=cluster)
+
+    async def _check(self, cluster: str) -> None:
+        sites, now_s = await self._parts.sweeps.sites(cluster), self._clock.monotonic_s()
+        is_automatic = cluster in self._automatic
+        due = [one for one in sites if is_automatic or not levels.rests(self._state(one), self._interval_s, now_s)]
+        await self._measure(due)
+        if is_automatic:
+            full = [one for one in sites if levels.needs_cleaning(self._state(one), now_s)]
+            await _each(full, partial(self._clean, Registries(self._parts.login_for), _AUTOMATIC))
+        self._report(cluster, sites)
+
+    # --- Problems
+
+    async def _restore(self) -> None:
+        """The problems of the previous term stay until their nodes are measured again."""
+        stored = await self._parts.store.get(PROBLEMS_PATH)
+        reported = [problem for _, problem in decode(ReportedProblems, stored.value).problems] if stored else []
+        self._set([one for one in reported if one.reason in (levels.NEARLY_FULL, levels.NOT_MEASURED)])
+        for one in self._problems:
+            if one.reason == levels.NEARLY_FULL:
+                self._states[one.cluster][one.subject.removeprefix(f"{one.cluster}/")] = DiskState(is_full=True)
+
+    def _report(self, cluster: str, sites: Sequence[Site]) -> None:
+        """Replace the problems of a cluster. A full disk that cannot be measured now keeps its problem as it was."""
+        if not self._interval_s:
+            return
+        before = {one.subject: one for one in self._problems if one.cluster == cluster}
+        self._states[cluster] = states = defaultdict(DiskState, {site.id: self._state(site) for site in sites})
+        found = [
+            before.get(f"{cluster}/{site.id}")
+            if levels.percent_of(states[site.id].reading) is None
+            else levels.full_problem(cluster, site.id, site.name, states[site.id], self._clock.monotonic_s())
+            for site in sites
+            if states[site.id].is_full
+        ]
+        if cluster in self._automatic:
+            named = {site.name: states[site.id] for site in sites}
+            found.append(levels.unmeasured_problem(cluster, named, is_reported=cluster in before))
+        self._set([*(one for one in self._problems if one.cluster != cluster), *filter(None, found)])
+
+    def _set(self, problems: Sequence[ProblemView]) -> None:
+        self._problems = problems
+        self._parts.publish("disks", problems)
+
+
+async def _never(removed: ImageView) -> bool:
+    return False
+
+
+async def _each(
+    sites: Sequence[Site], work: Callable[[Site], Awaitable[NodeCleaningView]]
+) -> tuple[NodeCleaningView, ...]:
+    limit = asyncio.Semaphore(NODES_AT_ONCE)
+
+    async def limited(site: Site) -> NodeCleaningView:
+        async with limit:
+            return await work(site)
+
+    return tuple(await asyncio.gather(*map(limited, sites)))

@@ -1,0 +1,80 @@
+"""Measures disks with the doctor's script: as its job on a Swarm, and as a container on a plain Engine."""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from skep.controller.disks.sweeps import Site
+from skep.controller.doctor.doctor import Doctor
+from skep.controller.runs.jobs import JobDriver
+from skep.model.doctor import NoReport, Obstacle
+from skep.model.errors import NoImageError, SkepError, StaleTermError
+from skep.model.json import JsonObject
+from skep.model.runs import Job
+from skep.model.swarm_errors import is_out_of_space
+from skep.planner.disks.levels import Reading
+from skep.planner.doctor import output
+from skep.planner.doctor.requests import DISK_SCRIPT
+
+POLL_S = 0.2
+
+
+@dataclass(frozen=True, slots=True)
+class Gauge:
+    """Creates no job whose image cannot be had."""
+
+    doctor: Doctor
+
+    async def measure(self, sites: Sequence[Site], limit_s: float) -> list[Reading]:
+        """One reading for each of these nodes of one cluster. Every failure is a reading too."""
+        if sites and sites[0].node:
+            return await self._limited(sites, limit_s)
+        return [one for some in await asyncio.gather(*(self._limited([s], limit_s) for s in sites)) for one in some]
+
+    async def _limited(self, sites: Sequence[Site], limit_s: float) -> list[Reading]:
+        try:
+            async with asyncio.timeout(limit_s):
+                return await self._on_swarm(sites) if sites[0].node else [await self._on_engine(sites[0])]
+        except StaleTermError:
+            raise
+        except TimeoutError:
+            return [NoReport(Obstacle.OTHER, f"the job did not end within {limit_s:g} s")] * len(sites)
+        except SkepError as error:
+            obstacle = Obstacle.NO_IMAGE if isinstance(error, NoImageError) else Obstacle.OTHER
+            is_full = sites[0].node is None and is_out_of_space(str(error))  # a manager's error is not about the node
+            return [NoReport(Obstacle.NO_SPACE if is_full else obstacle, str(error))] * len(sites)
+
+    async def _on_swarm(self, sites: Sequence[Site]) -> list[Reading]:
+        if not await self.doctor.has_image(sites[0].cluster):
+            raise NoImageError(f"neither the manager nor a registry provides the image {self.doctor.image}")
+        found = await self.doctor.disks(sites[0].cluster, [site.id for site in sites])
+        return [found.get(site.id, NoReport(Obstacle.ABSENT, "the node has left the Swarm")) for site in sites]
+
+    async def _on_engine(self, site: Site) -> Reading:
+        """The container has a fixed name, so the next measurement removes one that a crash has left."""
+        jobs = self.doctor.jobs
+        name = f"{jobs.controller}-disk"
+        driver = jobs.named(site.cluster, name, site.id)
+        body: JsonObject = {
+            "Image": self.doctor.image,
+            "Labels": jobs.labels(name),
+            "Entrypoint": ["sh", "-c", DISK_SCRIPT],
+            "Healthcheck": {"Test": ["NONE"]},
+            "HostConfig": {"NetworkMode": "none", "LogConfig": {"Type": "json-file"}},
+        }
+        await driver.remove()
+        try:
+            return await self._run(driver, Job(site.cluster, body, (site.id,)))
+        finally:
+            with suppress(SkepError):
+                await driver.remove()
+
+    async def _run(self, driver: JobDriver, job: Job) -> Reading:
+        await driver.prepare(job)
+        await driver.create(job)
+        while (parts := await driver.observe()) and parts[0].end is None:
+            await self.doctor.clock.sleep(POLL_S)
+        disks = output.disks(await driver.output(parts[0], None)) if parts else ()
+        why = output.failure(parts[0]) if parts else None
+        return disks[0] if disks else why or NoReport(Obstacle.OTHER, "the job has reported nothing")

@@ -1,0 +1,182 @@
+"""Decides when a node's disk is measured and cleaned, and when it is a problem."""
+
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+
+from skep.model.cleaning import Keep, NodeCleaningView
+from skep.model.disks import CLEAN_PERCENT, FULL_PERCENT, DiskUse
+from skep.model.doctor import NoReport, Obstacle
+from skep.model.overview import Attention, ProblemView
+from skep.model.sizes import size_text
+from skep.planner.explain.object_problems import listing
+
+Reading = DiskUse | NoReport
+
+NEARLY_FULL, NOT_MEASURED = "DiskNearlyFull", "DiskNotMeasured"
+
+CLEANING_VALID_S = 3600.0
+"""For so long, a cleaning that has left a disk too full is repeated only if the disk fills further."""
+
+REST_MAX_S = 86_400.0
+"""The longest pause after failed measurements, in a cluster that is not cleaned automatically."""
+
+FAILURES_REPORTED = 2
+"""A single failure may be a node that reboots."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cleaned:
+    """The last cleaning of a node, its monotonic time, and the level that it left."""
+
+    view: NodeCleaningView
+    at_s: float
+    percent: int
+
+
+@dataclass(frozen=True, slots=True)
+class DiskState:
+    """The last reading of a node at the monotonic time `read_s`, and the number of failed ones in a row.
+
+    A disk `is_full` from the upper level until it is down to the lower one. So a disk at the limit alerts only once.
+    """
+
+    reading: Reading | None = None
+    read_s: float = -math.inf
+    failures: int = 0
+    is_full: bool = False
+    cleaned: Cleaned | None = None
+
+
+def percent_of(reading: Reading | None) -> int | None:
+    """The higher of the used space and inodes. None if unknown."""
+    if isinstance(reading, DiskUse):
+        return max(reading.percent, reading.inode_percent)
+    return 100 if reading and reading.obstacle is Obstacle.NO_SPACE else None
+
+
+def with_reading(state: DiskState, reading: Reading, now_s: float) -> DiskState:
+    """A node that takes no jobs has not failed."""
+    has_failed = isinstance(reading, NoReport) and reading.obstacle in (Obstacle.NO_IMAGE, Obstacle.OTHER)
+    percent, limit = percent_of(reading), CLEAN_PERCENT + 1 if state.is_full else FULL_PERCENT
+    is_full = state.is_full if percent is None else percent >= limit
+    cleaned = state.cleaned if is_full else None
+    return DiskState(reading, now_s, state.failures + 1 if has_failed else 0, is_full, cleaned)
+
+
+def rests(state: DiskState, interval_s: float, now_s: float) -> bool:
+    """Whether to leave a node out of a periodic measurement. Each failed job makes the pause four times as long."""
+    return state.failures > 0 and now_s - state.read_s < min(REST_MAX_S, interval_s * 4 ** min(state.failures, 10))
+
+
+def needs_cleaning(state: DiskState, now_s: float) -> bool:
+    """Whether an automatic cleaning begins."""
+    percent, last = percent_of(state.reading), _recent(state, now_s)
+    if percent is None or not state.is_full:
+        return False
+    return last is None or bool(last.view.error) or percent > last.percent
+
+
+def _recent(state: DiskState, now_s: float) -> Cleaned | None:
+    last = state.cleaned
+    return last if last and last.percent > CLEAN_PERCENT and now_s - last.at_s < CLEANING_VALID_S else None
+
+
+def excess_bytes(reading: Reading | None) -> int | None:
+    """How much may be removed before the next measurement. None if the cleaning ends. Inodes have no size."""
+    if (percent_of(reading) or 0) <= CLEAN_PERCENT:
+        return None
+    if not isinstance(reading, DiskUse):
+        return 0
+    return max(0, reading.used_bytes - (reading.used_bytes + reading.free_bytes) * CLEAN_PERCENT // 100)
+
+
+def with_disks(view: NodeCleaningView, before: Reading | None, after: Reading | None) -> NodeCleaningView:
+    """Add the readings around a cleaning."""
+    last = after or before
+    return replace(
+        view,
+        disk_before=before if isinstance(before, DiskUse) else None,
+        disk_after=after if isinstance(after, DiskUse) else None,
+        disk_error=last.message if isinstance(last, NoReport) else "",
+    )
+
+
+def cleaned_text(view: NodeCleaningView) -> str:
+    """The event of a cleaning that has removed images."""
+    count, before, after = len(view.removed), view.disk_before, view.disk_after
+    level = f"; disk {before.percent}% -> {after.percent}%" if before and after else ""
+    names = listing([one.name for one in view.removed])
+    return f"node {view.node}: removed {count} unused image{'s' * (count != 1)} ({names}){level}"
+
+
+# --- Problems
+
+
+def full_problem(cluster: str, id: str, name: str, state: DiskState, now_s: float) -> ProblemView:
+    """Describe a full disk. After a cleaning, the advice says what is left to do."""
+    node, last = f"{cluster}/{id}", _recent(state, now_s)
+    problem = ProblemView(
+        id=f"node/{node}/{NEARLY_FULL}",
+        attention=Attention.NEEDS_YOU,
+        kind="node",
+        subject=node,
+        name=name,
+        reason=NEARLY_FULL,
+        cause=_level(state.reading),
+        cluster=cluster,
+        advice=f"Remove unused images before a pull fails. To automate that, set clean_images in [clusters.{cluster}].",
+        command=f"skep cluster clean {cluster}",
+        nodes=(node,),
+    )
+    if last is None:
+        return problem
+    if last.view.error:
+        advice = "Fix the error and clean again, or free space on the node."
+        return replace(problem, cause=f"{problem.cause}, and cleaning has failed", error=last.view.error, advice=advice)
+    unknown = [one.detail for one in last.view.kept if one.reason is Keep.UNKNOWN]
+    advice = (
+        "Enlarge the disk, or free space on the node: `docker system df` there shows volumes, containers and the build "
+        "cache. This command shows why each image stays."
+    )
+    return replace(
+        problem,
+        cause=f"{problem.cause}, and cleaning cannot bring it down to {CLEAN_PERCENT}%",
+        error=unknown[0] if unknown else "",
+        advice=f"Images stay until their registry confirms that it has them. {advice}" if unknown else advice,
+        command=f"skep cluster clean {cluster} --dry-run",
+    )
+
+
+def _level(reading: Reading | None) -> str:
+    if not isinstance(reading, DiskUse):
+        return "disk is too full to start a container"
+    if reading.inode_percent > reading.percent:
+        return f"disk has used {reading.inode_percent}% of its inodes"
+    return f"disk is {reading.percent}% full ({size_text(reading.free_bytes)} free)"
+
+
+def unmeasured_problem(cluster: str, states: Mapping[str, DiskState], *, is_reported: bool) -> ProblemView | None:
+    """Describe the nodes, by name, on which an automatic cleaning cannot work."""
+    failed = {
+        name: state.reading
+        for name, state in states.items()
+        if isinstance(state.reading, NoReport) and state.failures >= (1 if is_reported else FAILURES_REPORTED)
+    }
+    if not failed:
+        return None
+    first = next(iter(failed.values()))
+    image = "Let the nodes pull the image of the setting backup_image, or load it there."
+    return ProblemView(
+        id=f"cluster/{cluster}/{NOT_MEASURED}",
+        attention=Attention.NEEDS_YOU,
+        kind="cluster",
+        subject=cluster,
+        name=cluster,
+        reason=NOT_MEASURED,
+        cause=f"clean_images has no effect on {listing(list(failed))}: skep cannot measure the disk",
+        cluster=cluster,
+        error=first.message,
+        advice=f"{image if first.obstacle is Obstacle.NO_IMAGE else 'Fix the error.'} Until then, clean by hand.",
+        command=f"skep cluster clean {cluster}",
+    )
