@@ -132,6 +132,10 @@ class CheapSwarm(CheapEngine):
 
     config_ids = network_ids = secret_ids
 
+    async def cluster_objects(self, kind: str) -> Sequence[object]:
+        self._count("cluster_objects", 0)
+        return ()
+
     async def services(self, filters: Filters) -> Sequence[Service]:
         await self._clock.sleep(LATENCY_S)
         found = [self.named[name] for name in filters["name"] if name in self.named]

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from itertools import count
 
 import pytest
@@ -110,6 +111,21 @@ async def test_drained_nodes_and_nodes_that_die_meanwhile_are_not_checked(shop):
     assert await examined(shop) == unchecked | {(check, manager, "unknown") for check in ("names", "overlay")}
     alone = {(check, manager, "not-checked") for check in ("names", "overlay")}
     assert await examined(shop) == unchecked | alone | {("nodes", dying.host.name, "warning")}
+
+
+@with_database
+async def test_nodes_are_checked_although_an_election_hides_them_for_a_while(shop):
+    (unknown, unlisted), later = shop.workers, shop.sim.world.kernel.later
+    condition(shop, unknown).clock_s = condition(shop, unlisted).clock_s = 30
+    await shop.core.commands.free(Key(Kind.GROUP, "workers"), Caller("ann"))
+    unknown.state = "unknown"
+    later(7, setattr, unknown, "state", "ready")
+    later(7.1, shop.swarm.services.reconcile)
+    shown = shop.swarm.shown
+    later(0.4, setattr, shop.swarm, "shown", lambda one: replace(shown(one), id="x") if one is unlisted else shown(one))
+    later(5, setattr, shop.swarm, "shown", shown)
+    found = {one for one in await examined(shop) if one[0] != "nodes"}
+    assert found == {("clock", one.host.name, "warning") for one in (unknown, unlisted)}
 
 
 @with_database

@@ -59,14 +59,17 @@ class SubnetChecks:
 
     async def _notes(self, cluster: str, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
         manager = await self.clusters.manager(cluster)
-        networks, nodes = subnets.overlays(await manager.cluster_objects("network")), len(await manager.nodes())
+        networks = subnets.overlays(await manager.cluster_objects("network"))
+        new = (body for one in requests for body in one.networks if body.get("Driver") in ("overlay", "", None))
+        sizes = {str(body["Name"]): subnets.capacity(body) or subnets.DEFAULT_ADDRESSES for body in new}
+        sizes |= {one.name: subnets.capacity(one.spec) for one in networks}
+        if not sizes:
+            return {}
+        nodes = len(await manager.nodes())
         ingress = next((one.name for one in networks if subnets.is_ingress(one)), "")
         before = {one.name: subnets.live_user(one, networks) for one in await manager.services()}
         after = {name: user for name, user in before.items() if not any(name in one.pruned for one in requests)}
         after |= {spec.name: planned_user(spec, ingress) for one in requests for spec in one.workloads}
-        new = (body for one in requests for body in one.networks if body.get("Driver") in ("overlay", "", None))
-        sizes = {str(body["Name"]): subnets.capacity(body) or subnets.DEFAULT_ADDRESSES for body in new}
-        sizes |= {one.name: subnets.capacity(one.spec) for one in networks}
         found = {}
         for one in requests:
             names = {name for spec in one.workloads for name in grown(after[spec.name], before.get(spec.name), nodes)}

@@ -16,7 +16,7 @@ from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.model.disks import DiskUse
 from skep.model.doctor import PROBE_LABEL, Check, CheckResult, Checkup, Finding, NodeReport, NoReport, Obstacle
 from skep.model.engine import Node
-from skep.model.errors import NotFoundError, RefusedError, RejectedError
+from skep.model.errors import NotFoundError, NotReadyError, RefusedError, RejectedError
 from skep.model.images import EXAMPLE_IMAGE, alias
 from skep.model.restic import HELPER_IMAGE
 from skep.model.stack_objects import ClusterObject
@@ -87,7 +87,7 @@ class Doctor:
         async with self.probes.turn(cluster) as prefix:
             swarm = await self._read(cluster)
             if (node := swarm.data.node(node_id)) is None:
-                return Finding(Check.OVERLAY, CheckResult.UNKNOWN, "the node has left the Swarm", node_id=node_id)
+                raise NotReadyError(f"cluster {cluster} does not list node {node_id}")
             others = [one for one in swarm.data.nodes if one.id != node_id and not absence(one)]
             found = await self._overlays(swarm, prefix, [node, *others[:WITNESSES]], RETURN_PATIENCE_S)
         worst = min((one for one in found if one.node_id == node_id), key=lambda one: [*CheckResult].index(one.result))

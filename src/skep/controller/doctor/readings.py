@@ -27,6 +27,9 @@ LIMIT_S = 240.0
 
 POLL_MIN_S, POLL_MAX_S = 0.5, 3.0
 
+GONE_S = 15.0
+"""A node has left once it is unlisted for this long. During an election, a listing can lack a healthy node."""
+
 AT_ONCE = 16
 """Logs that a manager is asked for at a time."""
 
@@ -51,6 +54,7 @@ class Reading:
         self._created_s, self._began_s = clock.wall_s(), clock.monotonic_s()
         self._started: dict[str, JobPart] = {}
         self._delays: dict[str, str] = {}
+        self._listed_s: dict[str, float] = {}
         self._reads = asyncio.Semaphore(AT_ONCE)
         self.missing: dict[str, NoReport] = {}
 
@@ -135,9 +139,14 @@ class Reading:
         async with self._jobs.manager(self._cluster) as manager:
             nodes = {node.id: node for node in await manager.nodes()}
         for id in self._expected():
-            part, gone = parts.get(id, JobPart()), NoReport(Obstacle.ABSENT, "the node has left the Swarm")
+            part = parts.get(id, JobPart())
             self._delays[id] = part.detail or self._delays.get(id, "")
-            if why := (output.absence(nodes[id]) or output.failure(part)) if id in nodes else gone:
+            if id not in nodes or (part.task and not part.node):
+                if age_s - self._listed_s.get(id, 0.0) >= GONE_S:
+                    self.missing[id] = NoReport(Obstacle.ABSENT, "the node has left the Swarm")
+                continue
+            self._listed_s[id] = age_s
+            if why := output.absence(nodes[id]) or output.failure(part):
                 self.missing[id] = why
             elif part.has_started:
                 self._started[id] = part

@@ -22,9 +22,9 @@ CLOCK_EXACT_S = 2.0
 
 
 def absence(node: Node) -> NoReport | None:
-    """Why the node takes no job, if so."""
-    if node.state != "ready":
-        return NoReport(Obstacle.ABSENT, f"the node is {node.state if node.state == 'down' else 'not ready'}")
+    """Why the node takes no job, if so. After an election, all nodes are `unknown` for a while: their jobs wait."""
+    if node.state == "down" or not node.hostname:
+        return NoReport(Obstacle.ABSENT, "the node is down" if node.hostname else "the node has never reported")
     if node.availability != "active":
         return NoReport(Obstacle.ABSENT, f"the node is {availability_of(node)}")
     return NoReport(Obstacle.ABSENT, "the node does not run Linux") if node.os_type not in ("", "linux") else None
