@@ -5,12 +5,12 @@ services move first, at their own update pace (semantics.md N12, N14, N15).
 """
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
 
-from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
+from skep.model.engine import ALIVE, EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.nodes import drain_of, label_drift, relabelled
@@ -22,6 +22,7 @@ from skep.model.service_drain import (
     is_updating,
     leaving,
     nodes_left,
+    one_leaving,
     returned,
 )
 from skep.model.service_update import disturbs_others, may_disturb
@@ -45,7 +46,7 @@ The wait is limited, because the replica may need this machine's replacement.
 STARTING_S = 30.0
 """How long to wait for starting replicas. A replica in a crash loop is always starting."""
 
-_STARTING = frozenset({"assigned", "accepted", "preparing", "ready", "starting"})
+_STARTING = ALIVE - {"running"}
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -63,7 +64,7 @@ def moving(tasks: Sequence[Task], *, again: bool) -> frozenset[Slot]:
 
 def active_runs(tasks: Sequence[Task]) -> list[str]:
     """Name the runs that have a container among a node's `tasks`, or are about to."""
-    return sorted({t.run for t in tasks if t.run and t.state in _LIVE and t.desired_state in LIVE})
+    return sorted({t.run for t in tasks if t.run and t.state in ALIVE and t.desired_state in LIVE})
 
 
 def _was_stopped(task: Task) -> bool:
@@ -110,10 +111,12 @@ def _slot(task: Task) -> Slot:
 
 
 class Moves:
-    """Moves skep's services off a node with service updates, before the drain."""
+    """Moves skep's services off a node with service updates, before the drain. Those named in `left` are left to it."""
 
-    def __init__(self, manager: Callable[[], Awaitable[Engine]], clock: Clock, random: Random) -> None:
-        self._manager, self._clock, self._random = manager, clock, random
+    def __init__(
+        self, manager: Callable[[], Awaitable[Engine]], clock: Clock, random: Random, left: Collection[str] = ()
+    ) -> None:
+        self._manager, self._clock, self._random, self._left = manager, clock, random, left
         self._began_s = clock.monotonic_s()
 
     async def may_begin(self, node: Node) -> bool:
@@ -142,7 +145,9 @@ class Moves:
         if not tasks:
             return []
         of = Counter(t.service_id for t in tasks)
-        found = [s for s in await manager.services() if s.id in of and is_moved(s, of[s.id])]
+        found = [
+            s for s in await manager.services() if s.id in of and s.name not in self._left and is_moved(s, of[s.id])
+        ]
         current = [s for s in found if all(t.template in ("", s.template) for t in tasks if t.service_id == s.id)]
         return [s for s in current if not await self._disturbs_others(s, node)]
 
@@ -160,6 +165,15 @@ class Moves:
 
         self._began_s = self._clock.monotonic_s()
         for service in await self.candidates(node):
+            await self._change(service, constrained, may_rerun=False)
+
+    async def begin_one(self, node: Node, service_id: str) -> None:
+        """Move one replica of a settled service off a paused node. `end` keeps the others there."""
+
+        def constrained(spec: JsonObject) -> JsonObject:
+            return spec if nodes_left(spec) else one_leaving(spec, node.id)
+
+        for service in filter(is_settled, await (await self._manager()).services({"id": [service_id]})):
             await self._change(service, constrained, may_rerun=False)
 
     async def failure(self, node: Node) -> str:
@@ -258,9 +272,6 @@ MOVES_SHARE = 0.5
 RUNS_SHARE = 0.25
 """Share of the drain timeout for which a machine that is being removed waits for its runs."""
 
-# States of a task in which it has, or may still get, a process on its node.
-_LIVE = _STARTING | {"running"}
-
 
 class NodeDrain:
     """The steps of a drain. Every step is idempotent (semantics.md N5).
@@ -268,10 +279,12 @@ class NodeDrain:
     The manager is looked up for each call, because the previous one may be the node that leaves.
     """
 
-    def __init__(self, clusters: Clusters, cluster: str, clock: Clock, random: Random) -> None:
+    def __init__(
+        self, clusters: Clusters, cluster: str, clock: Clock, random: Random, left: Collection[str] = ()
+    ) -> None:
         self._clusters, self._cluster = clusters, cluster
         self._clock, self._random = clock, random
-        self.moves = Moves(self.manager, clock, random)
+        self.moves = Moves(self.manager, clock, random, left)
 
     async def manager(self) -> Engine:
         return await self._clusters.manager(self._cluster)
@@ -418,7 +431,7 @@ class NodeDrain:
         if now is None or now.state == "down":
             return True
         tasks = await (await self.manager()).tasks({"node": [node.id]})
-        return not any(task.state in _LIVE for task in tasks)
+        return not any(task.state in ALIVE for task in tasks)
 
     async def wait_until(
         self, condition: Callable[[], Awaitable[bool]], within_s: float, poll_s: float = POLL_S

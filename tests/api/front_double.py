@@ -51,6 +51,7 @@ from skep.model.views import (
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView
 from skep.ports import Attach
 from skep.specs.parse import SourceFile, parse
+from tests.api.maintenance_double import MaintenanceDouble
 from tests.api.transfers_double import TransfersDouble
 from tests.fakes.logs import LogCluster
 from tests.fakes.process import EchoProcess
@@ -194,6 +195,7 @@ class FrontDouble:
         self.volumes, self.transfers = VolumesDouble(), TransfersDouble()
         self.doctor, self.checkup = SimpleNamespace(examine=self.examine), Checkup("managers", 0.0, True, ())
         self.disks, self.cleaned = SimpleNamespace(clean=self.clean), tuple[NodeCleaningView, ...]()
+        self.maintenance = MaintenanceDouble()
         self.alerts = SimpleNamespace(test=self.test_receiver)
         self.node_lists = deque([NodeListView((NODE,))])
         self.drain_effects: tuple[DrainEffectView, ...] = ()

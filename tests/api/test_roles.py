@@ -29,6 +29,7 @@ def test_viewers_get_every_get_route_except_those_for_admins() -> None:
     """If a new route only reads, add it to VIEWER_ROUTES. Otherwise, list it here."""
     gets = {route for route in HTTP_ROUTES if route.startswith("GET ")} | WEBSOCKETS
     assert gets - set(VIEWER_ROUTES) == {
+        "GET /v1/clusters/{name}/maintenance",
         "GET /v1/workloads/{name}/exec",
         "WEBSOCKET /v1/workloads/{name}/exec",
         "GET /v1/revocations",

@@ -272,7 +272,8 @@ class Orchestrator:
     def _pausing(self, service: SimService, live: list[SimTask]) -> int:
         """Workers that wait for `Delay` after what they have started."""
         delay_s = service.config("Delay", 0) / 1e9
-        since = [task.started_s for task in live if task.by_update and task.template == service.template]
+        own = (task for task in live if task.by_update and task.created_s >= service.update_began_s)
+        since = [task.started_s for task in own if task.template == service.template]
         pauses = [start_s + delay_s - self._kernel.now_s() for start_s in since if start_s is not None]
         left = [pause_s for pause_s in pauses if pause_s > 0]
         if left:

@@ -14,6 +14,7 @@ from typing import Any, Literal, Union, get_args, get_origin
 import pytest
 
 from skep.model.json import JsonObject, RawJson
+from skep.model.maintenance import MaintenancePolicy, Work
 from skep.model.spec import (
     Device,
     ExtraHost,
@@ -54,6 +55,8 @@ SAMPLES: Mapping[object, tuple[object, ...]] = {
 
 BASES: Mapping[object, tuple[object, ...]] = {
     Port: (Port(80),),
+    Work: (Work("true"), Work(reboot="always")),  # needs a command or a reboot
+    MaintenancePolicy: (MaintenancePolicy("@hourly", Work("true")),),
     Dependency: (Dependency("db"),),
     Mount: (
         Mount("volume", "/data"),

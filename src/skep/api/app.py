@@ -27,6 +27,7 @@ from skep.api.routes.health import health_router
 from skep.api.routes.leader import leader_router
 from skep.api.routes.lifecycle import lifecycle_router
 from skep.api.routes.logs import logs_router
+from skep.api.routes.maintenance import maintenance_router
 from skep.api.routes.metrics import metrics_router
 from skep.api.routes.objects import changing_router, reading_router
 from skep.api.routes.overview import overview_router
@@ -108,6 +109,7 @@ def _routers(
     yield "/v1/clusters", clusters_router(plane.clusters, status)
     yield "/v1/clusters", doctor_router(plane.doctor)
     yield "/v1/clusters", cleaning_router(plane.disks)
+    yield "/v1/clusters", maintenance_router(plane.maintenance)
     yield "/v1/nodes", nodes_router(plane.nodes)
     yield "/v1/jobs", jobs_router(plane.schedules)
     yield "/v1/volumes", volumes_router(plane.volumes)

@@ -381,6 +381,30 @@ def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
     )
 
 
+def _maintain_command() -> Command:
+    def nodes(name: str, flag: str, text: str) -> click.Parameter:
+        return option(name, flag, metavar="NODE", convert=node_name, many=True, completes="node", help=text)
+
+    def limit(name: str, flag: str, text: str) -> click.Parameter:
+        return option(name, flag, metavar="DURATION", convert=duration, help=text)
+
+    reboots = click.Choice(("never", "if-required", "always"))
+    parameters = (
+        argument("name", metavar="CLUSTER", completes="cluster"),
+        option("run", "--run", metavar="COMMAND", help="Command for root's shell on each host."),
+        click.Option(["--reboot", "reboot"], type=reboots, help="When to reboot a host. [default: never]"),
+        nodes("nodes", "--node", "Maintain only this node. May be repeated."),
+        nodes("ignore", "--ignore", "Go on without this node, even if it is down. May be repeated."),
+        switch("force", "--force", help="Accept all outages. With --resume or --cancel, go past the present wait."),
+        limit("timeout_s", "--timeout", "Time for the command on one host. [default: 1h]"),
+        limit("reboot_timeout_s", "--reboot-timeout", "Time for a host to return. [default: 15m]"),
+        switch("resume", "--resume", help="Continue a stopped round."),
+        switch("cancel", "--cancel", help="End the round, and activate the node that it has drained."),
+        switch("detach", "-d", "--detach", help="Exit without following the round."),
+    )
+    return Command("maintain", "maintain:maintain", [*parameters, DRY_RUN, WHY_FOR_EVENT, OUTPUT])
+
+
 def _run_commands() -> tuple[Command, ...]:
     name = argument("name", metavar="NAME", completes="workload")
     and_command = argument("name", metavar="NAME [--] COMMAND…", completes="workload")
@@ -497,6 +521,7 @@ COMMANDS = (
     Command("node ls", "nodes:ls", [NODE_CLUSTER, OUTPUT_WIDE]),
     Command("drain", "nodes:drain", [NODE, NODE_CLUSTER, WHY_FOR_EVENT, *DRAIN, OUTPUT]),
     Command("activate", "nodes:activate", [NODE, NODE_CLUSTER, WHY_FOR_EVENT, OUTPUT]),
+    _maintain_command(),
     *_volume_commands(),
     Command("cluster ls", "clusters:cluster_ls", [OUTPUT]),
     Command(

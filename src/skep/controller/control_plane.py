@@ -27,6 +27,7 @@ from skep.controller.alerts.courier import CourierParts
 from skep.controller.alerts.results import Results
 from skep.controller.automation.backup_schedules import BackupSchedules
 from skep.controller.automation.doctor_schedules import DoctorSchedules
+from skep.controller.automation.maintenance_schedules import MaintenanceSchedules
 from skep.controller.automation.run_schedules import RunSchedules
 from skep.controller.automation.scheduler import Scheduler, Schedules
 from skep.controller.backups.driver import Driver
@@ -73,6 +74,10 @@ from skep.controller.loop.observations import Observations
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.wakeups import Wakeups
 from skep.controller.loop.worker import KeyReconciler, WorkerPool
+from skep.controller.maintenance.problems import MaintenanceProblems
+from skep.controller.maintenance.records import MaintenanceRecords
+from skep.controller.maintenance.rounds import Rounds
+from skep.controller.maintenance.sight import MaintenanceParts
 from skep.controller.operations.data_drains import DataDrains
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.operations.exec_sessions import ExecSessions
@@ -253,6 +258,7 @@ class ControlPlane:
         self._build_volumes(world, options)
         self.doctor = self._doctor(world, options)
         self.disks = self._disks(world, options)
+        self.maintenance = self._maintenance(world)
         self._build_commands(world)
         self.alerts = self._alerts(world, options)
         self._leader_tasks: dict[str, LeaderTask] = {
@@ -269,6 +275,7 @@ class ControlPlane:
             "probes": self.doctor.probes,
             "checkups": self._scheduler(DoctorSchedules(self.doctor)),
             **({"disks": self.disks} if options.disk_check_s else {}),
+            **self._maintenance_tasks(world),
         }
         """They start in this order, on which the seeds of the simulation depend."""
 
@@ -396,6 +403,35 @@ class ControlPlane:
         publish, login_for = self.status.monitor.set_problems, self.client_logins.for_image
         parts = DiskParts(sweeps, gauge, world.store, self.event_log, world.clock, publish, login_for)
         return Disks(parts, options.disk_check_s, options.clean_images)
+
+    def _maintenance(self, world: Dependencies) -> Rounds:
+        parts = MaintenanceParts(
+            self.catalog,
+            self.observations,
+            world.clusters,
+            world.engines,
+            self.node_engines,
+            world.host_control,
+            self._drain_queue,
+            self.pins.transfers,
+            GroupReadiness(self._topology, self.observations, world.clock),
+            self._drain_scope,
+            self.doctor.overlay_of,
+            world.clock,
+            world.rng,
+        )
+        records = MaintenanceRecords(world.store, self.observations, self.event_log)
+        return Rounds(records, parts, self.nodes, self._hosts, self.event_log)
+
+    def _maintenance_tasks(self, world: Dependencies) -> dict[str, LeaderTask]:
+        rounds, publish = self.maintenance, self.status.monitor.set_problems
+        schedules = MaintenanceSchedules(self.catalog, self._hosts, rounds, world.clock)
+        return {
+            "maintenance": rounds.driver,
+            "maintenance problems": MaintenanceProblems(rounds.records, world.clusters, world.clock, publish),
+            "maintenance schedules": self._scheduler(schedules),
+            "scheduled maintenance": schedules,
+        }
 
     def _scheduler(self, schedules: Schedules) -> Scheduler:
         return Scheduler(self._world.store, schedules, self.observations, self._world.clock)
@@ -578,6 +614,7 @@ class ControlPlane:
         self.status.monitor.begin(keys)
         await self._drain_queue.begin()
         await self._data_drains.begin(is_restored=is_restored)
+        await self.maintenance.driver.begin(is_restored=is_restored)
         await self._run_records.load()
         await self.doctor.probes.begin()
         await self.doctor.records.begin(term)

@@ -154,6 +154,9 @@ class Service:
 EXITED_STATES = frozenset({"complete", "failed", "rejected"})
 """States of tasks that ended without being stopped."""
 
+ALIVE = frozenset({"assigned", "accepted", "preparing", "ready", "starting", "running"})
+"""States of a task in which it has, or may still get, a process on its node."""
+
 LIVE = frozenset({"running", "ready"})
 """Desired states of tasks that should run now or after the restart delay."""
 

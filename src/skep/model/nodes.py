@@ -34,13 +34,19 @@ class Availability(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Drain:
-    """A user's request to drain a node, made at wall time `since_s`. `force` permits downtime."""
+    """A user's request to drain a node, made at wall time `since_s`. `force` permits downtime.
+
+    is_maintenance: a round of maintenance has made the request, and will activate the node.
+    accepted: the services whose downtime is permitted without `force`. They do not move first.
+    """
 
     who: str
     why: str
     since_s: float
     force: bool = False
     done: bool = False
+    is_maintenance: bool = False
+    accepted: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,8 +123,18 @@ def drain_of(node: Node) -> Drain | None:
         return None
     match fields:
         case {"Who": str(who), "Why": str(why), "Since": int(since_s), "Force": bool(force), "Done": bool(done)}:
-            return None if done and node.availability != "drain" else Drain(who, why, since_s, force, done)
+            accepted = fields.get("Maintenance")
+            drain = Drain(who, why, since_s, force, done)
+            if isinstance(accepted, list):
+                drain = replace(drain, is_maintenance=True, accepted=tuple(map(str, accepted)))
+            return None if done and node.availability != "drain" else drain
     return None
+
+
+def is_maintained(node: Node) -> bool:
+    """Whether a round of maintenance has drained the node, or is draining it."""
+    drain = drain_of(node)
+    return drain is not None and drain.is_maintenance
 
 
 def has_stale_label(node: Node) -> bool:
@@ -132,7 +148,8 @@ def labels_with(node: Node, drain: Drain | None) -> Mapping[str, str]:
     if drain is None:
         return others
     fields = {"Who": drain.who, "Why": drain.why, "Since": int(drain.since_s), "Force": drain.force, "Done": drain.done}
-    return {**others, DRAIN_LABEL: json.dumps(fields)}
+    maintenance = {"Maintenance": drain.accepted} if drain.is_maintenance else {}
+    return {**others, DRAIN_LABEL: json.dumps({**fields, **maintenance})}
 
 
 def relabelled(node: Node, wanted: Mapping[str, str]) -> Mapping[str, str]:

@@ -29,6 +29,9 @@ HALT_DELAY_NS = 1_000_000_000
 HALT_MONITOR_NS = 600_000_000_000
 """In such a move, a replacement that fails within this time halts it."""
 
+ALONE_DELAY_NS = 3600_000_000_000
+"""The delay after the only replica that is to move. skep removes the constraint long before it is over."""
+
 _DEFAULT_PACE: JsonObject = {"Parallelism": 1}
 """Swarm's default, for the services of stacks that have no update_config."""
 
@@ -41,6 +44,11 @@ def is_moved(service: Service, replicas: int) -> bool:
     """Whether an update takes so many `replicas` off a node more gently than a drain, which stops all at once."""
     at_once = _pace(service.spec).get("Parallelism")
     return may_go_first(service) or (_is_movable(service) and isinstance(at_once, int) and 0 < at_once < replicas)
+
+
+def is_paced(service: Service) -> bool:
+    """Whether an update may replace its replicas one after the other."""
+    return _is_movable(service) and bool(_pace(service.spec).get("Parallelism"))
 
 
 def may_go_first(service: Service) -> bool:
@@ -121,6 +129,13 @@ def leaving(spec: JsonObject, nodes: Collection[str], *, halt: bool = False) -> 
     told = json.dumps({"Nodes": every, "UpdateConfig": own}, sort_keys=True)
     labels = {**object_at(spec, "Labels"), LEAVING_LABEL: told}
     return {**_constrained(spec, add=every), "UpdateConfig": update, "Labels": labels}
+
+
+def one_leaving(spec: JsonObject, node: str) -> JsonObject:
+    """Like `leaving` with `halt`, but Swarm replaces one replica and then waits."""
+    halting = leaving(spec, [node], halt=True)
+    update = {**object_at(halting, "UpdateConfig"), "Parallelism": 1, "Delay": ALONE_DELAY_NS}
+    return {**halting, "UpdateConfig": update}
 
 
 def _slowly(spec: JsonObject, own: JsonObject) -> JsonObject:

@@ -6,6 +6,7 @@ from typing import Literal
 
 from skep.model.backup_policy import BackupPolicy
 from skep.model.json import NULL, RawJson
+from skep.model.maintenance import MaintenancePolicy
 from skep.model.runs import TIMEOUT_S
 from skep.model.stack import LeftField, Overlap, ResolveImage, StackContents, StackOrigin
 
@@ -128,7 +129,7 @@ class Rollback:
 class GroupSpec:
     """A group of machines: InfraKit's spec with skep's extensions.
 
-    `images` are copied from this host's engine to each machine. They are not part of the hash.
+    `images` are copied from this host's engine to each machine. Neither they nor `maintenance` are part of the hash.
     """
 
     id: str
@@ -137,6 +138,7 @@ class GroupSpec:
     flavor: PluginRef
     images: tuple[str, ...] = ()
     updating: Updating = Updating()
+    maintenance: MaintenancePolicy | None = None
 
     @property
     def key(self) -> Key:

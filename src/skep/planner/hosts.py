@@ -12,7 +12,7 @@ from skep.model.engine import Node, Service
 from skep.model.hosts import HostFacts, HostRecord, HostSpec, Install
 from skep.model.json import list_at
 from skep.model.machine import MemberHealth, node_health
-from skep.model.nodes import address_of, disowned, label_drift, relabelled, serves
+from skep.model.nodes import address_of, disowned, is_maintained, label_drift, relabelled, serves
 from skep.model.plan import REMOVALS, Action, ActionKind, HostChange, NoteKind, Reason
 from skep.model.spec_time import spec_ms_of
 from skep.model.state import HEALTH, Desired, Health, Life, Member, Observed, Role
@@ -106,10 +106,13 @@ class HostSight:
         return nodes.get(facts.node_id if facts else "") or voter
 
     def has_lost_node(self, address: str) -> bool:
-        """Whether a login has shown that the host no longer is its node: it was rebuilt, or has left the Swarm."""
+        """Whether a login has shown that the host no longer is its node: it was rebuilt, or has left the Swarm.
+
+        A host under maintenance may look so while its Docker is upgraded or starts.
+        """
         record, facts, node = self.records.get(address), self.facts.get(address), self.node_of(address)
         was = node.id if node else record.node_id if record else ""
-        if self.nodes is None or facts is None or not was or (node and serves(node)):
+        if self.nodes is None or facts is None or not was or (node and (serves(node) or is_maintained(node))):
             return False
         if not facts.has_docker:
             return record is None or facts.machine_id != record.machine_id
@@ -238,7 +241,10 @@ def _remove_unlisted(draft: Draft, *, healthy: bool) -> None:
     census = draft.census
     unlisted = [m for m in draft.untouched() if m.fingerprint != LISTED and not draft.holds(m) and m.healthy is healthy]
     for member in first_to_go(census, unlisted) if health_known(census.observed) else ():
-        draft.remove(member, Reason.SURPLUS, limit=census.desired.limits.parallel)
+        if census.desired.hold_drain and member.node and member.health is Health.UNKNOWN:
+            draft.note(NoteKind.HELD, member.id, census.desired.hold_drain)  # after an election, all nodes are unknown
+        else:
+            draft.remove(member, Reason.SURPLUS, limit=census.desired.limits.parallel)
 
 
 def note_down(draft: Draft) -> None:

@@ -17,6 +17,7 @@ from typing import Any
 
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import NULL, RawJson
+from skep.model.maintenance import MaintenancePolicy
 from skep.model.spec import (
     Device,
     Gpus,
@@ -34,6 +35,7 @@ from skep.model.stack import StackOrigin, StackService
 from skep.specs import stack
 from skep.specs.hidden_values import NO_VALUES, PUBLIC_FIELDS, HiddenValues, looks_secret
 from skep.specs.json_reader import Shape, read_json
+from skep.specs.maintenance_policy import maintenance_document
 from skep.specs.parse import ParsedSpec, spec_of
 from skep.specs.schema import Properties, documented
 from skep.specs.stack_service import workload_of
@@ -99,8 +101,14 @@ def _group(spec: GroupSpec) -> str:
         Flavor=_plugin(spec.flavor),
         Images=_encode(spec.images) if spec.images else "",
         Updating=_encode(updating) if updating else "",
+        Maintenance=_maintenance(spec.maintenance) if spec.maintenance else "",
     )
     return _join(ID=_encode(spec.id), Properties=properties)
+
+
+def _maintenance(policy: MaintenancePolicy) -> str:
+    values = maintenance_document(policy).items()
+    return _encode({name: _number(value) if isinstance(value, float) else value for name, value in values})
 
 
 def _plugin(ref: PluginRef) -> str:
@@ -237,9 +245,7 @@ def hidden_text(spec: Spec, keyed_hash: Callable[[str], str], others: HiddenValu
     if isinstance(spec, StackSpec):
         return stack.compact(stack_summary(spec, hide, others | HiddenValues.of(spec)))
     if isinstance(spec, GroupSpec):
-        hidden: Spec = replace(
-            spec, instance=_hidden_plugin(spec.instance, hide), flavor=_hidden_plugin(spec.flavor, hide)
-        )
+        hidden: Spec = _hidden_group(spec, hide)
     else:
         hidden = _workload(spec, hide, others)
     return shown_text(hidden)
@@ -295,6 +301,13 @@ def _workload(spec: WorkloadSpec, hide: Callable[[str], str], others: HiddenValu
     )
 
 
+def _hidden_group(spec: GroupSpec, hide: Callable[[str], str]) -> GroupSpec:
+    if (policy := spec.maintenance) and policy.work.run:
+        policy = replace(policy, work=replace(policy.work, run=hide(policy.work.run)))
+    instance, flavor = _hidden_plugin(spec.instance, hide), _hidden_plugin(spec.flavor, hide)
+    return replace(spec, instance=instance, flavor=flavor, maintenance=policy)
+
+
 def _hidden_plugin(ref: PluginRef, hide: Callable[[str], str]) -> PluginRef:
     hidden = json.dumps(_mapped(_read(ref.properties), hide), ensure_ascii=False, separators=(",", ":"))
     return PluginRef(ref.plugin, RawJson(hidden.encode(errors="surrogateescape")))
@@ -337,6 +350,7 @@ def _texts(spec: Spec) -> Iterator[tuple[str, str]]:
     if isinstance(spec, GroupSpec):
         yield from _leaves(_read(spec.instance.properties), "Properties.Instance.Properties")
         yield from _leaves(_read(spec.flavor.properties), "Properties.Flavor.Properties")
+        yield from _leaves(spec.maintenance.work.run if spec.maintenance else None, "Properties.Maintenance.Run")
     elif isinstance(spec, StackSpec):
         for name, part in json.loads(to_json(spec)).items():
             yield from _leaves(part, name)

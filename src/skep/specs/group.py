@@ -9,6 +9,7 @@ from msgspec import Meta
 from skep.model.errors import Fault
 from skep.model.json import RawJson
 from skep.model.spec import Allocation, Amount, GroupSpec, PluginRef, Updating, share
+from skep.specs.maintenance_policy import MaintenancePart
 from skep.specs.schema import Properties
 from skep.specs.short_forms import name_fault
 from skep.specs.validation import COUNT_MAX, Image, Name, RawProperties, twice, validated_by
@@ -78,6 +79,7 @@ class GroupPart(Properties):
     flavor: PluginPart
     images: tuple[Image, ...] = ()
     updating: UpdatingPart = UpdatingPart()
+    maintenance: MaintenancePart | None = None
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
@@ -108,6 +110,7 @@ class GroupDocument(Properties, kw_only=True):
             flavor=_plugin(part.flavor),
             images=part.images,
             updating=resolve_updating(part.updating.max_surge, part.updating.max_unavailable, allocation.count),
+            maintenance=part.maintenance.spec() if part.maintenance else None,
         )
 
 

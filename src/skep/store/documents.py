@@ -18,6 +18,7 @@ from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.hosts import HostRecord
 from skep.model.leadership import Home, Host
 from skep.model.lifecycle import Restarted, Stop
+from skep.model.maintenance import Maintenance
 from skep.model.nodes import DataDrain
 from skep.model.overview import ProblemView
 from skep.model.runs import StoredRuns
@@ -255,6 +256,12 @@ CHECKUPS_PATH = "checkup/"
 PROBES_PATH = "probes/"
 """Followed by the name of a cluster. The empty document says that probes of a checkup may exist there."""
 
+MAINTENANCE_PATH = "maintenance/"
+"""Followed by the name of a cluster. The document is its `Maintenance`."""
+
+MAINTENANCE_SCHEDULES_PATH = "maintenance-schedule/"
+"""Followed by the ID of a group. The document is the `ScheduleStart` of its maintenance."""
+
 DATA_DRAINS_PATH = "data-drain/"
 """Followed by the ID of a node. The document is its `DataDrain`."""
 
@@ -335,6 +342,7 @@ def encode(
     | ScheduleStart
     | UpkeepRecord
     | DataDrain
+    | Maintenance
     | StoredRuns
     | StoredTransfers
     | Closed,

@@ -75,6 +75,8 @@ class Validator:
         ]
         if self._has_hosts(spec):
             faults += [self._placed(parsed, fault) for fault in _host_group_faults(spec)]
+        elif spec.maintenance:
+            faults.append(self._placed(parsed, Fault(_ONLY_FOR_HOSTS, "Properties.Maintenance")))
         if faults and (why := await self._elsewhere(spec)):
             faults.append(self._placed(parsed, Fault(f"the leader checked this with its own plugins, but {why}", "ID")))
         return faults
@@ -121,6 +123,7 @@ class Validator:
         return Fault(fault.message, fault.path, parsed.file, parsed.line_of(fault.path))
 
 
+_ONLY_FOR_HOSTS = "works only with instance-ssh: skep updates its own machines by replacing them"
 _NOT_FOR_HOSTS = "has no effect on hosts: use flavor-swarm with only Type, Cluster and NodeLabels"
 
 

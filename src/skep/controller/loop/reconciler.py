@@ -37,6 +37,7 @@ from skep.controller.repository.revisions import (
 )
 from skep.controller.repository.specs import Author, SpecCatalog, next_document
 from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError, UnavailableError
+from skep.model.maintenance import Turn
 from skep.model.phrases import CREATING_MEMBERS, REMOVING_MEMBERS, UNDONE
 from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key, Kind, WorkloadSpec
@@ -698,6 +699,8 @@ class Drains:
         self._turns: dict[str, asyncio.Lock] = {}
         self.requested: set[str] = set()
         """The clusters with an unfinished `skep drain`, which takes priority over the groups' drains."""
+        self.maintained: dict[str, Turn] = {}
+        """The clusters in which a round of maintenance has its turn."""
 
     def turn(self, share: DrainScope) -> AbstractAsyncContextManager[None]:
         """Return the lock to hold from planning until the plan is stored."""
@@ -707,6 +710,8 @@ class Drains:
         """Return why the group must not drain a machine now, or "" if it may."""
         if share.cluster in self.requested:
             return "a node is being drained (see `skep node ls`); only one machine of a Swarm is drained at a time"
+        if turn := self.maintained.get(share.cluster):
+            return turn.why
         return await self.held_by_groups(share)
 
     async def held_by_groups(self, share: DrainScope) -> str:

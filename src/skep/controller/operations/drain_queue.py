@@ -5,6 +5,7 @@ clusters with unfinished drains, so that a restarted server resumes them before 
 """
 
 import asyncio
+import math
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
@@ -28,6 +29,7 @@ from skep.model.nodes import (
     availability_of,
     drain_of,
     has_stale_label,
+    is_maintained,
     labels_with,
 )
 from skep.model.service_drain import nodes_left
@@ -67,6 +69,11 @@ def refuse_harm(node: Node, effects: Sequence[DrainEffectView]) -> None:
             f"cannot drain node {node.hostname} safely: {harm(effects)}. Nothing was changed. "
             f"{move}To drain it anyway, use --force"
         )
+
+
+def _unaccepted(effects: Sequence[DrainEffectView], drain: Drain) -> list[DrainEffectView]:
+    """A transfer's effect has the name of its volume, which may also be that of a service."""
+    return [one for one in effects if not (one.service in drain.accepted and (one.replicas or one.volumes))]
 
 
 class DrainQueue:
@@ -134,14 +141,7 @@ class DrainQueue:
         """Predict a drain from the current state of the Swarm, after these moves."""
         manager = await self._clusters.manager(cluster)
         tasks = await manager.tasks({"desired-state": ["running", "ready"]})
-        pins = (await self._pins.stored(cluster)).values()
-        remote = {pin.volume for pin in pins if pin.exempt == "remote"}
-        own = {pin.volume for pin in pins if pin.node_id == node.id and not pin.exempt}.union(volumes_on(node))
-
-        def is_shared(volume: str) -> bool:
-            return cluster in self._pins.shared or volume in remote
-
-        scheduled = {spec.name for spec in await self._pins.declared(cluster) if spec.schedule}
+        predict = await self.predictor(cluster)
         data, first = SwarmData(await manager.nodes(), await manager.services(), tasks, {}), []
         for move in moves:
             first += move_effects(move, data.services, tasks)
@@ -150,17 +150,35 @@ class DrainQueue:
         transfer = self._pins.transfers.busy_nodes(cluster).get(node.id)
         if transfer and not any(transfer.volume in move.volumes for move in moves):
             first.append(transfer_effect(transfer))
-        effects = drain_effects(node, data.nodes, data.services, data.tasks, is_shared, scheduled)
-        return (*first, *(replace(one, pinned=not own.isdisjoint(one.volumes)) for one in effects))
+        return (*first, *predict(node, data))
+
+    async def predictor(self, cluster: str) -> Callable[[Node, SwarmData], Sequence[DrainEffectView]]:
+        """Return a function that gives the effects of a node's drain on the services of such a Swarm."""
+        pins = (await self._pins.stored(cluster)).values()
+        remote = {pin.volume for pin in pins if pin.exempt == "remote"}
+        scheduled = {spec.name for spec in await self._pins.declared(cluster) if spec.schedule}
+
+        def is_shared(volume: str) -> bool:
+            return cluster in self._pins.shared or volume in remote
+
+        def predict(node: Node, data: SwarmData) -> Sequence[DrainEffectView]:
+            own = {pin.volume for pin in pins if pin.node_id == node.id and not pin.exempt}.union(volumes_on(node))
+            effects = drain_effects(node, data.nodes, data.services, data.tasks, is_shared, scheduled)
+            return [replace(one, pinned=not own.isdisjoint(one.volumes)) for one in effects]
+
+        return predict
 
     async def add(self, cluster: str, node: Node, drain: Drain) -> tuple[DrainEffectView, ...]:
-        """Pause the node and queue its drain. Raises RefusedError for a harmful drain, unless it is forced."""
+        """Pause the node and queue its drain. Raises RefusedError for a harmful drain, unless it is forced.
+
+        A drain for maintenance never replaces one that a user has just requested.
+        """
         steps = self._steps(cluster)
         async with self._locks[cluster]:
             effects = await self.effects(cluster, node)
             is_new = drain_of(node) != drain
             if is_new and not drain.force:
-                refuse_harm(node, effects)
+                refuse_harm(node, _unaccepted(effects, drain))
             await self._mark(cluster)
             await self._store.put(LABEL_MARK + cluster, b"{}", term=self._observations.records().term)
             self._start_worker(cluster)
@@ -168,7 +186,7 @@ class DrainQueue:
             self._failures.pop(node.id, None)
             await steps.update(
                 node,
-                lambda now: not is_new,
+                lambda now: not is_new or (drain.is_maintenance and now.availability != "active"),
                 availability="drain" if node.availability == "drain" else "pause",
                 labels=lambda now: labels_with(now, drain),
             )
@@ -183,6 +201,14 @@ class DrainQueue:
             self._failures.pop(node.id, None)
             await self._undo(cluster, node)
             if node.availability != "active":
+                await self._announce(cluster, node, "Activated", f"was activated {attribution(who, why)}")
+
+    async def end_maintenance(self, cluster: str, node: Node, who: str, why: str) -> None:
+        """Like `activate`, unless a user has drained the node meanwhile."""
+        async with self._locks[cluster]:
+            if (now := await self._steps(cluster).read(node)) and is_maintained(now):
+                self._failures.pop(node.id, None)
+                await self._undo(cluster, now)
                 await self._announce(cluster, node, "Activated", f"was activated {attribution(who, why)}")
 
     async def _undo(self, cluster: str, node: Node) -> None:
@@ -267,7 +293,9 @@ class DrainQueue:
         async with self._locks[cluster]:
             queued = await self._queued(cluster) if cluster in self._clusters.standing() else []
             if queued:
-                self._current[cluster] = _Attempt(*queued[0], self._steps(cluster), self._clock, self._locks[cluster])
+                node, drain = queued[0]
+                steps = NodeDrain(self._clusters, cluster, self._clock, self._rng, drain.accepted)
+                self._current[cluster] = _Attempt(node, drain, steps, self._clock, self._locks[cluster])
                 return self._current[cluster]
             await self._store.delete(MARK + cluster, term=self._observations.records().term)
             self._observations.drains().requested.discard(cluster)
@@ -294,12 +322,22 @@ class DrainQueue:
                 return await self._observations.drains().held_by_groups(scope)
 
         with suppress(_SupersededError):
+            if cluster in self._observations.drains().maintained:
+                await attempt.give_way(partial(self._maintenance, cluster, attempt.node), scope.drain_wait_s)
             obstacle = await attempt.move(held, partial(self.effects, cluster, attempt.node), scope.drain_wait_s)
             await self._mark(cluster)
             if obstacle:
                 await self._cancel(cluster, attempt, obstacle)
             else:
                 await self._finish(cluster, attempt, scope.drain_wait_s)
+
+    async def _maintenance(self, cluster: str, node: Node) -> str:
+        """Say that maintenance has another node out, or return "". Its drain must not wait behind one that waits."""
+        turn = self._observations.drains().maintained.get(cluster)
+        if turn is None or turn.node_id == node.id:
+            return ""
+        others = await (await self._clusters.manager(cluster)).nodes({"id": [turn.node_id]}) if turn.is_queued else ()
+        return turn.why if all(availability_of(one) is Availability.DRAINED for one in others) else ""
 
     async def _cancel(self, cluster: str, attempt: "_Attempt", obstacle: str) -> None:
         async with self._locks[cluster]:
@@ -343,7 +381,17 @@ class _Attempt:
         self._steps, self._clock, self._lock = steps, clock, lock
         self._slots: frozenset[Slot] = frozenset()
         self._stopping: dict[str, str] = {}
-        """The names of the services that a forced drain is expected to stop, by ID."""
+        """The names of the services that the drain is permitted and expected to stop, by ID."""
+
+    async def give_way(self, maintenance: Callable[[], Awaitable[str]], timeout_s: float) -> None:
+        """Wait while another node is out for maintenance, which has its own limits. A forced drain goes on earlier."""
+
+        async def is_over() -> bool:
+            reason = await maintenance()
+            self.progress = reason and f"waiting: {reason}"
+            return not reason
+
+        await self._wait(is_over, timeout_s if self.drain.force else math.inf)
 
     async def move(self, held: Callable[[], Awaitable[str]], predict: Predict, timeout_s: float) -> str:
         """Wait for the node's runs, and move skep's services off it. Return why to cancel the drain, or ""."""
@@ -381,9 +429,9 @@ class _Attempt:
                 return f"machines were still leaving or joining the Swarm after {timeout_s:.0f} s"
             if not await self._wait(may_begin, limit_s) and not force:
                 return f"a rollout was still in progress after {limit_s:.0f} s"
-            if not force and (obstacle := harm(await predict())):
+            if not force and (obstacle := harm(_unaccepted(await predict(), self.drain))):
                 return obstacle
-        if force:
+        if force or self.drain.accepted:
             manager = await self._steps.manager()
             names = {one.service for one in await predict() if one.effect == "stop"}
             self._stopping = {s.id: s.name for s in await manager.services() if s.name in names}
@@ -410,7 +458,8 @@ class _Attempt:
             if await self._has_failed() or await moves.is_over(node):
                 return await moves.remaining(node)
             remaining = await moves.remaining(node)
-            if self._stopping and await moves.only_unplaceable_left(node, frozenset(self._stopping)):
+            stopping = frozenset(self._stopping if self.drain.force else ())
+            if stopping and await moves.only_unplaceable_left(node, stopping):
                 break
             if len(remaining) < fewest and not self.drain.force:
                 fewest, since_s = len(remaining), self._clock.monotonic_s()

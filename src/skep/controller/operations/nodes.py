@@ -13,7 +13,16 @@ from skep.controller.operations.data_drains import DataDrains
 from skep.controller.operations.drain_queue import DrainQueue, refuse_harm
 from skep.model.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError
-from skep.model.nodes import Availability, DataDrain, Drain, DrainMove, address_of, availability_of, drain_of
+from skep.model.nodes import (
+    Availability,
+    DataDrain,
+    Drain,
+    DrainMove,
+    address_of,
+    availability_of,
+    drain_of,
+    is_maintained,
+)
 from skep.model.plan import ActionKind
 from skep.model.spec import Key, Kind
 from skep.model.views import Caller, KeyView, NodeChangeView, NodeListView, NodeView
@@ -81,7 +90,8 @@ class Nodes:
     ) -> NodeChangeView:
         """Start to drain a node. Without `force`, raises RefusedError if a service would lose availability.
 
-        A repeated request keeps the first one's author and reason, unless it adds `force`.
+        A repeated request keeps the first one's author and reason, unless it adds `force`. It replaces a drain for
+        maintenance, so that the node stays drained.
         With `move_data`, its pinned volumes move first, through `repository` if that is given.
         """
         self._observations.require_started()
@@ -91,7 +101,7 @@ class Nodes:
         new = Drain(by.who, by.why, self._clock.wall_s(), force)
         if move_data and (moves := await self._data.plan(found.cluster, found.node, new, repository)):
             return await self._drain_after(found, moves, new, dry_run=dry_run)
-        before = drain_of(found.node)
+        before = None if is_maintained(found.node) else drain_of(found.node)
         if dry_run or (before and before.done):
             effects = await self._queue.effects(found.cluster, found.node)
             return NodeChangeView(self._view(found), False, effects)

@@ -29,6 +29,9 @@ TROUBLE = frozenset(
         "RemovedElsewhere",
         "Orphaned",
         "AlertsDropped",
+        "MaintenanceStopped",
+        "MaintenanceSkipped",
+        "MaintenanceWarning",
     }
 )
 """The reasons of events that are logged as warnings."""

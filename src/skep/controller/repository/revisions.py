@@ -285,8 +285,8 @@ def apply_pause(desired: Desired, document: SpecDocument, followed: SpecDocument
 
 _NOTHING = object()
 
-_PLUGIN = re.compile(r"Properties\.(Instance|Flavor)\.Properties\b")
-"""Paths of plugin-specific properties."""
+_PLUGIN = re.compile(r"Properties\.((Instance|Flavor)\.Properties|Maintenance\.Run)\b")
+"""Paths of plugin-specific properties, and of a group's command. Viewers never see their values."""
 
 _FREE = re.compile(r"(Args|Command|(Service|Container)?Labels|HealthCheck)\b")
 """Workload fields that may contain secrets."""

@@ -137,6 +137,9 @@ RULES = {
     "WaitingForVolume": Rule(
         AT_ONCE, "waits for a volume", command="skep volume ls", next="it starts when it can have its data"
     ),
+    "WaitingForMaintenance": Rule(
+        NEVER, "waits for the node of its volume", command="skep volume ls", next="it starts when its node is back"
+    ),
     "StackRemoved": Rule(
         AT_ONCE,
         "its services were removed with Docker, and skep does not restore them",

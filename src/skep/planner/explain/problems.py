@@ -68,6 +68,7 @@ _PAST: Mapping[str, str] = {
     "MachineUnhealthy": "machine was unhealthy",
     "MachineNotReady": "machine was not ready",
     "HostDown": "host was down",
+    "HostRebooting": "host was down for maintenance",
     "EngineUnreachable": "engine was unreachable",
     "EngineLost": "engine was lost",
 }
@@ -138,6 +139,12 @@ def _on_node(facts: NodeFacts, attention: Attention, reason: str, cause: str, ad
 
 def _machine_problem(facts: NodeFacts) -> ProblemView:
     command = f"skep group describe {facts.node.group}"
+    if facts.is_host and facts.drain and facts.drain.is_maintenance:
+        waiting, command = (
+            replace(facts, step=Step("skep waits for it to return")),
+            f"skep maintain {facts.node.cluster}",
+        )
+        return _on_node(waiting, Attention.UNDER_WAY, "HostRebooting", "host is down for maintenance", "", command)
     if facts.is_host and facts.node.state is not NodeState.LOST:
         advice = f"Bring it back, or remove its address from group {facts.node.group} and apply the file."
         cause = "host is down, and skep does not replace hosts"
@@ -173,12 +180,15 @@ def _drain_problem(facts: NodeFacts) -> ProblemView:
     by = f"by {drain.who}{f': {drain.why}' if drain.why else ''}" if drain else "outside skep"
     facts = NodeFacts(node, since_s=float(drain.since_s) if drain else 0.0)
     command = f"skep activate {node.name}"
+    if drain and drain.is_maintenance:
+        command = f"skep maintain {node.cluster}"
     if drain and not drain.done:
         facts = replace(facts, step=Step("skep moves its replicas to other nodes"))
         advice = "To cancel the drain, activate the node."
         return _on_node(facts, Attention.UNDER_WAY, "NodeDraining", f"being drained {by}", advice, command)
     word = "drained" if node.availability == "drain" else "paused"
-    advice = "It gets no new replicas until you activate it."
+    until = "its maintenance is over" if drain and drain.is_maintenance else "you activate it"
+    advice = f"It gets no new replicas until {until}."
     return _on_node(facts, Attention.ON_PURPOSE, f"Node{word.title()}", f"{word} {by}", advice, command)
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from skep.model.engine import LIVE, Node, Service, Task, is_global
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject, number_at, object_at
+from skep.model.nodes import is_maintained
 from skep.model.spec import WorkloadSpec
 from skep.model.state import ConditionType, VolumeTrouble
 from skep.model.volumes import (
@@ -243,6 +244,9 @@ def _absent(site: VolumeSite) -> VolumeTrouble | None:
         cause = f"{waits}, which has left the Swarm" if site.pin else f"{waits}, whose node has left the Swarm"
         advice = f"If a node has the data, run `skep volume pin {volume} NODE`. Otherwise {start_empty(volume)}."
         return waiting(cause, advice)
+    if is_maintained(node):
+        trouble = waiting(f"{waits}, which is being maintained", "It starts again when the node is active.")
+        return replace(trouble, reason="WaitingForMaintenance")
     if node.state == "down":
         return waiting(f"{waits}, which is down", f"Bring the node back, or {start_empty(volume)}.")
     if node.availability != "active":

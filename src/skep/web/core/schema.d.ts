@@ -44,6 +44,11 @@ export interface CancelBody {
   why?: string;
 }
 
+export interface CancelRoundBody {
+  force?: boolean;
+  why?: string;
+}
+
 export interface ChangeView {
   key: string;
   change: string;
@@ -291,7 +296,7 @@ export interface Info {
   pid: number;
 }
 
-export type Keep = "in-use" | "scheduled" | "stopped" | "workload" | "revision" | "service" | "listed" | "helper" | "no-registry" | "unknown" | "refused";
+export type Keep = "in-use" | "scheduled" | "stopped" | "workload" | "listed" | "revision" | "service" | "helper" | "no-registry" | "unknown" | "refused";
 
 export interface KeyView {
   key: string;
@@ -353,6 +358,17 @@ export interface LinkBody {
   rotate?: boolean;
 }
 
+export interface MaintainBody {
+  run?: string;
+  reboot?: "never" | "if-required" | "always";
+  timeoutSeconds?: number;
+  rebootTimeoutSeconds?: number;
+  nodes?: Array<string>;
+  ignore?: Array<string>;
+  force?: boolean;
+  why?: string;
+}
+
 export interface MemberView {
   id: string;
   slot: string;
@@ -411,6 +427,8 @@ export interface NodeListView {
   errors: Array<string>;
 }
 
+export type NodeProgress = "pending" | "begun" | "done" | "skipped";
+
 export type NodeState = "ready" | "joining" | "leaving" | "down" | "lost" | "unknown";
 
 export interface NodeSummary {
@@ -465,6 +483,12 @@ export interface OldCopy {
   nodeId: string;
   sinceSeconds: number;
   isWhole: boolean;
+}
+
+export interface Outage {
+  service: string;
+  detail: string;
+  needsForce: boolean;
 }
 
 export interface Overview {
@@ -597,6 +621,12 @@ export interface RestoreBody {
   force?: boolean;
 }
 
+export interface ResumeRoundBody {
+  ignore?: Array<string>;
+  force?: boolean;
+  why?: string;
+}
+
 export interface RevisionView {
   generation: number;
   who: string;
@@ -626,6 +656,48 @@ export interface RollbackBody {
   why?: string;
   ifGeneration?: number | null;
 }
+
+export interface Round {
+  id: string;
+  cluster: string;
+  work: Work;
+  who: string;
+  why: string;
+  createdSeconds: number;
+  nodes: Array<RoundNode>;
+  warnings: Array<string>;
+  ignored: Array<string>;
+  force: boolean;
+  group: string;
+  windowEndSeconds: number;
+  state: RoundState;
+  step: skep__model__maintenance__Step;
+  nodeId: string;
+  message: string;
+  error: string;
+  output: string;
+  cancelledBy: string;
+  moved: number;
+  endedSeconds: number;
+}
+
+export interface RoundNode {
+  id: string;
+  name: string;
+  role: string;
+  state: NodeProgress;
+  note: string;
+  outages: Array<Outage>;
+}
+
+export interface RoundPlan {
+  cluster: string;
+  nodes: Array<RoundNode>;
+  warnings: Array<string>;
+  obstacles: Array<string>;
+}
+
+export type RoundState = "running" | "stopped" | "succeeded" | "cancelled";
 
 export interface Run {
   name: string;
@@ -863,8 +935,6 @@ export interface StatusBody {
   CurrentCount: number;
 }
 
-export type Step = "queued" | "init" | "constrain" | "lock" | "measure" | "save" | "keep" | "first-backup" | "first-restore" | "wait" | "stop" | "backup" | "restore" | "undo" | "pin" | "start" | "confirm" | "tidy" | "done";
-
 export interface Transfer {
   id: string;
   kind: TransferKind;
@@ -872,7 +942,7 @@ export interface Transfer {
   cluster: string;
   repository: string;
   state: TransferState;
-  step: Step;
+  step: skep__model__transfers__Step;
   message: string;
   volumes: Array<string>;
   asName: string;
@@ -894,7 +964,7 @@ export interface Transfer {
   snapshotSeconds: number;
   savedSnapshot: string;
   error: string;
-  failedStep: Step | null;
+  failedStep: skep__model__transfers__Step | null;
   warning: string;
 }
 
@@ -971,3 +1041,14 @@ export interface VolumeView {
   oldCopies: Array<OldCopy>;
   damage: string;
 }
+
+export interface Work {
+  run: string;
+  reboot: "never" | "if-required" | "always";
+  timeoutSeconds: number;
+  rebootTimeoutSeconds: number;
+}
+
+export type skep__model__maintenance__Step = "check" | "drain" | "run" | "reboot" | "return" | "activate" | "test" | "settle" | "spread" | "move";
+
+export type skep__model__transfers__Step = "queued" | "init" | "constrain" | "lock" | "measure" | "save" | "keep" | "first-backup" | "first-restore" | "wait" | "stop" | "backup" | "restore" | "undo" | "pin" | "start" | "confirm" | "tidy" | "done";

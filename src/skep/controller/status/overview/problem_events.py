@@ -37,6 +37,9 @@ ROUTINE = frozenset(
         "NodeDraining",
         "NodeDrained",
         "NodePaused",
+        "Maintaining",
+        "HostRebooting",
+        "WaitingForMaintenance",
     }
 )
 """Ordinary work and users' own commands have other events. They are reported only if they come to need a user."""

@@ -70,6 +70,8 @@ class GroupReadiness:
     async def moves(self, cluster: str, world: Sequence[SpecDocument]) -> str:
         if self._observations.is_draining(cluster):
             return "a node is being drained (see `skep node ls`)"
+        if turn := self._observations.drains().maintained.get(cluster):
+            return turn.why
         moving = [str(d.key) for d in self._on(cluster, world) if await self._is_moving(d)]
         return f"machines of {', '.join(moving)} are being added, replaced or removed" if moving else ""
 

@@ -1,0 +1,97 @@
+"""The routes that patch and reboot a Swarm's hosts. All need an admin: a command and its output may hold secrets."""
+
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Request
+from pydantic import Field
+
+from skep.api.bodies import StrictRoute, Why
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.requests import who
+from skep.api.routes.volumes import Name
+from skep.api.schemas import Body, answer
+from skep.controller.maintenance.rounds import Rounds
+from skep.model.errors import Fault, InvalidError
+from skep.model.maintenance import COMMAND_S, REBOOT_S, Reboot, Round, RoundPlan, RoundRequest, Work, command_fault
+from skep.model.views import Caller
+from skep.specs.validation import SECONDS_MAX
+
+NODES_MAX = 1000
+
+Names = Annotated[list[Name], Field(max_length=NODES_MAX, fail_fast=True)]
+Limit = Annotated[float, Field(ge=1, le=SECONDS_MAX)]
+
+
+class MaintainBody(Body):
+    """run: a command for root's shell on each host. reboot: never, if-required or always. timeoutSeconds,
+    rebootTimeoutSeconds: the time for the command, and for a host to return. nodes: any names of the nodes to maintain;
+    defaults to all. ignore: nodes that are neither checked nor maintained. force: accept all outages. why: a reason,
+    shown in events."""
+
+    run: str = ""
+    reboot: Reboot = "never"
+    timeout_s: Limit = COMMAND_S
+    reboot_timeout_s: Limit = REBOOT_S
+    nodes: Names = Field(default_factory=list)
+    ignore: Names = Field(default_factory=list)
+    force: bool = False
+    why: Why = ""
+
+    def about(self, cluster: str, request: Request) -> RoundRequest:
+        is_idle = not self.run and self.reboot == "never"
+        if fault := "is required unless the hosts are rebooted" if is_idle else command_fault(self.run):
+            raise InvalidError([Fault(fault, "run")])
+        work = Work(self.run, self.reboot, self.timeout_s, self.reboot_timeout_s)
+        return RoundRequest(cluster, work, who(request), self.why, tuple(self.nodes), tuple(self.ignore), self.force)
+
+
+class ResumeRoundBody(Body):
+    """ignore: further nodes that are neither checked nor maintained. force: go past the present obstacle, unless it is
+    the quorum. why: a reason, shown in events."""
+
+    ignore: Names = Field(default_factory=list)
+    force: bool = False
+    why: Why = ""
+
+
+class CancelRoundBody(Body):
+    """force: activate the node at once, even if its command or reboot has not ended. why: a reason, shown in events."""
+
+    force: bool = False
+    why: Why = ""
+
+
+def maintenance_router(rounds: Rounds) -> APIRouter:
+    """The routes below /v1/clusters/{name}/maintenance."""
+    router = APIRouter(tags=["clusters"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404))
+    path, with_body = "/{name}/maintenance", problems(409, 415, 502)
+    changes: dict[str, Any] = {"response_model": answer(Round), "responses": with_body}
+
+    @router.get(path, response_model=answer(Round), operation_id="get_maintenance", name="maintenance")
+    async def get(name: str) -> Round:
+        """Show the cluster's present round of maintenance, or else its last one."""
+        return await rounds.get(name)
+
+    @router.post(path, operation_id="start_maintenance", status_code=201, **changes)
+    async def maintain(name: str, body: MaintainBody, request: Request) -> Round:
+        """Start a round. The response comes as soon as it is stored."""
+        return await rounds.start(body.about(name, request))
+
+    @router.post(f"{path}/plan", response_model=answer(RoundPlan), operation_id="plan_maintenance", responses=with_body)
+    async def plan_maintenance(name: str, body: MaintainBody, request: Request) -> RoundPlan:
+        """Show what a round would do. Logs in to the hosts, and changes nothing."""
+        return await rounds.plan(body.about(name, request))
+
+    @router.post(f"{path}/resume", operation_id="resume_maintenance", **changes)
+    async def resume_maintenance(name: str, request: Request, body: ResumeRoundBody | None = None) -> Round:
+        """Continue a stopped round. A command that has failed runs again."""
+        body = body or ResumeRoundBody()
+        return await rounds.resume(name, Caller(who(request), body.why), body.ignore, force=body.force)
+
+    @router.post(f"{path}/cancel", operation_id="cancel_maintenance", **changes)
+    async def cancel_maintenance(name: str, request: Request, body: CancelRoundBody | None = None) -> Round:
+        """End a round. It stays `running` until the node that it has drained is active again."""
+        body = body or CancelRoundBody()
+        return await rounds.cancel(name, Caller(who(request), body.why), force=body.force)
+
+    return router

@@ -1,0 +1,210 @@
+"""The command `maintain`. Its progress goes to stderr."""
+
+import math
+import time
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from skep.cli.api_requests import path_of
+from skep.cli.client import Client, is_outage
+from skep.cli.errors import Failure, Stale
+from skep.cli.output import INDENT, Table, emit, flush, moment, plain, say, show_whole, without_controls
+from skep.cli.tables import View
+from skep.cli.wait import POLL_S, PlainProgress, outage_text, reject_stale
+
+PLAN_S = 600.0
+"""For a plan or a start, the server logs in to each host."""
+
+UNCHANGED = "Nothing was changed."
+
+_FLAGS = {
+    "run": "--run",
+    "reboot": "--reboot",
+    "nodes": "--node",
+    "timeout_s": "--timeout",
+    "reboot_timeout_s": "--reboot-timeout",
+    "dry_run": "--dry-run",
+    "ignore": "--ignore",
+    "force": "--force",
+    "why": "--why",
+    "resume": "--resume",
+    "cancel": "--cancel",
+}
+_TAKES = {"resume": {"resume", "ignore", "force", "why"}, "cancel": {"cancel", "force", "why"}}
+
+
+def maintain(client: Client, name: str, detach: bool, form: str, **options: Any) -> None:
+    """Patch and reboot a Swarm's hosts, one at a time.
+
+    For each node, skep waits for its jobs, drains it, runs the command as root through SSH, reboots the host, activates
+    the node and tests its overlay. Managers go first. In the end, skep spreads the replicas again.
+
+    A pinned service stops while its node is out. Any other outage, and a single manager, needs --force. The round
+    stops at the first failure, and then waits for --resume or --cancel.
+
+    Without --run and --reboot, the command shows the last round. It follows a running round, which continues after
+    Ctrl-C. Exits 1 if the round stops or is cancelled.
+
+    \b
+    Examples:
+      skep maintain prod --run 'apt-get update && apt-get -y dist-upgrade' --reboot if-required
+      skep maintain prod --reboot always --node worker-2 --dry-run
+      skep maintain prod
+      skep maintain prod --resume --ignore worker-2
+    """
+    path, action = f"{path_of('cluster', name)}/maintenance", _action(options)
+    if action == "start":
+        round = _start(client, path, options, form)
+    elif action:
+        round = client.post(f"{path}/{action}", {key: options[key] for key in _TAKES[action] - {action}})
+    else:
+        round = client.get(path)
+    if round is None:
+        return
+    if not detach:
+        round = _follow(client, path, round)
+    emit(round, form, lambda: [*_round_lines(round)])
+    flush()
+    if round["state"] == "stopped":
+        raise Failure(_stop_text(round))
+    if round["state"] == "cancelled" and action != "cancel":
+        raise Failure(plain(f"the round was cancelled {round['cancelledBy']}"))
+
+
+def _action(options: Mapping[str, Any]) -> str:
+    """One of start, resume and cancel, or "" to show the round. Raises Failure for flags that do not fit together."""
+    given = [key for key in _FLAGS if options[key] is not None and options[key] is not False and options[key] != ()]
+    given = [key for key in given if key != "why" or options[key]]
+    if action := next((key for key in _TAKES if key in given), ""):
+        if others := [_FLAGS[key] for key in given if key not in _TAKES[action]]:
+            raise Failure(f"--{action} cannot be combined with {', '.join(others)}")
+        return action
+    if options["run"] == "":
+        raise Failure("the command of --run is empty")
+    if options["run"] or options["reboot"] not in (None, "never"):
+        return "start"
+    if given:
+        raise Failure("there is nothing to do on the hosts: add --run COMMAND, or --reboot always or if-required")
+    return ""
+
+
+def _start(client: Client, path: str, options: Mapping[str, Any], form: str) -> View | None:
+    """Show the plan, and return the round unless it is a dry run."""
+    fields = {key: options[key] for key in ("run", "reboot", "nodes", "ignore", "force", "why")}
+    fields |= {"timeoutSeconds": options["timeout_s"], "rebootTimeoutSeconds": options["reboot_timeout_s"]}
+    body = {key: value for key, value in fields.items() if value is not None}
+    client.tells_waits = False  # a healthy server needs seconds for its logins
+    plan = client.post(f"{path}/plan", body, PLAN_S)
+    if options["dry_run"] or plan["obstacles"]:
+        emit(plan, form, lambda: [*_plan_lines(plan), UNCHANGED])
+        flush()
+        if plan["obstacles"]:
+            raise Failure("\n".join(map(plain, [f"cannot maintain {plan['cluster']}:", *plan["obstacles"]])))
+        return None
+    if form == "table":
+        say(*_plan_lines(plan))
+        flush()
+    return dict(client.post(path, body, PLAN_S))
+
+
+def _plan_lines(plan: View) -> Iterator[str]:
+    rows = tuple(
+        (one["name"], one["role"], "skip" if one["state"] == "skipped" else "maintain", one["note"] or "-")
+        for one in plan["nodes"]
+    )
+    yield from (*show_whole(Table(("NODE", "ROLE", "ACTION", "DETAIL"), rows)), "")
+    outages = tuple(
+        (node["name"], one["service"] or "the managers", one["detail"])
+        for node in plan["nodes"]
+        for one in node["outages"]
+    )
+    if outages:
+        yield from (*show_whole(Table(("NODE", "OUTAGE", "DETAIL"), outages)), "")
+    yield from (*_warnings(plan), "") if plan["warnings"] else ()
+
+
+def _warnings(view: View) -> list[str]:
+    return [plain(f"Warning: {one}") for one in view["warnings"]]
+
+
+def _follow(client: Client, path: str, round: View) -> View:
+    """Return the round once it no longer runs. The server may be on a host that reboots, so it gets that much time."""
+    progress, id, give_up_s = PlainProgress(), round["id"], math.inf
+    advice = plain(f"The round continues. To follow it, run: skep maintain {round['cluster']}")
+    client.on_stale, told, is_new = reject_stale, _news(round), False
+    try:
+        while round["state"] == "running":
+            for text in (one for one in _news(round) if one not in told):
+                progress.say(text)
+            told = _news(round)
+            if is_new and (text := _activity(round)):
+                progress.say(text)
+            time.sleep(POLL_S)
+            try:
+                round, give_up_s, is_new = client.get(path), math.inf, True
+            except Failure as error:
+                limit_s = time.monotonic() + round["work"]["rebootTimeoutSeconds"]
+                give_up_s, is_new = math.inf if isinstance(error, Stale) else min(give_up_s, limit_s), False
+                if not is_outage(error) or time.monotonic() >= give_up_s:
+                    raise Failure(f"{error}\nOnly the wait has ended. {advice}") from error
+                progress.say(outage_text(client, error))
+            if round["id"] != id:
+                raise Failure("the round has ended, and another one has begun. For its result, see `skep events`")
+    except KeyboardInterrupt:
+        progress.say(advice)
+        raise
+    return round
+
+
+def _news(round: View) -> list[str]:
+    over = (one for one in round["nodes"] if one["state"] in ("done", "skipped"))
+    return [*(plain(f"node {one['name']} is {one['state']}: {one['note']}") for one in over), *_warnings(round)]
+
+
+def _node_name(round: View) -> str:
+    return next((str(one["name"]) for one in round["nodes"] if one["id"] == round["nodeId"]), "")
+
+
+def _activity(round: View) -> str:
+    """The test of an overlay is one long call, so it has no message."""
+    return plain(f"testing the overlay of node {_node_name(round)}" if round["step"] == "test" else round["message"])
+
+
+def _round_lines(round: View) -> Iterator[str]:
+    def row(node: View) -> tuple[str, ...]:
+        if node["id"] != round["nodeId"]:
+            return node["name"], node["role"], node["state"], node["note"] or "-"
+        state = "failed" if round["state"] == "stopped" else node["state"]
+        return node["name"], node["role"], state, round["error"] or _activity(round) or "-"
+
+    yield from (*show_whole(Table(("NODE", "ROLE", "STATE", "DETAIL"), tuple(map(row, round["nodes"])))), "")
+    yield from _warnings(round)
+    if round["output"] and round["nodeId"]:
+        yield plain(f"Last output of the command on node {_node_name(round)}:")
+        yield from (INDENT + without_controls(line).expandtabs() for line in round["output"].splitlines())
+        yield ""
+    by = f"{round['who']} ({round['why']})" if round["why"] else round["who"]
+    done = f"{sum(one['state'] == 'done' for one in round['nodes'])} of {len(round['nodes'])} nodes are done"
+    moved = f", and {round['moved']} of the replicas moved to spread them again" if round["moved"] else ""
+    yield plain(f"The round of {moment(round['createdSeconds'])} by {by} {_STATES[round['state']]}: {done}{moved}.")
+    if round["state"] == "running":
+        yield plain(f"To follow it, run: skep maintain {round['cluster']}")
+
+
+_STATES = {
+    "running": "is running",
+    "stopped": "has stopped",
+    "succeeded": "has succeeded",
+    "cancelled": "was cancelled",
+}
+
+
+def _stop_text(round: View) -> str:
+    command, node = f"skep maintain {round['cluster']}", _node_name(round)
+    lines = [
+        round["error"],
+        f"After you have fixed the cause, run: {command} --resume",
+        f"To go on without {'this' if node else 'a'} node, run: {command} --resume --ignore {node or 'NODE'}",
+        f"To end the round, and activate the node that it has drained, run: {command} --cancel",
+    ]
+    return "\n".join(map(plain, lines))

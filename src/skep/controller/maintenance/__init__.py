@@ -1,0 +1,1 @@
+"""Patches and reboots the hosts of a Swarm, one at a time."""

@@ -1,0 +1,221 @@
+"""Takes each running round to its end. `planner/maintenance/steps.py` decides.
+
+Every turn starts from the store, so a new leader just continues, also if the old one was on the host that reboots.
+"""
+
+import asyncio
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+from skep.controller.maintenance.records import MaintenanceRecords
+from skep.controller.maintenance.sight import MaintenanceParts, error_text, observe, with_rivals
+from skep.model.engine import Node
+from skep.model.errors import RejectedError, SkepError, StaleTermError, UnavailableError
+from skep.model.maintenance import Round, RoundState, Step, StoredRound
+from skep.model.nodes import Drain
+from skep.planner.maintenance import steps
+from skep.planner.maintenance.checks import is_paused
+from skep.planner.maintenance.steps import Act, Facts, Next, Patience, Wait
+from skep.system.logs import log
+
+POLL_MIN_S, POLL_MAX_S = 0.5, 5.0
+"""A state is observed after a twentieth of its age, within these limits."""
+
+RESTORED = "skep's state was restored from a backup that was taken during this round, so it may have gone on since"
+
+
+@dataclass(slots=True)
+class _Stage:
+    """This server's work on one state of a round, since the monotonic time `since_s`. `error` is its last act's."""
+
+    stored: StoredRound
+    since_s: float
+    patience: Patience = field(default_factory=Patience)
+    message: str = ""
+    output: str = ""
+    error: str = ""
+
+
+class Driver:
+    """A leader task. Each act follows a write of the round, which fails once another server leads."""
+
+    def __init__(self, records: MaintenanceRecords, parts: MaintenanceParts) -> None:
+        self._records, self._parts, self._clock = records, parts, parts.clock
+        self._stages: dict[str, _Stage] = {}
+        self._woken: dict[str, asyncio.Event] = {}
+        self._tasks: asyncio.TaskGroup | None = None
+        records.listeners.append(self._attend)
+
+    async def begin(self, *, is_restored: bool) -> None:
+        """Load the rounds. One from a restored store must not run its command again unasked."""
+        await self._records.load()
+        for cluster in list(self._records.all()) if is_restored else ():
+            if stored := self._running(cluster):
+                await self._records.replace_round(stored, steps.stopped(stored, RESTORED, self._clock.wall_s()))
+
+    async def run(self) -> None:
+        try:
+            async with asyncio.TaskGroup() as self._tasks:
+                for cluster in self._records.all():
+                    self._attend(cluster)
+                await asyncio.Future()
+        finally:
+            self._tasks = None
+
+    def shown(self, stored: StoredRound) -> Round:
+        """The round with its progress, which is not stored."""
+        round, stage = stored.round, self._stages.get(stored.round.cluster)
+        if stage is None or stage.stored != stored:
+            return round
+        return replace(round, message=stage.message, output=stage.output or round.output)
+
+    def _running(self, cluster: str) -> StoredRound | None:
+        stored = self._records.of(cluster).last
+        return stored if stored and stored.round.state is RoundState.RUNNING else None
+
+    def _attend(self, cluster: str) -> None:
+        """Publish the round's claim on its cluster, and give it a task. During a shutdown, it is left alone."""
+        if self._tasks is None:
+            return
+        stored, turns = self._running(cluster), self._parts.observations.drains().maintained
+        if turn := stored and steps.turn_of(stored.round):
+            turns[cluster] = turn
+        elif turns.pop(cluster, None):
+            self._parts.clusters.announce(cluster)
+        if stored and cluster not in self._woken:
+            following = self._follow(cluster)
+            try:
+                self._tasks.create_task(following, name=f"maintenance of {cluster}")
+            except RuntimeError:
+                following.close()
+                return
+        if stored:
+            self._woken.setdefault(cluster, asyncio.Event()).set()
+
+    # --- The task of a round
+
+    async def _follow(self, cluster: str) -> None:
+        woken = self._woken[cluster]
+        try:
+            while stored := self._running(cluster):
+                woken.clear()
+                if cluster not in self._stages or self._stages[cluster].stored != stored:
+                    self._stages[cluster] = _Stage(stored, self._clock.monotonic_s())
+                stage = self._stages[cluster]
+                await self._try_turn(stage)
+                pause_s = min(POLL_MAX_S, max(POLL_MIN_S, (self._clock.monotonic_s() - stage.since_s) / 20))
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(pause_s):
+                        await woken.wait()
+        finally:
+            del self._woken[cluster]
+            self._stages.pop(cluster, None)
+
+    async def _try_turn(self, stage: _Stage) -> None:
+        """No error of one round may end the term. A round that cannot be followed stops, and so frees its cluster."""
+        stored = stage.stored
+        try:
+            try:
+                await self._turn(stage)
+            except SkepError:
+                raise
+            except Exception:
+                log.exception("cannot follow a round of maintenance", cluster=stored.round.cluster)
+                error = "internal error; the log has the details"
+                await self._records.replace_round(stored, steps.stopped(stored, error, self._clock.wall_s()))
+        except StaleTermError:
+            raise
+        except SkepError as error:
+            if stage.message != error_text(error):
+                log.warning("maintenance will be retried", cluster=stored.round.cluster, error=str(error))
+            stage.message = error_text(error)
+
+    async def _turn(self, stage: _Stage) -> None:
+        stored, parts = stage.stored, self._parts
+        facts = await observe(parts, stored)
+        if stored.round.step in (Step.CHECK, Step.SPREAD):
+            scope = await parts.scope(stored.round.cluster)
+            async with parts.observations.drains().turn(scope):
+                following = await self._decide(stage, await with_rivals(parts, scope, facts))
+        else:
+            following = await self._decide(stage, facts)
+        if isinstance(following, Wait):
+            if following.act and facts.swarm and await self._records.replace_round(stored, stored):
+                node = facts.swarm.node(stored.move.source_id if stored.move else stored.round.node_id)
+                await self._try_act(stage, following.act, node)
+        elif following and following.round.node_id != stored.round.node_id:
+            await self._forget_commands(stored)
+
+    async def _decide(self, stage: _Stage, facts: Facts) -> Next | None:
+        """Store the next state, if there is one. Returns None if a request has changed the round meanwhile."""
+        stored = stage.stored
+        following = steps.advance(stored, facts)
+        if isinstance(following, Wait):
+            if following.act and stage.error:
+                following = replace(following, why=f"{following.why}: {stage.error}")
+            stage.message, stage.output = following.why, facts.command.output if facts.command else stage.output
+            following = stage.patience.outcome(stored, following, facts, self._clock.monotonic_s())
+        if isinstance(following, Wait):
+            return following
+        round = following.round
+        if round.step is not stored.round.step:
+            log.info("maintenance", cluster=round.cluster, node=round.node_id, step=round.step.value)
+        return following if await self._records.replace_round(stored, following) else None
+
+    # --- Acts
+
+    async def _try_act(self, stage: _Stage, act: Act, node: Node | None) -> None:
+        """A host's refusal stops the round. After other errors, the next observation shows what has happened."""
+        stored = stage.stored
+        try:
+            await self._act(stored, act, node)
+        except StaleTermError:
+            raise
+        except SkepError as error:
+            stage.error = error_text(error)
+            if isinstance(error, RejectedError) and act in (Act.START, Act.REBOOT):
+                await self._records.replace_round(stored, steps.stopped(stored, stage.error, self._clock.wall_s()))
+            elif isinstance(error, UnavailableError):
+                self._parts.clusters.doubt(stored.round.cluster)
+        else:
+            stage.error = ""
+
+    async def _act(self, stored: StoredRound, act: Act, node: Node | None) -> None:
+        round, visit, parts = stored.round, stored.visit, self._parts
+        why = f"maintenance{f' ({round.why})' if round.why else ''}"
+        match act:
+            case Act.DRAIN if node:
+                now_s = int(self._clock.wall_s())
+                drain = Drain(round.who, why, now_s, visit.is_forced, is_maintenance=True, accepted=visit.accepted)
+                await parts.queue.add(round.cluster, node, drain)
+            case Act.START:
+                await parts.hosts.start(visit.endpoint, steps.command_id(round, visit.attempt), round.work.run)
+            case Act.REBOOT:
+                await parts.hosts.reboot(visit.endpoint, visit.boot_id)
+            case Act.ACTIVATE if node:
+                await parts.queue.end_maintenance(round.cluster, node, round.who, why)
+            case Act.MOVE if node and stored.move:
+                swarm = parts.steps(round.cluster)
+                await swarm.update(node, lambda now: now.availability != "active", availability="pause")
+                if await self._records.replace_round(stored, stored):
+                    await swarm.moves.begin_one(node, stored.move.service_id)
+            case Act.END_MOVE if node:
+                await self._end_move(stored, node)
+
+    async def _end_move(self, stored: StoredRound, node: Node) -> None:
+        """The constraint goes first: when a node becomes active, Swarm stops every task there that violates one."""
+        swarm = self._parts.steps(stored.round.cluster)
+        await swarm.moves.end(node)
+        if await self._records.replace_round(stored, stored):
+            await swarm.update(node, lambda now: not is_paused(now), availability="active")
+
+    async def _forget_commands(self, stored: StoredRound) -> None:
+        """Remove the command and its output from a host that the round has left. Only root can read what stays."""
+        round, visit = stored.round, stored.visit
+        for attempt in range(visit.attempt + 1) if round.work.run and visit.endpoint else ():
+            await self._records.change(round.cluster, lambda document: document)
+            try:
+                await self._parts.hosts.forget(visit.endpoint, steps.command_id(round, attempt))
+            except (UnavailableError, RejectedError) as error:
+                log.info("cannot remove the files of a command", node=round.node_id, error=str(error))
+                return

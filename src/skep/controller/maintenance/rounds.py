@@ -1,0 +1,182 @@
+"""Takes the requests about rounds of maintenance. A round is stored here, and `driver.py` carries it out."""
+
+import asyncio
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
+
+from skep.controller.groups.hosts.backend import HostGroups
+from skep.controller.maintenance.driver import Driver
+from skep.controller.maintenance.records import MaintenanceRecords
+from skep.controller.maintenance.sight import MaintenanceParts, error_text
+from skep.controller.operations.nodes import Nodes
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.revisions import attribution
+from skep.model.engine import Node
+from skep.model.errors import NotFoundError, RefusedError, SkepError
+from skep.model.hosts import EngineVersions
+from skep.model.maintenance import (
+    Due,
+    Maintenance,
+    Round,
+    RoundPlan,
+    RoundRequest,
+    RoundState,
+    Step,
+    StoredRound,
+)
+from skep.model.nodes import GROUP_LABEL, serves
+from skep.model.views import Caller
+from skep.planner.maintenance import plans, steps
+from skep.planner.maintenance.plans import Survey
+from skep.planner.maintenance.reports import reason_of, with_due, with_round
+
+LOGINS_AT_ONCE = 8
+
+LOGIN_S = 60.0
+"""The time for the questions of a plan to one host."""
+
+
+class Rounds:
+    """A cluster has at most one round that is running or stopped."""
+
+    def __init__(
+        self, records: MaintenanceRecords, parts: MaintenanceParts, nodes: Nodes, hosts: HostGroups, events: EventLog
+    ) -> None:
+        self.records, self.driver = records, Driver(records, parts)
+        self._parts, self._nodes, self._hosts, self._event_log = parts, nodes, hosts, events
+
+    async def get(self, cluster: str) -> Round:
+        """The cluster's present round, or else its last one."""
+        if self._parts.observations.is_standing_by:
+            await self.records.load()
+        if (stored := self.records.of(cluster).last) is None:
+            await self._nodes.names(cluster)
+            raise NotFoundError(f"cluster {cluster} has had no round of maintenance. Start one with --run or --reboot")
+        return self.driver.shown(stored)
+
+    # --- New rounds
+
+    async def plan(self, request: RoundRequest) -> RoundPlan:
+        """Log in to the hosts, and change nothing."""
+        plan = plans.plan(request, await self._survey(request))
+        other = _in_the_way(self.records.of(request.cluster))
+        return replace(plan, obstacles=(other, *plan.obstacles)) if other else plan
+
+    async def start(self, request: RoundRequest, due: Due | None = None) -> Round:
+        """Raises RefusedError with all obstacles. A schedule's `due` time is stored in the same write as its round."""
+        self._parts.observations.require_started()
+        survey = await self._survey(request)
+        plan = plans.plan(request, survey)
+        round = Round(
+            id=f"{self._parts.rng.getrandbits(48):012x}",
+            cluster=request.cluster,
+            work=request.work,
+            who=request.who,
+            why=request.why,
+            created_s=self._parts.clock.wall_s(),
+            nodes=plan.nodes,
+            warnings=plan.warnings,
+            ignored=tuple(sorted(survey.ignored)),
+            force=request.force,
+            group=request.group,
+            window_end_s=request.window_end_s,
+        )
+
+        def started(document: Maintenance) -> Maintenance:
+            if obstacles := [*filter(None, (_in_the_way(document), *plan.obstacles))]:
+                raise RefusedError("\n".join([f"cannot maintain {request.cluster}. Nothing was changed:", *obstacles]))
+            return with_round(with_due(document, due) if due else document, StoredRound(round))
+
+        await self.records.change(request.cluster, started)
+        return round
+
+    async def _survey(self, request: RoundRequest) -> Survey:
+        cluster, parts = request.cluster, self._parts
+        await self._nodes.names(cluster)
+        if why := self._nodes.why_no_swarm(cluster, "hosts to maintain"):
+            raise RefusedError(why)
+        chosen, ignored = await self._ids(cluster, request.nodes), await self._ids(cluster, request.ignored)
+        swarm = await parts.swarm(cluster)
+        if request.group:
+            records = (await self._hosts.parts.roster.of(cluster)).values()
+            chosen = {one.node_id for one in records if one.group == request.group}
+        elif not request.nodes:
+            chosen = {node.id for node in swarm.nodes}
+        machines = await self._machines(cluster, swarm.nodes)
+        survey = Survey(swarm, await parts.queue.predictor(cluster), chosen, ignored, machines)
+        nodes = [one for one in swarm.nodes if one.id in chosen and serves(one) and not plans.left_out(one, survey)]
+        turns = asyncio.Semaphore(LOGINS_AT_ONCE)
+        answers = await asyncio.gather(*(self._examine(request, node, turns) for node in nodes))
+        found = dict(zip((node.id for node in nodes), answers, strict=True))
+        return replace(
+            survey,
+            faults={id: one for id, one in found.items() if isinstance(one, str)},
+            versions={id: one for id, one in found.items() if not isinstance(one, str)},
+        )
+
+    async def _ids(self, cluster: str, names: Sequence[str]) -> Collection[str]:
+        return {(await self._nodes.find_alive(name, cluster)).id for name in names}
+
+    async def _machines(self, cluster: str, nodes: Sequence[Node]) -> dict[str, str]:
+        """The groups of the nodes that are no hosts. Such a group would replace a machine that is rebooting."""
+        of_hosts = self._hosts.among(await self._hosts.stored())
+        groups = {key.name for key in (await self._parts.scope(cluster)).beside if key not in of_hosts}
+        seen = {one.id: one.group for one in (await self._nodes.list(cluster)).nodes} if groups else {}
+        found = {node.id: seen.get(node.id) or node.engine_labels.get(GROUP_LABEL, "") for node in nodes}
+        return {id: group for id, group in found.items() if group in groups}
+
+    async def _examine(self, request: RoundRequest, node: Node, turns: asyncio.Semaphore) -> EngineVersions | str:
+        """The host's versions, or why skep cannot work on it."""
+        try:
+            async with turns, asyncio.timeout(LOGIN_S):
+                endpoint = await self._parts.node_engines.login_of(request.cluster, node)
+                await self._parts.hosts.boot(endpoint)
+                return await self._parts.hosts.engine_versions(endpoint) if request.work.run else EngineVersions()
+        except (SkepError, TimeoutError) as error:
+            return error_text(error)
+
+    # --- Open rounds
+
+    async def resume(self, cluster: str, by: Caller, ignored: Sequence[str] = (), *, force: bool = False) -> Round:
+        """Continue a stopped round. A running one takes `ignored` and `force` too, and so goes past a wait."""
+        known = {name: one.id for one in (await self.get(cluster)).nodes for name in (one.name, one.id)}
+        unknown = [name for name in ignored if name not in known]
+        ids = [*(known[name] for name in ignored if name in known), *await self._ids(cluster, unknown)]
+
+        def resumed(stored: StoredRound) -> StoredRound:
+            round = stored.round
+            if round.cancelled_by:
+                raise RefusedError(f"the round of cluster {cluster} is being cancelled")
+            if round.node and round.node.id in ids and round.state is RoundState.RUNNING and round.step != Step.CHECK:
+                raise RefusedError(f"the round is working on node {round.node.name}. To end it, use --cancel")
+            return steps.resumed(stored, ids, force=force)
+
+        round = await self._change(cluster, resumed)
+        flags = "".join(f" with --ignore {name}" for name in ignored) + " with --force" * force
+        text = f"the round was resumed{flags} {attribution(by.who, by.why)}"
+        await self._event_log.announce(f"cluster/{cluster}", "MaintenanceResumed", text)
+        return round
+
+    async def cancel(self, cluster: str, by: Caller, *, force: bool = False) -> Round:
+        """End a round. It stays `running` until its node is active again."""
+        await self.get(cluster)
+        return await self._change(cluster, lambda one: steps.cancelled(one, attribution(by.who, by.why), force=force))
+
+    async def _change(self, cluster: str, change: Callable[[StoredRound], StoredRound]) -> Round:
+        def changed(document: Maintenance) -> Maintenance:
+            if document.last is None or not document.last.round.is_open:
+                raise RefusedError(f"the last round of cluster {cluster} has ended. Start one with --run or --reboot")
+            return with_round(document, change(document.last))
+
+        await self.records.change(cluster, changed)
+        return await self.get(cluster)
+
+
+def _in_the_way(document: Maintenance) -> str:
+    round = document.last.round if document.last else None
+    if round is None or not round.is_open:
+        return ""
+    command = f"skep maintain {round.cluster}"
+    if round.state is RoundState.STOPPED:
+        return f"an earlier round has stopped. Run `{command} --resume`, or `{command} --cancel`"
+    return f"a round by {reason_of(round)} is running. To follow it, run `{command}`"

@@ -1,0 +1,143 @@
+"""Observes the Swarm and the host, as far as the present step of a round needs them."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+from random import Random
+
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.loop.backend import DrainScope
+from skep.controller.loop.observations import Observations
+from skep.controller.operations.drain_queue import DrainQueue
+from skep.controller.operations.node_engines import NodeEngines
+from skep.controller.operations.nodes import LIST_S
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.transfers import TransferRecords
+from skep.controller.workloads.swarm.group_readiness import Readiness
+from skep.model.doctor import Finding
+from skep.model.engine import ALIVE, LIVE
+from skep.model.errors import RefusedError, SkepError, StaleTermError, UnavailableError, shortened
+from skep.model.maintenance import Step, StoredRound
+from skep.model.plan import ActionKind
+from skep.model.service_drain import is_updating
+from skep.model.spec import Kind
+from skep.node_drain import NodeDrain
+from skep.planner.explain.object_problems import listing
+from skep.planner.maintenance.steps import Facts, command_id
+from skep.planner.volumes.sites import SwarmData
+from skep.ports import Clock, Engines, HostControl
+
+MESSAGE_MAX = 1000
+
+HOST_S = 300.0
+"""The longest observation of a host. The test of its overlay takes longest."""
+
+
+@dataclass(frozen=True, slots=True)
+class MaintenanceParts:
+    """The surroundings of all rounds. `test_overlay` takes a cluster and the ID of a node."""
+
+    catalog: SpecCatalog
+    observations: Observations
+    clusters: ClusterRegistry
+    engines: Engines
+    node_engines: NodeEngines
+    host_control: HostControl | None
+    queue: DrainQueue
+    transfers: TransferRecords
+    groups: Readiness
+    scope: Callable[[str], Awaitable[DrainScope]]
+    test_overlay: Callable[[str, str], Awaitable[Finding]]
+    clock: Clock
+    rng: Random
+
+    @property
+    def hosts(self) -> HostControl:
+        if self.host_control is None:
+            raise RefusedError("this server cannot log in to hosts")
+        return self.host_control
+
+    def steps(self, cluster: str) -> NodeDrain:
+        return NodeDrain(self.clusters, cluster, self.clock, self.rng)
+
+    async def swarm(self, cluster: str, *, only_nodes: bool = False) -> SwarmData:
+        """The nodes, the services, and the tasks that should run."""
+        try:
+            async with asyncio.timeout(LIST_S if only_nodes else 3 * LIST_S):
+                manager = await self.clusters.manager(cluster)
+                if only_nodes:
+                    return SwarmData(await manager.nodes(), (), (), {})
+                services, tasks = await manager.services(), await manager.tasks({"desired-state": sorted(LIVE)})
+                return SwarmData(await manager.nodes(), services, tasks, {})
+        except TimeoutError:
+            self.clusters.doubt(cluster)
+            raise UnavailableError(f"the managers of cluster {cluster} do not respond") from None
+        except UnavailableError:
+            self.clusters.doubt(cluster)
+            raise
+
+
+def error_text(error: SkepError | TimeoutError) -> str:
+    """The message of a failed call, for a round."""
+    return shortened(str(error) or "no response", MESSAGE_MAX)
+
+
+async def observe(parts: MaintenanceParts, stored: StoredRound) -> Facts:
+    """The host may respond while the managers do not, and the reverse. The Swarm comes last, so it is fresh."""
+    facts = Facts(0.0)
+    for read in (_of_host, _of_swarm):
+        try:
+            async with asyncio.timeout(HOST_S):
+                facts = await read(parts, stored, facts)
+        except StaleTermError:
+            raise
+        except (SkepError, TimeoutError) as error:
+            facts = replace(facts, error=facts.error or error_text(error))
+    return replace(facts, now_s=parts.clock.wall_s())
+
+
+async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -> Facts:
+    round, visit = stored.round, stored.visit
+    match round.step:
+        case Step.DRAIN if not visit.endpoint:
+            node = (await parts.swarm(round.cluster, only_nodes=True)).node(round.node_id)
+            endpoint = await parts.node_engines.login_of(round.cluster, node) if node else ""
+            return replace(facts, endpoint=endpoint, boot=await parts.hosts.boot(endpoint) if endpoint else None)
+        case Step.RUN if round.work.run and not visit.has_run:
+            return replace(facts, command=await parts.hosts.command(visit.endpoint, command_id(round, visit.attempt)))
+        case Step.REBOOT if round.work.reboot != "never":
+            return replace(facts, boot=await parts.hosts.boot(visit.endpoint))
+        case Step.RETURN:
+            return replace(facts, engine=await parts.engines.engine(visit.endpoint).info())
+        case Step.TEST if not (round.cancelled_by or visit.is_forced):
+            return replace(facts, overlay=await parts.test_overlay(round.cluster, round.node_id))
+    return facts
+
+
+async def _of_swarm(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -> Facts:
+    round, cluster = stored.round, stored.round.cluster
+    only_nodes = round.step in (Step.RUN, Step.REBOOT, Step.RETURN, Step.ACTIVATE, Step.TEST)
+    swarm = await parts.swarm(cluster, only_nodes=only_nodes)
+    node = swarm.node(stored.move.source_id if stored.move else round.node_id)
+    if round.step in (Step.CHECK, Step.DRAIN, Step.SPREAD):
+        busy = parts.transfers.busy_nodes(cluster).items()
+        transfers = {id: f"the {one.kind} of volume {one.volume}" for id, one in busy}
+        facts = replace(facts, transfers=transfers, predict=await parts.queue.predictor(cluster))
+    if node and round.step in (Step.DRAIN, Step.RUN, Step.REBOOT):
+        tasks = await parts.steps(cluster).tasks_on(node)
+        count = sum(task.state in ALIVE for task in tasks)
+        facts = replace(facts, tasks_here=count, trouble=parts.queue.detail(cluster, node))
+    if node and round.step is Step.MOVE:
+        facts = replace(facts, trouble=await parts.steps(cluster).moves.failure(node))
+    return replace(facts, swarm=swarm)
+
+
+async def with_rivals(parts: MaintenanceParts, scope: DrainScope, facts: Facts) -> Facts:
+    """Add what else has its turn in the Swarm. The caller keeps the groups from planning until it has decided."""
+    observations, groups = parts.observations, await parts.catalog.list(Kind.GROUP)
+    busy = await parts.groups.moves(scope.cluster, groups) or await observations.drains().held_by_groups(scope)
+    names = {service.name for service in (facts.swarm.services if facts.swarm else ()) if is_updating(service)}
+    for key in (one for one in observations.keys_on(scope.cluster) if one.kind is Kind.WORKLOAD):
+        if any(entry.kind is ActionKind.UPDATE for entry in (await observations.record(key)).ledger.entries):
+            names.add(key.name)
+    return replace(facts, busy=busy, releasing=f"{listing(sorted(names))} is being updated" if names else "")

@@ -1,0 +1,273 @@
+"""Rounds of maintenance, which run a command on each host of a Swarm and reboot it.
+
+The docstrings of `Work`, `Outage`, `RoundNode`, `RoundPlan` and `Round` become OpenAPI descriptions, so they use the
+JSON field names.
+"""
+
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Literal
+
+Reboot = Literal["never", "if-required", "always"]
+
+COMMAND_S, REBOOT_S, WINDOW_S = 3600.0, 900.0, 4 * 3600.0
+"""The default time for a command, for a host to return, and in which a scheduled round begins its nodes."""
+
+COMMAND_MAX = 16_000
+"""Characters. A longer script belongs into a file on the hosts."""
+
+
+def command_fault(text: str) -> str:
+    """The reason why a shell cannot get this command, or ""."""
+    if text and not text.strip():
+        return "must not be blank"
+    if "\0" in text or any("\ud800" <= one <= "\udfff" for one in text):
+        return "must be text without NUL characters"
+    return f"must have at most {COMMAND_MAX} characters" if len(text) > COMMAND_MAX else ""
+
+
+@dataclass(frozen=True, slots=True)
+class Work:
+    """The work on each host: `run` is a command for root's shell, or empty.
+
+    The round stops if the command takes more than `timeoutSeconds`, or a reboot more than `rebootTimeoutSeconds`.
+    """
+
+    run: str = field(default="", repr=False)
+    reboot: Reboot = "never"
+    timeout_s: float = COMMAND_S
+    reboot_timeout_s: float = REBOOT_S
+
+
+@dataclass(frozen=True, slots=True)
+class MaintenancePolicy:
+    """A group's scheduled rounds. No node begins later than `window_s` after the due time."""
+
+    schedule: str
+    work: Work
+    timezone: str = ""
+    window_s: float = WINDOW_S
+    allow_outages: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class RoundRequest:
+    """A request for a round. `nodes` and `ignored` have any names of nodes, and no `nodes` stands for all.
+
+    A schedule's request names its `group`, and the wall time at which its window ends.
+    """
+
+    cluster: str
+    work: Work
+    who: str
+    why: str = ""
+    nodes: tuple[str, ...] = ()
+    ignored: tuple[str, ...] = ()
+    force: bool = False
+    group: str = ""
+    window_end_s: float = 0.0
+
+
+class Step(StrEnum):
+    """The steps of each node, in order, and then those that spread the replicas again."""
+
+    CHECK = "check"
+    DRAIN = "drain"
+    RUN = "run"
+    REBOOT = "reboot"
+    RETURN = "return"
+    ACTIVATE = "activate"
+    TEST = "test"
+    SETTLE = "settle"
+    SPREAD = "spread"
+    MOVE = "move"
+
+
+class RoundState(StrEnum):
+    """A stopped round has not ended: it can be resumed or cancelled."""
+
+    RUNNING = "running"
+    STOPPED = "stopped"
+    SUCCEEDED = "succeeded"
+    CANCELLED = "cancelled"
+
+
+class NodeProgress(StrEnum):
+    """How far a round is with one node."""
+
+    PENDING = "pending"
+    BEGUN = "begun"
+    DONE = "done"
+    SKIPPED = "skipped"
+
+
+@dataclass(frozen=True, slots=True)
+class Outage:
+    """An outage of `service`, or of the managers if that is empty. A wait for a pinned volume needs no force."""
+
+    service: str
+    detail: str
+    needs_force: bool = True
+
+    def __str__(self) -> str:
+        return f"{self.service}: {self.detail}" if self.service else self.detail
+
+
+@dataclass(frozen=True, slots=True)
+class RoundNode:
+    """A node in a round. `role` is manager, leader or worker. `note` says why it is skipped, or what was done."""
+
+    id: str
+    name: str
+    role: str
+    state: NodeProgress = NodeProgress.PENDING
+    note: str = ""
+    outages: tuple[Outage, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class RoundPlan:
+    """The nodes of a round, in order. It starts only if there are no `obstacles`."""
+
+    cluster: str
+    nodes: tuple[RoundNode, ...]
+    warnings: tuple[str, ...] = ()
+    obstacles: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Round:
+    """A round of maintenance. Times are wall times, or 0.
+
+    `nodeId` is the node that it works on, if any, and `message` says what its `step` waits for.
+    `error` says why it has stopped, and `output` has the last lines of the command on that node.
+    `ignored` are the IDs of the nodes that may be down. `force` accepts all outages.
+    A scheduled round has a `group`, and begins no node after `windowEndSeconds`.
+    `cancelledBy` is set from the request on. `moved` counts the replicas that were spread again.
+    """
+
+    id: str
+    cluster: str
+    work: Work
+    who: str
+    why: str
+    created_s: float
+    nodes: tuple[RoundNode, ...]
+    warnings: tuple[str, ...] = ()
+    ignored: tuple[str, ...] = ()
+    force: bool = False
+    group: str = ""
+    window_end_s: float = 0.0
+    state: RoundState = RoundState.RUNNING
+    step: Step = Step.CHECK
+    node_id: str = ""
+    message: str = ""
+    error: str = ""
+    output: str = field(default="", repr=False)
+    cancelled_by: str = ""
+    moved: int = 0
+    ended_s: float = 0.0
+
+    @property
+    def is_open(self) -> bool:
+        return self.state in (RoundState.RUNNING, RoundState.STOPPED)
+
+    @property
+    def node(self) -> RoundNode | None:
+        return next((one for one in self.nodes if one.id == self.node_id), None)
+
+
+# --- What only the store has
+
+
+@dataclass(frozen=True, slots=True)
+class Visit:
+    """The progress on the present node. It outlives a stop, so that a resumed round repeats nothing that succeeded.
+
+    is_impatient: the next node may be any that is free, whatever its role.
+    is_forced: a user has told the round to go past its present obstacle.
+    is_given_up: the node only has to be activated.
+    watched: the IDs of the services that had replicas on it, and lacked none.
+    accepted: the names of the services that may have an outage.
+    attempt: the number of the command's attempts that have failed.
+    boot_id: the boot that is to end. It is stored before the reboot is requested.
+    """
+
+    is_impatient: bool = False
+    is_forced: bool = False
+    is_given_up: bool = False
+    endpoint: str = ""
+    version: str = ""
+    watched: tuple[str, ...] = ()
+    accepted: tuple[str, ...] = ()
+    is_queued: bool = False
+    attempt: int = 0
+    is_started: bool = False
+    has_run: bool = False
+    boot_id: str = ""
+    has_rebooted: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Move:
+    """One of the `replicas` that a service has on the node `source_id` leaves it, for one of the `target_ids`."""
+
+    service_id: str
+    service: str
+    source_id: str
+    source: str
+    replicas: int
+    target_ids: tuple[str, ...]
+    replicas_there: int
+    is_over: bool = False
+    failure: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class StoredRound:
+    """`unmoved` are the IDs of the services that are spread no further."""
+
+    round: Round
+    visit: Visit = Visit()
+    move: Move | None = None
+    unmoved: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Due:
+    """A group's last due time. It `is_waiting` until its round starts.
+
+    `shortfall` says what was left undone at the wall time `noted_s`. `left` are the IDs of those nodes, if known.
+    """
+
+    group: str
+    due_s: float
+    is_waiting: bool = False
+    shortfall: str = ""
+    left: tuple[str, ...] = ()
+    noted_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Maintenance:
+    """A cluster's last round, and the last due time of each of its groups."""
+
+    cluster: str
+    last: StoredRound | None = None
+    dues: tuple[Due, ...] = ()
+
+    def due(self, group: str) -> Due | None:
+        return next((one for one in self.dues if one.group == group), None)
+
+
+@dataclass(frozen=True, slots=True)
+class Turn:
+    """A round's claim on its cluster, for which drains, releases and the rollouts of groups wait.
+
+    node_id: the node that is out. Empty while a replica is spread.
+    is_queued: that node's drain may still be behind another one in the queue.
+    """
+
+    why: str
+    node_id: str = ""
+    is_queued: bool = False

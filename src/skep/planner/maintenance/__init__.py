@@ -1,0 +1,1 @@
+"""Decides about rounds of maintenance."""

@@ -1,0 +1,114 @@
+"""The checks that a round's plan makes for all nodes, and that its steps repeat for each one."""
+
+import math
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+
+from skep.model.engine import ALIVE, LIVE, Node, Service, is_global, is_job
+from skep.model.json import number_at, value_at
+from skep.model.maintenance import Outage
+from skep.model.nodes import Availability, availability_of, serves
+from skep.model.runs import RUN_LABEL
+from skep.model.service_update import may_complete
+from skep.model.views import DrainEffectView
+from skep.planner.explain.scheduler import Scheduler
+from skep.planner.quorum import majority
+from skep.planner.volumes.sites import SwarmData
+
+ROLES = ("manager", "leader", "worker")
+"""In the order of a round. With the leader last among the managers, the Swarm elects only once."""
+
+PAUSED = "it is paused, so its pinned services would not start again"
+
+ENCRYPTION_BREAKS = 29
+"""Encrypted overlays pass nothing between this Engine, up to 29.1, and earlier ones."""
+
+
+def role_of(node: Node) -> str:
+    """One of ROLES."""
+    return "leader" if node.leader else "manager" if node.reachability else "worker"
+
+
+def is_paused(node: Node) -> bool:
+    """Whether the node is paused for good. A drain pauses its node too."""
+    return availability_of(node) is Availability.PAUSED
+
+
+def down_fault(nodes: Iterable[Node], ignored: Collection[str]) -> str:
+    """Name the nodes that are not up, or return ""."""
+    down = sorted((node.name, node.state) for node in nodes if node.id not in ignored and not serves(node))
+    return ", ".join(f"node {name} is {'unreachable' if state == 'ready' else state}" for name, state in down)
+
+
+def quorum_fault(node: Node, nodes: Sequence[Node]) -> str:
+    """Why the managers cannot spare this node, although a Swarm of their number could. No force overrules that."""
+    managers = [one for one in nodes if one.reachability]
+    others = [one for one in managers if one.id != node.id]
+    missing = sorted(one.name for one in others if not serves(one))
+    if not node.reachability or not missing or len(others) - len(missing) >= majority(len(managers)):
+        return ""
+    return f"the Swarm would lose its quorum without manager {node.name}, because {', '.join(missing)} is not up"
+
+
+def outages_of(node: Node, swarm: SwarmData, effects: Sequence[DrainEffectView]) -> tuple[Outage, ...]:
+    """The outages while the node is out, given the `effects` of its drain. Jobs have none: a round waits for them."""
+    jobs = {service.name for service in swarm.services if ends(service)}
+    count = sum(bool(one.reachability) for one in swarm.nodes)
+    own = [Outage("", _NO_SPARE[count])] if node.reachability and count in _NO_SPARE else []
+    harmful = (one for one in effects if one.needs_force and one.service not in jobs)
+    return (*own, *(Outage(one.service, one.detail, not (one.pinned and one.effect == "stop")) for one in harmful))
+
+
+_NO_SPARE = {
+    1: "it is the only manager, so the Swarm can neither be changed nor heal while it is down",
+    2: "it is one of two managers, so the Swarm can neither be changed nor heal while it is down",
+}
+
+
+def ends(service: Service) -> bool:
+    """Whether the service is a job, whose tasks a drain would interrupt for good."""
+    runs_once = value_at(service.spec, "TaskTemplate", "RestartPolicy", "Condition") == "none"
+    return RUN_LABEL in service.labels or is_job(service.spec) or (runs_once and not is_global(service.spec))
+
+
+def jobs_on(node: Node, swarm: SwarmData, until_s: float = math.inf) -> list[str]:
+    """Name the jobs that are active on the node, except for runs that were created after this wall time."""
+    jobs = {service.id: service.name for service in swarm.services if ends(service)}
+    tasks = (t for t in swarm.tasks if t.node_id == node.id and t.service_id in jobs)
+    tasks = (t for t in tasks if t.created_s <= until_s or not t.run)
+    return sorted({t.run or jobs[t.service_id] for t in tasks if t.desired_state in LIVE and t.state in ALIVE})
+
+
+def short_services(swarm: SwarmData) -> dict[str, str]:
+    """The names of the services that lack a replica, by ID. Replicas that may complete count until they have."""
+    up = {node.id for node in swarm.nodes if node.state != "down"}
+    running = {(t.service_id, t.slot or t.node_id) for t in swarm.tasks if t.runs and t.node_id in up}
+    coming = (t for t in swarm.tasks if t.desired_state in LIVE and t.state != "complete")
+    starting = {t.service_id for t in coming if (t.service_id, t.slot or t.node_id) not in running}
+    counts = Counter(id for id, _ in running)
+    scheduler = Scheduler(swarm.nodes, swarm.services, ())
+
+    def is_short(service: Service) -> bool:
+        if may_complete(service):
+            return service.id in starting
+        if is_global(service.spec):
+            return any((service.id, node.id) not in running for node in scheduler.fitting(service)[0])
+        return counts[service.id] < number_at(service.spec, "Mode", "Replicated", "Replicas")
+
+    return {service.id: service.name for service in swarm.services if not ends(service) and is_short(service)}
+
+
+def version_warning(names: Sequence[str], before: str, after: str, *, is_past: bool = False) -> str:
+    """The warning if the Engine's major version changes on these nodes, or ""."""
+    old, new = before.partition(".")[0], after.partition(".")[0]
+    if not (old.isdecimal() and new.isdecimal()) or old == new:
+        return ""
+    change = f"the Engine of {', '.join(names)} {'has changed' if is_past else 'may change'} from {before} to {after}"
+    if int(old) < ENCRYPTION_BREAKS <= int(new):
+        return f"{change}. Encrypted overlay networks pass no traffic between Engine 28 and 29.0 or 29.1"
+    return f"{change}, another major version. Read its release notes"
+
+
+def avoidance(outages: Sequence[Outage]) -> str:
+    """Why a scheduled round skips a node with these outages, or ""."""
+    return f"its group does not set AllowOutages ({'; '.join(map(str, outages))})" if outages else ""

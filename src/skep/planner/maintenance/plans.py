@@ -1,0 +1,111 @@
+"""Plans a round: the order of its nodes, their outages, and what keeps it from starting."""
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from skep.model.engine import Node, Task
+from skep.model.hosts import EngineVersions
+from skep.model.maintenance import NodeProgress, RoundNode, RoundPlan, RoundRequest
+from skep.model.views import DrainEffectView
+from skep.planner.explain.scheduler import Scheduler
+from skep.planner.maintenance import checks
+from skep.planner.volumes.sites import SwarmData
+
+Predict = Callable[[Node, SwarmData], Sequence[DrainEffectView]]
+"""The effects of a node's drain in such a Swarm."""
+
+IGNORED = "it is ignored"
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """A Swarm before a round. All keys are the IDs of nodes.
+
+    chosen: the nodes that the request is about.
+    machines: the group of each node whose machine skep has created.
+    faults: why skep cannot work on a host.
+    """
+
+    swarm: SwarmData
+    predict: Predict
+    chosen: Collection[str]
+    ignored: Collection[str] = ()
+    machines: Mapping[str, str] = field(default_factory=dict)
+    faults: Mapping[str, str] = field(default_factory=dict)
+    versions: Mapping[str, EngineVersions] = field(default_factory=dict)
+
+
+def left_out(node: Node, survey: Survey) -> str:
+    """Why no round touches the node, or ""."""
+    if node.id in survey.ignored:
+        return IGNORED
+    if node.id in survey.machines:
+        return f"group {survey.machines[node.id]} updates its machines by replacing them"
+    return checks.PAUSED if checks.is_paused(node) else ""
+
+
+def plan(request: RoundRequest, survey: Survey) -> RoundPlan:
+    """A scheduled round has no obstacles. It skips the nodes that it must not take, and stops if one is down."""
+    chosen = [node for node in survey.swarm.nodes if node.id in survey.chosen]
+    swarm, nodes, strays = survey.swarm, [], dict[str, str]()
+    for node in sorted(chosen, key=lambda one: (checks.ROLES.index(checks.role_of(one)), one.name, one.id)):
+        effects = survey.predict(node, swarm)
+        nodes.append(planned := _planned(request, survey, node, effects))
+        if planned.state is NodeProgress.PENDING:
+            strays = {one.service: one.detail for one in effects if one.volumes and one.effect != "stop"} | strays
+            swarm = replace(swarm, tasks=_after_drain(node, swarm))
+    taken = [one for one in nodes if one.state is NodeProgress.PENDING]
+    warnings = (*(f"{name}: {detail}" for name, detail in strays.items()), *_version_warnings(taken, survey.versions))
+    obstacles = () if request.group else tuple(_obstacles(request, survey, taken))
+    return RoundPlan(request.cluster, tuple(nodes), warnings, obstacles)
+
+
+def _planned(request: RoundRequest, survey: Survey, node: Node, effects: Sequence[DrainEffectView]) -> RoundNode:
+    planned = RoundNode(node.id, node.name, checks.role_of(node))
+    outages = checks.outages_of(node, survey.swarm, effects)
+    why = left_out(node, survey)
+    if request.group:
+        why = why or survey.faults.get(node.id, "") or ("" if request.force else checks.avoidance(outages))
+    if why:
+        return replace(planned, state=NodeProgress.SKIPPED, note=why)
+    if node.availability == "drain":
+        return replace(planned, note="it stays drained", outages=outages)
+    jobs = checks.jobs_on(node, survey.swarm)
+    return replace(planned, note=f"the round waits for job {', '.join(jobs)}" if jobs else "", outages=outages)
+
+
+def _after_drain(node: Node, swarm: SwarmData) -> Sequence[Task]:
+    """The tasks once the node is back. Replicas that have moved share a later node, and may stop together there."""
+    scheduler = Scheduler([one for one in swarm.nodes if one.id != node.id], swarm.services, swarm.tasks)
+    services = {service.id: service for service in swarm.services if not checks.ends(service)}
+    counts, tasks = Counter((task.service_id, task.node_id) for task in swarm.tasks), []
+    for task in swarm.tasks:
+        is_moved = task.node_id == node.id and task.slot and task.service_id in services
+        fitting = scheduler.fitting(services[task.service_id])[0] if is_moved else []
+        target = min(((counts[task.service_id, one.id], at) for at, one in enumerate(fitting)), default=None)
+        tasks.append(replace(task, node_id=fitting[target[1]].id) if target else task)
+        counts[task.service_id, tasks[-1].node_id] += bool(target)
+    return tasks
+
+
+def _version_warnings(nodes: Sequence[RoundNode], versions: Mapping[str, EngineVersions]) -> Iterator[str]:
+    alike: dict[EngineVersions, list[str]] = {}
+    for node in (one for one in nodes if one.id in versions):
+        alike.setdefault(versions[node.id], []).append(node.name)
+    return filter(None, (checks.version_warning(names, one.installed, one.candidate) for one, names in alike.items()))
+
+
+def _obstacles(request: RoundRequest, survey: Survey, taken: Sequence[RoundNode]) -> Iterator[str]:
+    nodes, ids = survey.swarm.nodes, {one.id for one in taken}
+    if not taken:
+        yield "all of its nodes would be skipped"
+    if down := checks.down_fault(nodes, survey.ignored):
+        yield f"{down}. To go on without a node, use --ignore NODE"
+    if quorum := next(filter(None, (checks.quorum_fault(one, nodes) for one in nodes if one.id in ids)), ""):
+        yield f"{quorum}. Bring that manager back or remove it, or name only workers with --node"
+    for node in taken:
+        if node.id in survey.faults:
+            yield f"node {node.name}: {survey.faults[node.id]}"
+        if not request.force and (harm := [str(one) for one in node.outages if one.needs_force]):
+            yield f"node {node.name} needs --force: {'; '.join(harm)}"
