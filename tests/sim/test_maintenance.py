@@ -1,12 +1,15 @@
 """Rounds of maintenance on simulated hosts. `maintained.py` has the rules that all of them keep."""
 
+import json
 from dataclasses import replace
 
 import pytest
 
-from skep.model.errors import NotFoundError, RefusedError
+from skep.model.engine import StaticCluster
+from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.model.hosts import EngineVersions
 from skep.model.maintenance import Step, Work
+from skep.model.spec import Key
 from tests.fakes.host_control import Outcome
 from tests.sim import controller
 from tests.sim.loop import run
@@ -43,6 +46,7 @@ def test_a_round_takes_one_node_at_a_time_alarms_nobody_and_ends_balanced() -> N
     maintained(test)
 
 
+@slow
 def test_only_a_host_that_asks_for_it_is_rebooted() -> None:
     async def test(fleet: Fleet) -> None:
         fleet.systems[E].outcome = Outcome(needs_reboot=True, output="a secret")
@@ -67,6 +71,23 @@ def test_many_small_services_are_spread_too() -> None:
         assert (fleet.replicas(), totals) == (dict.fromkeys(HOSTS, 2), [3] * 5)
 
     maintained(test)
+
+
+@slow
+def test_a_swarm_without_groups_is_reached_through_its_settings() -> None:
+    async def main() -> None:
+        fleet = Fleet()
+        fleet.sim.static = (StaticCluster("managers", tuple(f"sim://{host}" for host in (A, B, C))),)
+        fleet.sim.node_endpoints = {"managers": "ssh://{address}"}
+        await fleet.site.by_hand([A, B, C], [D])
+        await fleet.clock.sleep(5)
+        await fleet.begin()
+        await fleet.start(nodes=(A, D))
+        assert states(await fleet.result()) == {A: "done", D: "done"}
+        assert (fleet.reboots()[A], fleet.reboots()[D], fleet.out(), await fleet.needs_you()) == (1, 1, set(), [])
+        await fleet.life.kill()
+
+    run(main)
 
 
 # --- Plans
@@ -101,6 +122,7 @@ def test_a_plan_names_all_obstacles_and_changes_nothing() -> None:
     maintained(test)
 
 
+@slow
 def test_a_single_manager_needs_force_and_takes_skep_down_with_it() -> None:
     async def test(fleet: Fleet) -> None:
         with pytest.raises(RefusedError, match=f"node {A} needs --force: it is the only manager"):
@@ -168,6 +190,7 @@ def test_a_command_that_outlasts_its_limit_is_not_started_a_second_time() -> Non
     maintained(test)
 
 
+@slow
 def test_a_manager_that_does_not_return_stops_the_round_and_no_other_manager_follows() -> None:
     async def test(fleet: Fleet) -> None:
         fleet.systems[B].off_s = None
@@ -238,6 +261,7 @@ def test_a_replica_that_fails_on_its_new_node_stops_the_round_although_a_databas
     maintained(test)
 
 
+@slow
 def test_a_database_that_does_not_start_again_stops_the_round() -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start(nodes=(fleet.db_host,))
@@ -258,10 +282,54 @@ def test_a_round_from_a_restored_store_waits_for_a_user() -> None:
     maintained(test)
 
 
+def test_a_broken_overlay_stops_the_round_until_a_user_goes_past_it() -> None:
+    async def test(fleet: Fleet) -> None:
+        fleet.sim.world.probes.hosts[B].blocks_data = True
+        await fleet.start(Work("true"), nodes=(B, C))
+        assert (await fleet.result()).error.startswith(f"the overlay of node {B} has failed its test")
+        assert (fleet.order, fleet.out()) == ([B], set())
+        await fleet.rounds.resume("managers", ANN, force=True)
+        fleet.sim.world.probes.hosts[B].blocks_data = False
+        round = await fleet.result()
+        assert (round.state, notes(round)[B].endswith("its overlay has not passed the test")) == ("succeeded", True)
+
+    maintained(test)
+
+
+def test_a_replica_that_fails_on_the_emptied_node_stays_where_it_was() -> None:
+    async def test(fleet: Fleet) -> None:
+        await fleet.start(Work("true"), nodes=(B,))
+        await fleet.reach(Step.RUN)
+        del fleet.site.hosts[B].engine.images["web:1"]
+        assert "a replica of web failed on its new node" in (await fleet.result()).error
+        assert {node.availability for node in fleet.site.swarm.nodes.values()} == {"active"}
+        assert ((await fleet.resume()).state, fleet.lowest) == ("succeeded", 5)
+        await fleet.check_tidy()
+
+    maintained(test)
+
+
+@slow
+def test_a_node_whose_round_is_lost_with_the_store_needs_a_user() -> None:
+    async def test(fleet: Fleet) -> None:
+        await fleet.start(nodes=(B,))
+        await fleet.reach(Step.RUN)
+        await fleet.life.kill()
+        await fleet.sim.store.delete("maintenance/managers")
+        await fleet.begin()
+        await fleet.clock.sleep(90)
+        assert [(one.reason, one.name) for one in await fleet.needs_you()] == [("NodeLeftDrained", B)]
+        await fleet.start(Work("true"), nodes=(B,))
+        await fleet.result()
+        await fleet.check_tidy()
+
+    maintained(test)
+
+
 # --- Users
 
 
-@pytest.mark.parametrize("step", [None, Step.RUN, pytest.param(Step.DRAIN, marks=slow)])
+@pytest.mark.parametrize("step", [Step.RUN, *(pytest.param(one, marks=slow) for one in (None, Step.DRAIN))])
 def test_a_node_that_a_user_has_drained_stays_drained(step: Step | None) -> None:
     async def test(fleet: Fleet) -> None:
         if step:
@@ -278,6 +346,7 @@ def test_a_node_that_a_user_has_drained_stays_drained(step: Step | None) -> None
     maintained(test)
 
 
+@slow
 def test_a_node_that_is_activated_in_mid_round_is_drained_again_before_its_reboot() -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start(nodes=(B,))
@@ -334,6 +403,7 @@ def job(host: str) -> dict[str, object]:
     return {"Name": "job", "Image": "web:1", "Count": 1, "Restart": {"Policy": "never"}, "Constraints": constraints}
 
 
+@slow
 def test_a_node_with_a_long_job_lets_all_others_go_first() -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.site.apply(job(B))
@@ -347,6 +417,7 @@ def test_a_node_with_a_long_job_lets_all_others_go_first() -> None:
     maintained(test)
 
 
+@slow
 def test_a_release_a_drain_and_a_group_get_their_turns_between_two_nodes() -> None:
     async def test(fleet: Fleet) -> None:
         [idle], web = {D, E} - {fleet.db_host}, fleet.site.swarm.services.named("web")
@@ -407,6 +478,7 @@ def test_scheduled_rounds_take_the_managers_first_and_skip_the_database() -> Non
     maintained(test)
 
 
+@slow
 def test_no_node_begins_after_the_window_and_a_group_may_allow_outages() -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.site.apply(scheduled(managers(A, B, C), Window="1m"), scheduled(workers(D, E), Window="30s"))
@@ -419,5 +491,25 @@ def test_no_node_begins_after_the_window_and_a_group_may_allow_outages() -> None
         await fleet.site.apply(managers(A, B, C), scheduled(workers(D, E), AllowOutages=True))
         await next_due(fleet)
         assert states(await fleet.result()) == {D: "done", E: "done"}
+
+    maintained(test)
+
+
+def test_viewers_never_see_the_command_of_a_group_and_only_hosts_may_have_one() -> None:
+    async def test(fleet: Fleet) -> None:
+        key, status = Key.parse("group/workers"), fleet.core.status
+        for command in ("patch Zq7X1", "patch Zq7X2"):
+            await fleet.site.apply(scheduled(workers(D, E), Run=command))
+        assert "Zq7X2" in await status.spec(key) and "Zq7X2" in repr(await status.history(key))
+        hidden = await status.spec(key, hidden=True)
+        assert "Zq7X" not in hidden + repr((await status.history(key, hidden=True), fleet.core.event_log.since(0)))
+        with pytest.raises(InvalidError, match=r"Maintenance\.Run: is the hash"):
+            await fleet.site.apply(json.loads(hidden))
+        with pytest.raises(InvalidError, match="Maintenance: works only with instance-ssh"):
+            await fleet.site.apply(scheduled(controller.group("pool", {"Size": 1}, "worker")))
+        with pytest.raises(InvalidError) as invalid:
+            await fleet.site.apply(scheduled(workers(D, E), Schedule="often", Run="", Reboot="never", Window=0))
+        paths = {one.path.removeprefix("Properties.Maintenance") for one in invalid.value.faults}
+        assert paths == {"", ".Schedule", ".Window"}
 
     maintained(test)

@@ -51,7 +51,8 @@ def test_a_crash_beside_any_act_only_delays_a_round(acts: int) -> None:
     maintained(test)
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 9))])
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(1, 9))
 def test_lost_and_refused_calls_and_crashes_only_delay_a_whole_round(seed: int) -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start()

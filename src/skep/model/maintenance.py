@@ -103,11 +103,15 @@ class NodeProgress(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """An outage of `service`, or of the managers if that is empty. A wait for a pinned volume needs no force."""
+    """An outage of `service`, or of the managers if that is empty. A wait for a pinned volume needs no force.
+
+    `leavesData`: the service would start without its data on another node. No scheduled round accepts that.
+    """
 
     service: str
     detail: str
     needs_force: bool = True
+    leaves_data: bool = False
 
     def __str__(self) -> str:
         return f"{self.service}: {self.detail}" if self.service else self.detail

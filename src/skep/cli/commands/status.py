@@ -60,7 +60,7 @@ SHOWN = 10
 """Problems under each heading, and services of each problem, unless the output is wide."""
 
 
-NODE_IS_UP = ("NodeDraining", "NodeDrained", "NodePaused", "NodeRecovering")
+NODE_IS_UP = ("NodeDraining", "NodeDrained", "NodeMaintained", "NodeLeftDrained", "NodePaused", "NodeRecovering")
 """Problems that affect services without making their replicas unreachable."""
 
 

@@ -29,8 +29,8 @@ from skep.ports import Clock, Engines, HostControl
 
 MESSAGE_MAX = 1000
 
-HOST_S = 300.0
-"""The longest observation of a host. The test of its overlay takes longest."""
+HOST_S = 900.0
+"""The longest observation of a host. The test of its overlay takes longest, and may first wait for a checkup."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,6 +37,7 @@ _PATIENCE_S = {reason: rule.patience_s for reason, rule in RULES.items()} | {
     "MachineUnhealthy": WAITING_S,
     "NodeRecovering": WAITING_S,
     "NodeDraining": WAITING_S,
+    "NodeLeftDrained": RETRYING_S,
     "ReceiverFailed": RETRYING_S,
     "CheckFailed": WAITING_S,
     "RetentionFailed": WAITING_S,
@@ -58,7 +59,7 @@ _OUTAGE_SYMPTOMS = frozenset(
 )
 _SERVICE_SYMPTOMS = frozenset({"Repairing", "SourceSilent", "Unplaceable"})
 _GROUP_SYMPTOMS = frozenset({"Repairing", "NotReady", "WaitingForQuorum", "Unreachable", "HostDown"})
-_DELIBERATE = frozenset({"NodeDraining", "NodeDrained", "NodePaused"})
+_DELIBERATE = frozenset({"NodeDraining", "NodeDrained", "NodeMaintained", "NodePaused"})
 _COVERS_MACHINES = frozenset({"RemediationRestricted", "FailedCreate", "FailedStart", "FailedDelete"})
 """Reasons for which a group cannot repair its failed machines."""
 
@@ -187,9 +188,29 @@ def _drain_problem(facts: NodeFacts) -> ProblemView:
         advice = "To cancel the drain, activate the node."
         return _on_node(facts, Attention.UNDER_WAY, "NodeDraining", f"being drained {by}", advice, command)
     word = "drained" if node.availability == "drain" else "paused"
-    until = "its maintenance is over" if drain and drain.is_maintenance else "you activate it"
-    advice = f"It gets no new replicas until {until}."
+    if drain and drain.is_maintenance:
+        advice = "It gets no new replicas until its maintenance is over."
+        return _on_node(facts, Attention.ON_PURPOSE, "NodeMaintained", f"{word} {by}", advice, command)
+    advice = "It gets no new replicas until you activate it."
     return _on_node(facts, Attention.ON_PURPOSE, f"Node{word.title()}", f"{word} {by}", advice, command)
+
+
+def with_rounds(problem: ProblemView, others: Iterable[ProblemView]) -> ProblemView:
+    """Nobody would activate a node whose round of maintenance is gone, as after a restore of skep's state."""
+    if problem.reason not in ("NodeMaintained", "HostRebooting") or any(
+        one.cluster == problem.cluster and one.reason in ("Maintaining", "MaintenanceStopped") for one in others
+    ):
+        return problem
+    return replace(
+        problem,
+        attention=Attention.UNDER_WAY,
+        reason="NodeLeftDrained",
+        cause="drained for a round of maintenance that skep does not know",
+        since_s=0.0,
+        next="",
+        advice="Check its host, and activate the node.",
+        command=f"skep activate {problem.name}",
+    )
 
 
 def data_drain_problem(drain: DataDrain) -> ProblemView:

@@ -4,6 +4,7 @@ import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 
+from skep.model.doctor import PROBE_LABEL
 from skep.model.engine import ALIVE, LIVE, Node, Service, is_global, is_job
 from skep.model.json import number_at, value_at
 from skep.model.maintenance import Outage
@@ -56,7 +57,12 @@ def outages_of(node: Node, swarm: SwarmData, effects: Sequence[DrainEffectView])
     count = sum(bool(one.reachability) for one in swarm.nodes)
     own = [Outage("", _NO_SPARE[count])] if node.reachability and count in _NO_SPARE else []
     harmful = (one for one in effects if one.needs_force and one.service not in jobs)
-    return (*own, *(Outage(one.service, one.detail, not (one.pinned and one.effect == "stop")) for one in harmful))
+    return (*own, *map(_outage, harmful))
+
+
+def _outage(effect: DrainEffectView) -> Outage:
+    stays = effect.effect == "stop"
+    return Outage(effect.service, effect.detail, not (effect.pinned and stays), bool(effect.volumes) and not stays)
 
 
 _NO_SPARE = {
@@ -68,7 +74,8 @@ _NO_SPARE = {
 def ends(service: Service) -> bool:
     """Whether the service is a job, whose tasks a drain would interrupt for good."""
     runs_once = value_at(service.spec, "TaskTemplate", "RestartPolicy", "Condition") == "none"
-    return RUN_LABEL in service.labels or is_job(service.spec) or (runs_once and not is_global(service.spec))
+    is_own = RUN_LABEL in service.labels or PROBE_LABEL in service.labels
+    return is_own or is_job(service.spec) or (runs_once and not is_global(service.spec))
 
 
 def jobs_on(node: Node, swarm: SwarmData, until_s: float = math.inf) -> list[str]:
@@ -109,6 +116,9 @@ def version_warning(names: Sequence[str], before: str, after: str, *, is_past: b
     return f"{change}, another major version. Read its release notes"
 
 
-def avoidance(outages: Sequence[Outage]) -> str:
+def avoidance(outages: Sequence[Outage], *, are_allowed: bool) -> str:
     """Why a scheduled round skips a node with these outages, or ""."""
-    return f"its group does not set AllowOutages ({'; '.join(map(str, outages))})" if outages else ""
+    if strays := [str(one) for one in outages if one.leaves_data]:
+        return f"a service would leave its data behind ({'; '.join(strays)})"
+    told = "" if are_allowed else "; ".join(map(str, outages))
+    return told and f"its group does not set AllowOutages ({told})"

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from skep.model.engine import Node, Task
 from skep.model.hosts import EngineVersions
 from skep.model.maintenance import NodeProgress, RoundNode, RoundPlan, RoundRequest
+from skep.model.nodes import is_maintained
 from skep.model.views import DrainEffectView
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.maintenance import checks
@@ -66,10 +67,10 @@ def _planned(request: RoundRequest, survey: Survey, node: Node, effects: Sequenc
     outages = checks.outages_of(node, survey.swarm, effects)
     why = left_out(node, survey)
     if request.group:
-        why = why or survey.faults.get(node.id, "") or ("" if request.force else checks.avoidance(outages))
+        why = why or survey.faults.get(node.id, "") or checks.avoidance(outages, are_allowed=request.force)
     if why:
         return replace(planned, state=NodeProgress.SKIPPED, note=why)
-    if node.availability == "drain":
+    if node.availability == "drain" and not is_maintained(node):
         return replace(planned, note="it stays drained", outages=outages)
     jobs = checks.jobs_on(node, survey.swarm)
     return replace(planned, note=f"the round waits for job {', '.join(jobs)}" if jobs else "", outages=outages)

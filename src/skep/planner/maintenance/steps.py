@@ -225,8 +225,13 @@ def _await_turn(stored: StoredRound, facts: Facts, swarm: SwarmData, pending: Se
     # A release that needs a node which is already drained would wait for the round.
     may_pass = stored.visit.is_forced or (round.node and nodes[0].availability == "drain")
     if busy := facts.busy or ("" if may_pass else facts.releasing):
-        return Wait(f"waiting for its turn: {busy}", TURN_S)
+        return Wait(f"waiting for its turn: {busy}", _turn_s(round))
     return _choose(stored, facts, swarm, nodes)
+
+
+def _turn_s(round: Round) -> float:
+    """A scheduled round waits until its window closes, and then skips the rest. A stop would block the next one."""
+    return math.inf if round.window_end_s and not round.node_id else TURN_S
 
 
 def _rank(node: Node) -> int:
@@ -255,7 +260,9 @@ def _choose(stored: StoredRound, facts: Facts, swarm: SwarmData, nodes: Sequence
     if node := next((one for one in allowed if not _work_on(one, stored, facts, swarm)), None):
         return _begin(stored, facts, swarm, node)
     why = f"waiting for {_work_on(nodes[0], stored, facts, swarm)} on node {nodes[0].name}"
-    return Wait(why, TURN_S) if visit.is_impatient else Wait(why, REPLICAS_S, then=_noted(stored, is_impatient=True))
+    if visit.is_impatient:
+        return Wait(why, _turn_s(stored.round))
+    return Wait(why, REPLICAS_S, then=_noted(stored, is_impatient=True))
 
 
 def _work_on(node: Node, stored: StoredRound, facts: Facts, swarm: SwarmData) -> str:
@@ -267,11 +274,11 @@ def _work_on(node: Node, stored: StoredRound, facts: Facts, swarm: SwarmData) ->
 
 
 def _begin(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> Next:
-    round, visit = stored.round, stored.visit
+    visit = stored.visit
     if fault := checks.quorum_fault(node, swarm.nodes):
         return Wait(fault, GRACE_S)
     outages = checks.outages_of(node, swarm, facts.predict(node, swarm))
-    if wait := None if round.force or visit.is_forced else _unaccepted(stored, node, outages):
+    if wait := None if visit.is_forced else _unaccepted(stored, node, outages):
         return wait
     here = {task.service_id for task in swarm.tasks if task.node_id == node.id and task.runs}
     watched = sorted(here.difference(checks.short_services(swarm)).union(visit.watched))
@@ -284,10 +291,11 @@ def _begin(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> N
 
 def _unaccepted(stored: StoredRound, node: Node, outages: Sequence[Outage]) -> Wait | None:
     """An outage that the plan did not have may pass: a replica may be about to start."""
-    if stored.round.group and outages:
+    round = stored.round
+    if round.group and (note := checks.avoidance(outages, are_allowed=round.force)):
         why = f"node {node.name} would cause an outage: {'; '.join(map(str, outages))}"
-        return Wait(why, GRACE_S, then=_skipped(stored, node.id, checks.avoidance(outages)))
-    harm = "; ".join(str(one) for one in outages if one.needs_force)
+        return Wait(why, GRACE_S, then=_skipped(stored, node.id, note))
+    harm = "; ".join(str(one) for one in outages if one.needs_force and not round.force)
     return Wait(f"node {node.name} would cause an outage: {harm}", REPLICAS_S) if harm else None
 
 
@@ -459,15 +467,18 @@ def _activate(stored: StoredRound, facts: Facts) -> Next:
         return Wait(f"activating node {node.name}", GRACE_S, Act.ACTIVATE)
     if stored.visit.is_given_up:
         why = "the round was cancelled" if round.cancelled_by else round.node.note or IGNORED
-        return _left(stored, NodeProgress.SKIPPED, why)
+        return _left(stored, NodeProgress.SKIPPED, "; ".join((why, *_deeds(stored.visit))))
     if node.availability != "active":
         return _done(stored, "it stays drained" if node.availability == "drain" else "it stays paused")
     return _done(stored, "its overlay was not tested") if round.cancelled_by else _at(stored, Step.TEST)
 
 
+def _deeds(visit: Visit) -> list[str]:
+    return ["the command succeeded"] * visit.has_run + ["rebooted"] * visit.has_rebooted
+
+
 def _done(stored: StoredRound, remark: str = "") -> StoredRound:
-    visit = stored.visit
-    deeds = ["the command succeeded"] * visit.has_run + ["rebooted" if visit.has_rebooted else "not rebooted"]
+    deeds = _deeds(stored.visit) + ["not rebooted"] * (not stored.visit.has_rebooted)
     return _left(stored, NodeProgress.DONE, "; ".join(filter(None, (*deeds, remark))))
 
 

@@ -489,6 +489,7 @@ export interface Outage {
   service: string;
   detail: string;
   needsForce: boolean;
+  leavesData: boolean;
 }
 
 export interface Overview {

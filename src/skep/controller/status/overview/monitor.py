@@ -37,6 +37,7 @@ from skep.planner.explain.problems import (
     by_urgency,
     can_become_overdue,
     node_problem,
+    with_rounds,
 )
 from skep.ports import Store
 from skep.store.documents import PROBLEMS_PATH, ReportedProblems, decode, encode
@@ -385,7 +386,8 @@ class Monitor:
         earlier = [one for one in self._incidents if one.node.cluster in ("", *self._readers)]
         other_swarms = {name: reader.other_swarm() for name, reader in self._readers.items()}
         causes = Causes(outages, self._node_problems, earlier, wall_s, other_swarms)
-        found = [problem for problems in self._other_problems.values() for problem in problems]
+        others = [problem for problems in self._other_problems.values() for problem in problems]
+        found = [*others]
         async for summary in self._paced(sorted(self._troubled.values(), key=lambda summary: not summary.groups)):
             found += summary.side_problems
             if summary.symptom:
@@ -394,7 +396,7 @@ class Monitor:
         async for key, summary in self._paced(self._objects.items() if stale else ()):
             if summary.cluster in stale and not summary.symptom:
                 causes.add(Symptom(key.kind, key.name, summary.cluster, None))
-        found += (self._with_backups(problem, wall_s) for problem in causes.problems())
+        found += (self._with_backups(with_rounds(problem, others), wall_s) for problem in causes.problems())
         problems = {p.id: aged(p, self._previous(p), wall_s) async for p in self._paced(found)}
         self._feed.stage("problems", self._problems.values(), problems.values())
         self._problems, self._incidents = problems, causes.incidents()

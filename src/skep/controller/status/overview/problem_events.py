@@ -37,6 +37,8 @@ ROUTINE = frozenset(
         "NodeDraining",
         "NodeDrained",
         "NodePaused",
+        "NodeMaintained",
+        "NodeLeftDrained",
         "Maintaining",
         "HostRebooting",
         "WaitingForMaintenance",

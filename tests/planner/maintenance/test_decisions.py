@@ -1,0 +1,162 @@
+"""The decisions of a round that the simulation does not reach, or only slowly."""
+
+import math
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from skep.model.engine import EngineInfo, Node, Service, Task
+from skep.model.hosts import CommandState, HostBoot, HostCommand
+from skep.model.json import JsonObject
+from skep.model.maintenance import Round, RoundNode, RoundRequest, Step, StoredRound, Visit, Work
+from skep.model.service_drain import OWN_LABELS
+from skep.planner.explain.drain_effects import drain_effects
+from skep.planner.maintenance import checks, plans, spreading, steps
+from skep.planner.maintenance.steps import Facts, Patience, Wait
+from skep.planner.volumes.sites import SwarmData
+
+DATA: JsonObject = {"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": "data", "Target": "/data"}]}}
+ENGINE = EngineInfo("e", "a", "26.1.5", "1.45", "Debian", "active", "a", "", False, "", "", "2", "overlay2")
+
+
+def node(name: str, **fields: Any) -> Node:
+    return replace(Node(name, 1, name, "", "worker", "active", "ready", "", "", False, "", {}, {}), **fields)
+
+
+def service(count: int, **fields: JsonObject) -> Service:
+    spec: JsonObject = {"Mode": {"Replicated": {"Replicas": count}}, "UpdateConfig": {"Order": "start-first"}, **fields}
+    return Service("s", 1, "web", dict.fromkeys(OWN_LABELS, "x"), spec, "", "", 0)
+
+
+def swarm(nodes: str, one: Service | None = None, replicas: str = "") -> SwarmData:
+    tasks = [Task(f"t{n}", "s", id, n, "running", "running", "", "", "", 1) for n, id in enumerate(replicas, 1)]
+    return SwarmData([*map(node, nodes)], [one] if one else [], tasks, {})
+
+
+def stored(step: Step = Step.CHECK, visit: Visit | None = None, **fields: Any) -> StoredRound:
+    nodes = (RoundNode("a", "a", "worker"), RoundNode("b", "b", "worker"))
+    round = Round("r", "prod", Work("true", "always"), "ann", "", 0.0, nodes, step=step, **fields)
+    return StoredRound(round, visit or Visit())
+
+
+def plan(data: SwarmData, **fields: Any) -> tuple[RoundNode, ...]:
+    def predict(one: Node, now: SwarmData) -> Any:
+        return drain_effects(one, now.nodes, now.services, now.tasks)
+
+    survey = plans.Survey(data, predict, {one.id for one in data.nodes})
+    return plans.plan(RoundRequest("prod", Work("true"), "ann", **fields), survey).nodes
+
+
+# --- Plans
+
+
+@pytest.mark.parametrize(
+    ("count", "down", "is_refused"),
+    [
+        (1, 0, False),
+        (2, 0, False),
+        (2, 1, True),
+        (3, 0, False),
+        (3, 1, True),
+        (4, 1, True),
+        (5, 1, False),
+        (5, 2, True),
+    ],
+)
+def test_a_manager_goes_only_if_the_others_have_a_quorum(count: int, down: int, is_refused: bool) -> None:
+    nodes = [node(f"m{n}", reachability="unreachable" if 0 < n <= down else "reachable") for n in range(count)]
+    assert bool(checks.quorum_fault(nodes[0], nodes)) == is_refused
+    assert not checks.quorum_fault(node("worker"), nodes)
+
+
+def test_a_plan_foresees_the_outage_of_replicas_that_an_earlier_drain_brings_together() -> None:
+    first, second = plan(swarm("ab", replace(service(2), labels={}), "ab"))
+    assert (first.outages, [one.service for one in second.outages]) == ((), ["web"])
+
+
+def test_no_schedule_lets_a_service_start_without_its_data() -> None:
+    first, second = plan(swarm("ab", service(1, TaskTemplate=DATA), "a"), group="workers", force=True)
+    assert (first.state, "leave its data behind" in first.note, second.state) == ("skipped", True, "pending")
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "told"),
+    [("26.1.5", "26.1.6", ""), ("26.1.5", "", ""), ("20.10.24", "26.1.5", "major"), ("28.5.2", "29.0.1", "Encrypted")],
+)
+def test_only_another_major_version_is_a_warning(before: str, after: str, told: str) -> None:
+    warning = checks.version_warning(["a"], before, after)
+    assert (told in warning, bool(warning)) == (True, bool(told))
+
+
+# --- Steps
+
+
+def test_a_flapping_state_never_counts_as_steady_and_still_meets_its_limit() -> None:
+    patience, now, steady = Patience(), stored(), Wait("steady", 3, then=stored(Step.DRAIN))
+    waits = [(at_s, steady if at_s % 3 else Wait("down", 120)) for at_s in range(121)]
+    *before, last = (patience.outcome(now, wait, Facts(0), at_s) for at_s, wait in waits)
+    assert all(isinstance(one, Wait) for one in before)
+    assert (last.round.state, last.round.error) == ("stopped", "down, for 2m")
+
+
+@pytest.mark.parametrize("round", [stored(), stored(Step.RETURN, node_id="a")])
+def test_one_list_without_a_node_does_not_give_it_up(round: StoredRound) -> None:
+    wait = steps.advance(round, Facts(0, swarm=swarm("b")))
+    assert (wait.limit_s, wait.then.round.nodes[0].state) == (steps.MISSING_S, "skipped")
+
+
+def test_a_node_with_a_transfer_waits_and_a_schedule_waits_until_its_window_closes() -> None:
+    facts = Facts(0, swarm=swarm("ab"), transfers={"a": "the backup of volume data"})
+    assert steps.advance(stored(), facts).then.round.node_id == "b"
+    busy, impatient = replace(facts, transfers=dict.fromkeys("ab", "a move")), Visit(is_impatient=True)
+    assert steps.advance(stored(visit=impatient), busy).limit_s == steps.TURN_S
+    assert steps.advance(stored(visit=impatient, window_end_s=9), busy).limit_s == math.inf
+
+
+@pytest.mark.parametrize("step", [Step.RUN, Step.REBOOT])
+def test_no_container_is_created_before_a_reboot_and_started_after_it(step: Step) -> None:
+    round = stored(step, Visit(boot_id="1"), node_id="a")
+    drained = SwarmData([node("a", availability="drain")], (), (), {})
+    facts = Facts(0, swarm=drained, boot=HostBoot("1"), command=HostCommand(CommandState.ABSENT))
+    assert (bool(steps.advance(round, facts).act), steps.advance(round, replace(facts, tasks_here=1)).act) == (
+        True,
+        None,
+    )
+
+
+def test_a_node_is_back_only_if_its_own_engine_says_so_and_nobody_has_activated_it() -> None:
+    round = stored(Step.RETURN, Visit(has_rebooted=True, version="20.10.24"), node_id="a")
+    facts = Facts(0, swarm=SwarmData([node("a", availability="drain")], (), (), {}), engine=ENGINE)
+    assert steps.advance(round, replace(facts, engine=replace(ENGINE, swarm_state="pending"))).then is None
+    back = steps.advance(round, facts).then.round
+    assert (back.step, "has changed from 20.10.24 to 26.1.5" in back.warnings[0]) == (Step.ACTIVATE, True)
+    assert "may lack their secrets" in steps.advance(round, replace(facts, swarm=swarm("a"))).round.error
+
+
+def test_a_command_whose_files_are_gone_is_not_started_again() -> None:
+    round = stored(Step.RUN, Visit(is_started=True), node_id="a")
+    after = steps.advance(round, Facts(0, command=HostCommand(CommandState.ABSENT)))
+    assert (after.round.state, after.visit.attempt) == ("stopped", 1)
+
+
+# --- Spreading
+
+
+@pytest.mark.parametrize(
+    ("one", "replicas", "source"),
+    [
+        (service(3), "abb", "b"),
+        (service(2), "ab", None),
+        (service(2, UpdateConfig={"Parallelism": 1}), "aa", "a"),
+        (service(2, UpdateConfig={"Parallelism": 0}), "aa", None),
+        (service(3), "aa", None),
+        (service(2, TaskTemplate=DATA), "aa", None),
+        (service(2, TaskTemplate={"Placement": {"Constraints": ["node.id!=c"]}}), "aa", None),
+        (replace(service(2), labels={}), "aa", None),
+        (replace(service(2), update_state="paused"), "aa", None),
+    ],
+)
+def test_a_replica_returns_only_if_that_is_safe_and_evens_out(one: Service, replicas: str, source: str | None) -> None:
+    move = spreading.next_move(swarm("abc", one, replicas), ["c"], ())
+    assert (move and move.source) == source
