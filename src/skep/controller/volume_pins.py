@@ -305,13 +305,21 @@ class Pins:
             found = await self._first_pin(user, data, volume, specs)
             # An open place holds only a service that starts. Of several replicas, the one that stays shows the node.
             return None if isinstance(found, VolumeTrouble) and (had_replicas or _is_stopped(user)) else found
-        if (node := successor(data, site)) and (await self.look_for(user.cluster, volume, [node])).has:
+        if (node := successor(data, site)) and await self._has_kept(user.cluster, volume, node):
             to, by = ("", "") if pin.strayed_to == node.hostname else (pin.strayed_to, pin.strayed_by)
             pin = replace(pin_to(volume, node, labelled=pin.labelled), strayed_to=to, strayed_by=by)
         elif site.node and not stored and not pin.labelled:
             is_remote = (await self.look_for(user.cluster, volume, [site.node])).remote
             pin = replace(pin, exempt="remote") if is_remote else pin
         return replace(pin, labelled=True) if is_deploy and not (pin.exempt or pin.strayed_to) else pin
+
+    async def _has_kept(self, cluster: str, volume: str, node: Node) -> bool:
+        """Whether a machine that has joined again has its data. A restore creates the volume before it is whole."""
+        seen, record = await self.look_for(cluster, volume, [node]), self.transfers.of(cluster, volume)
+        is_target = any(
+            one.is_active and volume in one.volumes and one.target_id == node.id for one in record.transfers
+        )
+        return bool(seen.has) and not is_target and all(one.node_id != node.id for one in record.old_copies)
 
     async def _first_pin(
         self, user: VolumeUser, data: SwarmData, volume: str, specs: Sequence[WorkloadSpec]
