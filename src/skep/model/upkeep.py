@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from skep.model.backup_policy import Keep
 from skep.model.restic import Cause
 
 
@@ -19,7 +20,7 @@ class Chore(StrEnum):
 class Setback:
     """A chore that has failed `count` times in a row, first at `since_s` and last at `at_s`.
 
-    subject: the full name of the volume whose retention has failed, or else empty.
+    subject: the full name of the volume whose retention has failed, or else empty. `keep` was its rule.
     """
 
     chore: Chore
@@ -29,6 +30,7 @@ class Setback:
     since_s: float
     at_s: float
     count: int = 1
+    keep: Keep | None = None
 
 
 @dataclass(frozen=True, slots=True)

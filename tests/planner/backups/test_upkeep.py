@@ -87,3 +87,11 @@ def test_only_a_server_is_checked_from_any_node() -> None:
     assert nodes(OFFSITE, Task(Chore.CHECK, uses, 0)) == [["n1", ""]]
     assert nodes(replace(OFFSITE, url="/backups"), Task(Chore.CHECK, uses, 0)) == [["n1"], ["n2"]]
     assert nodes(OFFSITE, Task(Chore.RETAIN, uses[1:], 0)) == [["n2"]]
+
+
+def test_a_new_keep_waits_for_the_next_backup_even_if_a_retention_has_failed() -> None:
+    record, _ = play(NEW, Failure(Cause.LOCKED, "locked"))
+    redeployed = replace(DATA, changed_s=NOW_S + 1)
+    mistyped = replace(redeployed, policy=replace(DATA.policy, keep=Keep(last=1)))
+    chores = [task_of(without_obsolete(OFFSITE, record, [one]), Use(one, GOOD)).chore for one in (redeployed, mistyped)]
+    assert chores == [Chore.RETAIN, Chore.CHECK]

@@ -123,7 +123,8 @@ def after(record: UpkeepRecord, task: Task, outcome: Outcome, now_s: float) -> U
     record = replace(record, setbacks=tuple(one for one in record.setbacks if one is not before), jobs=record.jobs + 1)
     if isinstance(outcome, Failure):
         since_s, count = (before.since_s, before.count + 1) if before else (now_s, 1)
-        setback = Setback(task.chore, task.subject, outcome.cause, outcome.message, since_s, now_s, count)
+        keep = task.uses[0].covered.policy.keep if task.subject else None
+        setback = Setback(task.chore, task.subject, outcome.cause, outcome.message, since_s, now_s, count, keep)
         is_damaged = record.is_damaged or (task.chore is Chore.CHECK and outcome.cause is Cause.DAMAGED)
         return replace(record, setbacks=(*record.setbacks, setback), is_damaged=is_damaged)
     if task.chore is Chore.RETAIN:
@@ -135,15 +136,15 @@ def after(record: UpkeepRecord, task: Task, outcome: Outcome, now_s: float) -> U
 
 def without_obsolete(repository: Repository, record: UpkeepRecord, covered: Sequence[CoveredVolume]) -> UpkeepRecord:
     """Forget the chores that neither the settings nor the policies of these volumes ask for any longer."""
-    kept = {one.name for one in covered if one.policy.keep}
+    kept = {one.name: one.policy.keep for one in covered if one.policy.keep}
     wanted = {
-        (Chore.PRUNE, ""),
-        *((Chore.RETAIN, name) for name in kept),
-        *[(Chore.CHECK, "")] * bool(repository.check),
+        (Chore.PRUNE, "", None),
+        *((Chore.RETAIN, name, keep) for name, keep in kept.items()),
+        *[(Chore.CHECK, "", None)] * bool(repository.check),
     }
     return replace(
         record,
         retained={name: id for name, id in record.retained.items() if name in kept},
         is_damaged=record.is_damaged and bool(repository.check),
-        setbacks=tuple(one for one in record.setbacks if (one.chore, one.subject) in wanted),
+        setbacks=tuple(one for one in record.setbacks if (one.chore, one.subject, one.keep) in wanted),
     )
