@@ -218,3 +218,13 @@ def test_a_held_host_names_a_listed_one_and_leaves_after_the_move():
         assert site.roles() == {A: "manager", D: "worker"}
 
     on_hosts(body)
+
+
+@with_repository
+async def test_a_drain_passes_over_a_volume_that_has_left_meanwhile(shop: BackedUp):
+    home, other = await deployed(shop, "one")
+    await unbind(shop, "one")
+    shop.restic.pass_s = 60
+    await drain(shop, home)
+    assert await shop.transfer(TransferKind.MOVE, "shop_one", other) is GOOD
+    assert ((await ended(shop, home)).availability, len(shop.history("shop_one"))) == ("drained", 1)

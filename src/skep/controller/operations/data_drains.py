@@ -206,14 +206,20 @@ class DataDrains:
 
     async def _move(self, drain: DataDrain) -> str:
         move, transfer = drain.pending[0], self._transfer(drain)
-        if transfer is None:
+        if transfer is None and not await self._has_left(drain, move):
             return await self._start_move(drain, move)
-        if transfer.state is TransferState.SUCCEEDED:
+        if transfer is None or transfer.state is TransferState.SUCCEEDED:
             await self._save(replace(drain, done=drain.done + 1))
         elif not transfer.is_active:
             ended = "was cancelled" if transfer.state is TransferState.CANCELLED else "failed"
             raise RefusedError(f"the move of volume {transfer.volume} to {move.target} {ended}: {transfer.error}")
         return ""
+
+    async def _has_left(self, drain: DataDrain, move: DrainMove) -> bool:
+        """Whether a user has taken the volumes to another node meanwhile."""
+        pins = await self._pins.stored(drain.cluster)
+        is_away = all(one in pins and pins[one].node_id != drain.node_id for one in move.volumes)
+        return is_away and not self._in_the_way(drain, move)
 
     async def _start_move(self, drain: DataDrain, move: DrainMove) -> str:
         """A scheduled backup may be in the way."""
