@@ -124,6 +124,13 @@ def test_replacing_data_needs_a_confirmation(
     assert ("add --yes" in result.err) == bool(code)
 
 
+def test_the_next_steps_name_the_copies_that_a_restore_has_touched(shell: Shell, front: FrontDouble) -> None:
+    front.transfers.states = deque([replace(RESTORED, as_name="before", saved_snapshot=SAVED)])
+    assert "run: skep volume restore before --at 77c0ffee" in shell.skep("volume", "wait", "shop_data").out
+    front.transfers.states = deque([replace(RESTORED, target=RESTORED.source)])
+    assert "skep volume rm" not in shell.skep("volume", "wait", "shop_data").out
+
+
 def test_json_is_one_document(shell: Shell, front: FrontDouble) -> None:
     front.transfers.states = deque([MOVE, FAILED])
     backup = ("volume", "backup", "shop_data", "-o", "json", "--while", "running")

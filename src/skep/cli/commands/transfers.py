@@ -226,7 +226,8 @@ def _success(ended: View, cluster: str) -> Iterator[str]:
         yield f"The outage of {', '.join(ended['services'])} lasted {duration_text(round(ended['outageSeconds'], 1))}."
 
     def restoring(snapshot: str) -> str:
-        return _command("restore", ended, cluster, "--at", short_id(snapshot), "--from", ended["repository"])
+        written = {"volume": ended["asName"] or ended["volume"]}
+        return _command("restore", written, cluster, "--at", short_id(snapshot), "--from", ended["repository"])
 
     if ended["kind"] == "backup":
         yield f"To restore it, run: {restoring(ended['snapshot'])}"
@@ -235,11 +236,16 @@ def _success(ended: View, cluster: str) -> Iterator[str]:
         yield f"The replaced data is saved. To get it back, run: {restoring(ended['savedSnapshot'])}"
     if ended["asName"]:
         yield f"To use it, mount volume {ended['asName']} in a service."
-    elif ended["sourceId"] not in ("", ended["targetId"]):
+    elif ended["sourceId"] not in ("", ended["targetId"]) and not _is_rebuilt(ended):
         for volume in ended["volumes"] or [ended["volume"]]:
             command = removal_command(volume, ended["source"], cluster)
             stays = "stays" if ended["kind"] == "move" else "may still be"
             yield f"The old copy {stays} on node {ended['source']}. To delete it, run: {command}"
+
+
+def _is_rebuilt(ended: View) -> bool:
+    """Whether a restore went to the machine of the old copy, which has joined again as a new node."""
+    return bool(ended["kind"] == "restore" and ended["source"] == ended["target"])
 
 
 def _result(ended: View) -> str:
