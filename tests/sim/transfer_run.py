@@ -113,7 +113,9 @@ class Shop(Database):
             return None
         copies = [self.content(machine)]
         if self.is_restoring:
-            copies += [one.content for one in self.restic.repository.tagged("skep.replaced")]
+            copies += [
+                one.content for each in self.restic.repositories.values() for one in each.tagged("skep.replaced")
+            ]
             copies += map(self.content, self.sim.world.machines.values())
         lost = set(self.rows).difference(*(one.rows for one in copies if not one.torn))
         return f"the pin names {pinned}, and {len(lost)} rows are lost" if lost else None

@@ -68,6 +68,7 @@ class Snapshot:
     cluster: the name of its cluster, which a rebuilt cluster has too.
     origin: the ID of its Swarm or plain Engine, which a rebuilt cluster does not have.
     added_bytes: what this pass added to the repository, after compression.
+    repository: set only where the snapshots of several are compared.
     """
 
     id: str
@@ -78,6 +79,7 @@ class Snapshot:
     origin: str = ""
     size_bytes: int = 0
     added_bytes: int = 0
+    repository: str = ""
 
 
 # --- Actions. Those that say "exclusive" wait for all other jobs on the repository, and make them wait.

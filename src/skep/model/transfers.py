@@ -237,6 +237,7 @@ class Cargo:
 
     home_id, home: the node that its pin named at the start, if any.
     snapshot: the one that goes to the target. A backup or move replaces its draft with the confirmed one.
+    repository: where a restore reads that snapshot. All else happens in the transfer's own.
     was_partial: the target's copy was incomplete before this transfer.
     saved: the snapshot of the target's earlier data.
     fill: the state of the target's copy. It is `partial` from before the first write until the pin names it.
@@ -250,6 +251,7 @@ class Cargo:
     snapshot: str = ""
     snapshot_s: float = 0.0
     size_bytes: int | None = None
+    repository: str = ""
     is_confirmed: bool = False
     was_partial: bool = False
     must_save: bool = False

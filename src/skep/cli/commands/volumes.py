@@ -91,7 +91,7 @@ def rm(
     if is_plan and change["losses"] and not (force or node):
         raise Failure(f"a service mounts volume {name}. Remove the service first, or use --force")
     if is_plan and not dry_run:
-        raise Failure(f"to give {data} up, add --yes")
+        raise Failure(f"to give {data} up, add {'--force' if change['losses'] else '--yes'}")
 
 
 def _show(change: View, form: str, end: str) -> None:

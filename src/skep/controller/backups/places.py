@@ -28,7 +28,7 @@ from skep.model.transfers import Step, StoredTransfer, TransferKind, TransferReq
 from skep.model.volumes import local_volumes, volumes_on
 from skep.planner.backups import plans
 from skep.planner.backups.plans import EngineVolumes, Route
-from skep.planner.backups.records import concerns, halt_of, mounted
+from skep.planner.backups.records import concerns, mounted
 from skep.planner.backups.steps import Sight, User, watched_nodes
 from skep.planner.render.service_spec import WORKLOAD_LABEL, canary_name
 from skep.planner.stacks.on_engine import with_restart
@@ -172,15 +172,21 @@ class Places:
         should_run = has_replicas and not stopped_by(document) and not is_foreign
         is_starting = any(one.kind is not ActionKind.STOP for one in record.ledger.entries)
         has_noticed = seen is not None and seen.desired.stopped and not is_starting
-        is_damaged = bool(halt_of(spec, (replace(one, transfers=()) for one in self.pins.transfers.open())))
         is_job = spec.restart.once or bool(record.ledger.completed)
         return User(
             spec.name,
             is_managed=not is_foreign,
-            is_wanted=should_run and not is_job and not (stored.outcome and is_damaged),
+            is_wanted=should_run and not is_job and not mounted(spec) & self._damaged(stored),
             is_releasing=should_run and not is_job and record.begun > record.settled and is_newer(document, record),
             is_unsettled=document.removed or (has_replicas and not is_foreign and not has_noticed),
         )
+
+    def _damaged(self, stored: StoredTransfer) -> set[str]:
+        """The volumes on which no service starts, even after this transfer."""
+        transfer, records = stored.transfer, self.pins.transfers
+        marked = {one.volume for one in records.open(transfer.cluster) if one.damage}
+        others = {one for one in marked.difference(transfer.volumes) if records.of(transfer.cluster, one).damage}
+        return marked if stored.outcome else others
 
     def _runs(self, stored: StoredTransfer, workloads: Collection[str]) -> Iterator[User]:
         """The runs that the transfer waits for. Later ones wait for it."""
@@ -200,8 +206,10 @@ class Places:
         users = [_service_user(data, one, declared, nodes, pins) for one in services]
         if transfer.step in (Step.QUEUED, Step.WAIT):
             users += await self._strangers(stored, [one for one in data.nodes if one.id in nodes])
+        specs = await self.specs(transfer.cluster) if plans.changes_node(stored) else ()
         return Sight(
             users,
+            misfit=plans.late_misfit(transfer, data, specs),
             marks={task.id for one in services for task in data.tasks_of(one) if task.node_id in nodes},
             nodes={one.id: plans.closed_why(one) for one in data.nodes},
             pins=pins,

@@ -1,7 +1,7 @@
 """Takes the requests for backups, restores and moves. A transfer is stored here, and `driver.py` carries it out."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from random import Random
@@ -36,6 +36,9 @@ from skep.ports import Clock
 PROBE_S = 45.0
 """Time for a job that a request waits for: the list of snapshots, or the size of a volume."""
 
+_Listings = dict[str, Listing | Failure]
+"""The snapshots of one volume, by repository."""
+
 
 class Transfers:
     """An empty `cluster` stands for the one that has the volume."""
@@ -64,6 +67,8 @@ class Transfers:
         for name in filter(None, (request.volume, request.as_name)):
             if not is_local(Mount(type="volume", target="", source=name)):
                 raise NotFoundError(f"{name!r} is not the name of a local volume")
+        if request.as_name == restic.CACHE_VOLUME:
+            raise RefusedError(f"volume {request.as_name} is restic's cache. Choose another name for --as")
         if request.as_name == request.volume:
             raise RefusedError(f"--as needs another name than {request.volume}")
         return await self._places.cluster_of(request.volume, request.cluster)
@@ -100,15 +105,21 @@ class Transfers:
         self, stored: StoredTransfer, request: TransferRequest
     ) -> tuple[StoredTransfer, list[str]]:
         transfer = stored.transfer
-        names = (transfer.volume, *transfer.volumes[1:])
-        listings = (self._snapshots(transfer.cluster, transfer.repository, one, transfer.target_id) for one in names)
+        listings = (self._listings(transfer, request, one) for one in (transfer.volume, *transfer.volumes[1:]))
         found, spaces = await asyncio.gather(asyncio.gather(*listings), self._measure(stored, transfer.target_id))
-        if failure := next((one for one in found if isinstance(one, Failure)), None):
-            kind = UnavailableError if failure.cause in (Cause.UNREACHABLE, Cause.OTHER) else RefusedError
-            raise kind(f"cannot read repository {transfer.repository}: {failure.message}")
-        stored, notes = plans.with_snapshots(stored, request, [one for one in found if isinstance(one, Listing)])
+        unread = [*_unread(request, found)]
+        read = [{name: one for name, one in each.items() if isinstance(one, Listing)} for each in found]
+        stored, notes = plans.with_snapshots(stored, request, read)
         stored, more = plans.with_space(stored, (), spaces)
-        return stored, [*notes, *more]
+        plans.require_whole(stored)
+        return stored, [*unread, *notes, *more]
+
+    async def _listings(self, transfer: Transfer, request: TransferRequest, volume: str) -> _Listings:
+        cluster, policy = transfer.cluster, backup_policy(await self._places.specs(transfer.cluster), volume)
+        more = plans.repositories_with(request, policy, self.records.of(cluster, volume), self._jobs.repositories)
+        names = dict.fromkeys((transfer.repository, *more))
+        found = await asyncio.gather(*(self._snapshots(cluster, one, volume, transfer.target_id) for one in names))
+        return dict(zip(names, found, strict=True))
 
     async def _measure(self, stored: StoredTransfer, node: str) -> Sequence[Space | Failure]:
         transfer = stored.transfer
@@ -246,7 +257,8 @@ class Transfers:
                 TransferRequest(TransferKind.RESTORE, volume, "", repository=repository), None, self._jobs.repositories
             )
         policy = backup_policy(await self._places.specs(record.cluster), volume)
-        used = {one.repository for one in view.transfers} | ({policy.to} if policy else set())
+        copied = (one for one in (*view.transfers, record.last_good) if one and _has_snapshots(one))
+        used = {one.repository for one in copied} | ({policy.to} if policy else set())
         names = (
             [repository]
             if repository
@@ -266,11 +278,28 @@ class Transfers:
         return replace(view, snapshots=tuple(sorted(snapshots, key=lambda one: -one.time_s)), errors=tuple(errors))
 
 
+def _unread(request: TransferRequest, found: Sequence[_Listings]) -> Iterator[str]:
+    """Notes on the repositories that cannot be read. One may have the last backup, so only `--from` leaves it out."""
+    readable = [name for name, one in found[0].items() if isinstance(one, Listing)]
+    failures = {name: one for each in found for name, one in each.items() if isinstance(one, Failure)}
+    for name, failure in failures.items():
+        error = f"cannot read repository {name}: {failure.message}"
+        if request.repository in ("", name):
+            kind = UnavailableError if failure.cause in (Cause.UNREACHABLE, Cause.OTHER) else RefusedError
+            raise kind(error + next((f". To do without it, add --from {one}" for one in readable if one != name), ""))
+        yield error
+
+
 def _repeated(request: TransferRequest, document: StoredTransfers) -> Transfer | None:
     transfers = [one.transfer for one in document.transfers]
     if 0 < request.due_s <= document.last_due_s:
         return next((one for one in transfers if one.due_s == request.due_s), transfers[0])
     return next((one for one in transfers if one.id == request.id), None)
+
+
+def _has_snapshots(transfer: Transfer) -> bool:
+    """Whether its repository is known to have had more than drafts."""
+    return bool(transfer.snapshot or transfer.saved_snapshot)
 
 
 def _known_snapshots(record: TransferRecord) -> list[SnapshotView]:

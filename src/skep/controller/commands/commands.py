@@ -156,6 +156,7 @@ class Commands:
             self._writer.announce("freed", document, self._writer.author(by))
             return document
 
+        await self._volumes.require_freeable(key)
         notes = await self._volumes.notes_on_free(key)
         own = [await self._catalog.get(key), *await self._observations.owned_by(key)]
         if any(one and stopped_by(one) for one in own):
@@ -169,6 +170,8 @@ class Commands:
         keys, changes = keys_in(files, by.if_generation), []
         if going := sorted([str(key) for key in keys if (one := await self._catalog.get(key)) and one.removed]):
             raise RefusedError(f"deletion of {', '.join(going)} is already in progress; nothing was freed")
+        for key in keys:
+            await self._volumes.require_freeable(key)
         for key in keys:
             with suppress(NotFoundError):
                 changes.append(await self.free(key, by))

@@ -31,7 +31,7 @@ from skep.model.volumes import (
     kept_volumes,
 )
 from skep.planner.backups.plans import EngineVolumes, busy_refusal
-from skep.planner.backups.records import old_copies_by_node, pinned, with_old_copy, without_old_copy
+from skep.planner.backups.records import old_copies_by_node, pinned, stopper_of, with_old_copy, without_old_copy
 from skep.planner.volumes import changes
 from skep.planner.volumes.changes import Survey
 from skep.planner.volumes.pins import Sightings
@@ -174,6 +174,13 @@ class Volumes:
         services = [one for one in await manager.services({"name": sorted(names)}) if one.name in names]
         tasks = await manager.tasks({"service": [one.id for one in services]}) if services else ()
         return SwarmData(await manager.nodes(), services, tasks, await self._pins.stored(cluster))
+
+    async def require_freeable(self, key: Key) -> None:
+        """A transfer starts only the services that skep still manages. This calls no engine."""
+        for cluster in sorted({one.cluster for one in self._transfers.open()}):
+            for spec in await self._users(key, cluster):
+                if transfer := stopper_of(spec, self._transfers.open(cluster)):
+                    raise RefusedError(f"{spec.name} could stay stopped: {busy_refusal(transfer)}")
 
     async def notes_on_free(self, key: Key) -> tuple[str, ...]:
         """What becomes of an object's pins when it is freed. This calls no engine."""
@@ -386,8 +393,13 @@ class Volumes:
         if node.id not in seen.has | seen.lacks and not seen.errors and node.state != "down":
             note = f"skep has no endpoint for node {node.name}, so the data stays. {_by_hand(volume, node.name)}"
             plan = replace(plan, steps=(f"forget the old copy of volume {volume} on node {node.name}",), notes=(note,))
+        if site.pin and (site.node is None or site.node.state == "down") and old and old.is_whole:
+            gone = f"node {site.pin.node_name} {'is down' if site.node else 'has left the Swarm'}"
+            plan = replace(plan, losses=(f"{gone}, so this copy of volume {volume} may be the last one",))
         if request.dry_run:
             return plan
+        if plan.losses and not request.force:
+            raise RefusedError(f"{plan.losses[0]}. To go ahead, use --force")
         if not plan.notes and node.id not in seen.lacks and (error := await self._delete(cluster, node, volume)):
             return replace(plan, error=f"the old copy of volume {volume} is not deleted: {error}")
         await self._transfers.change(

@@ -29,11 +29,13 @@ from skep.model.transfers import (
 from skep.model.volumes import (
     VolumeState,
     is_single,
+    kept_volumes,
     local_volumes,
     pins_of,
     volumes_on,
     without_pins,
 )
+from skep.planner.backups.policy_checks import why_unsuited
 from skep.planner.backups.records import mounted
 from skep.planner.backups.reports import ID_SHOWN, describe_step, subject_of
 from skep.planner.backups.steps import Sight, is_live, is_worth_saving, steps_of, unmanaged_refusal
@@ -41,6 +43,8 @@ from skep.planner.explain.object_problems import listing
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.volumes import changes
 from skep.planner.volumes.changes import Survey
+from skep.planner.volumes.pins import unmet
+from skep.planner.volumes.sites import SwarmData, site_of
 
 BACKUP, RESTORE, MOVE = TransferKind.BACKUP, TransferKind.RESTORE, TransferKind.MOVE
 
@@ -71,6 +75,14 @@ def repository_for(request: TransferRequest, policy: BackupPolicy | None, known:
     return name or min(known)
 
 
+def repositories_with(
+    request: TransferRequest, policy: BackupPolicy | None, record: TransferRecord, known: Collection[str]
+) -> list[str]:
+    """Where else a restore looks for a volume's backups. The last one may have gone elsewhere, as with a move."""
+    names = (policy.to if policy else "", record.last_good.repository if record.last_good else "")
+    return [] if request.repository and record.volume == request.volume else [one for one in names if one in known]
+
+
 # --- Routes on a Swarm
 
 
@@ -90,6 +102,8 @@ def route_on_swarm(request: TransferRequest, survey: Survey, named: Node | None)
         raise NotFoundError(f"skep keeps no volume named {volume}{advice}")
     if request.kind is BACKUP:
         return Route((_cargo(survey, volume),), refusals=tuple(_source_refusals(survey, volume)))
+    if request.kind is RESTORE and (why := _why_unpinnable(survey, volume)):
+        raise RefusedError(f"skep cannot restore into volume {volume}: {why}")
     if request.as_name and site.services:
         raise RefusedError(f"{listing(list(site.services))} mounts volume {volume}. Choose another name for --as")
     target = named or _default_target(request, survey)
@@ -99,7 +113,7 @@ def route_on_swarm(request: TransferRequest, survey: Survey, named: Node | None)
         refusals = [why for one in volumes for why in _source_refusals(survey, one)]
         refusals += _move_refusals(survey, volumes, target)
     else:
-        refusals = list(filter(None, (_why_not_local(survey, one) for one in volumes)))
+        refusals = list(filter(None, (_why_no_single_copy(survey, one) for one in volumes)))
     if why := closed_why(target):
         refusals.append(f"node {target.name} {why}")
     elif not (site.node and is_in_place):
@@ -122,22 +136,26 @@ def _declared_labels(specs: Sequence[WorkloadSpec], volume: str) -> dict[str, st
     return {name: value for spec in specs for one in spec.mounts if one.source == volume for name, value in one.labels}
 
 
-def _why_not_local(survey: Survey, volume: str) -> str:
+def _why_unpinnable(survey: Survey, volume: str) -> str:
+    """Without a pin, skep could neither see all writers stop, nor start them on the restored copy."""
+    mounts = [one for spec in survey.specs for one in spec.mounts if one.type == "volume" and one.source == volume]
+    return "" if any(volume in kept_volumes(one) for one in survey.specs) else next(map(why_unsuited, mounts), "")
+
+
+def _why_no_single_copy(survey: Survey, volume: str) -> str:
     site = survey.site(volume)
     if site.state is VolumeState.REMOTE:
         return f"volume {volume} is not on a node's disk"
     is_spread = site.pin is None and any(not is_single(one.spec) for one in survey.data.users(volume))
     if site.state is VolumeState.SPLIT or (is_spread and site.state is not VolumeState.LOST):
         return f"several nodes each have their own volume {volume}. Choose one with `skep volume pin {volume} NODE`"
-    return ""
+    return changes.two_copies(site) if site.pin and site.pin.strayed_to else ""
 
 
 def _source_refusals(survey: Survey, volume: str) -> Iterator[str]:
     site = survey.site(volume)
-    if why := _why_not_local(survey, volume):
+    if why := _why_no_single_copy(survey, volume):
         yield why
-    elif site.pin and site.pin.strayed_to:
-        yield changes.two_copies(site)
     elif site.state is VolumeState.LOST:
         yield f"the node of volume {volume} has left the Swarm. Restore it with `skep volume restore {volume}`"
     elif site.node is None:
@@ -162,7 +180,7 @@ def _move_refusals(survey: Survey, volumes: Sequence[str], target: Node) -> Iter
 def _misfits(survey: Survey, volumes: Sequence[str], node: Node) -> list[str]:
     """Why the services of these volumes could not run on the node."""
     excluded, data = changes.excluded(survey, volumes, node), survey.data
-    found = [f"node {node.name} does not meet {unmet} of {name}" for name, unmet in excluded.items()]
+    found = [f"node {node.name} does not meet {which} of {name}" for name, which in excluded.items()]
     users = [one for one in data.services if {*local_volumes(one.spec)}.intersection(volumes) and is_single(one.spec)]
     users = [one for one in users if one.name not in excluded and RUN_LABEL not in one.labels]
     running = {task.service_id for task in data.tasks if task.desired_state == "running"}
@@ -174,6 +192,25 @@ def _misfits(survey: Survey, volumes: Sequence[str], node: Node) -> list[str]:
     return found
 
 
+def changes_node(stored: StoredTransfer) -> bool:
+    """Whether the transfer has yet to take its services to another node."""
+    transfer = stored.transfer
+    is_ahead = not stored.outcome and Step.PIN in (transfer.step, *stored.steps)
+    return is_ahead and transfer.source_id not in ("", transfer.target_id)
+
+
+def late_misfit(transfer: Transfer, data: SwarmData, specs: Sequence[WorkloadSpec]) -> str:
+    """Why the services could not start on the target after all, or "". A deploy may have come since the plan."""
+    target = data.node(transfer.target_id)
+    for spec in (one for one in specs if one.mode == "replicated" and {*kept_volumes(one)} & {*transfer.volumes}):
+        if target and (constraints := unmet(spec, target)):
+            return f"node {transfer.target} no longer meets {', '.join(constraints)} of {spec.name}"
+        others = (site_of(data, one).pin for one in kept_volumes(spec) if one not in transfer.volumes)
+        if pin := next((one for one in others if one and not one.exempt and one.node_id != transfer.target_id), None):
+            return f"{spec.name} now also mounts volume {pin.volume}, which would stay on node {pin.node_name}"
+    return ""
+
+
 def _default_target(request: TransferRequest, survey: Survey) -> Node:
     """The volume's own node. If it has none, the node of its companions, or the best one for its services."""
     volume, data = request.volume, survey.data
@@ -182,8 +219,8 @@ def _default_target(request: TransferRequest, survey: Survey) -> Node:
         raise RefusedError("a move needs a node")
     if request.as_name and (own := survey.site(request.as_name).node):
         return own
-    if site.pin and site.pin.strayed_to:
-        raise RefusedError(f"volume {volume} has copies on {site.pin.node_name} and {site.pin.strayed_to}. {add}")
+    if site.pin and site.pin.strayed_to and not request.as_name:
+        raise RefusedError(changes.two_copies(site))
     if site.node and (why := closed_why(site.node)):
         raise RefusedError(f"volume {volume} is on node {site.node.name}, which {why}. {add}")
     volumes = changes.together(survey, volume)
@@ -326,27 +363,38 @@ def refusals(
 
 
 def with_snapshots(
-    stored: StoredTransfer, request: TransferRequest, listings: Sequence[Listing]
+    stored: StoredTransfer, request: TransferRequest, read: Sequence[Mapping[str, Listing]]
 ) -> tuple[StoredTransfer, list[str]]:
-    """Choose the snapshots of a restore from the listing of each volume. Also returns the notes on them."""
-    transfer = stored.transfer
-    first = _chosen(transfer, request, listings[0])
+    """Choose the snapshots of a restore from each volume's listings, by repository. Also returns the notes on them."""
+    transfer, listings = stored.transfer, [*map(_merged, read)]
+    first = _chosen(transfer, request, listings[0], f"repository {' or '.join(read[0])}")
     chosen: list[Snapshot | None] = [first]
     for one in listings[1:]:
         backups = _backups(transfer, one, request.at_s)
         chosen.append(min(backups, key=lambda snapshot: abs(snapshot.time_s - first.time_s), default=None))
-    cargo = tuple(
-        replace(one, snapshot=found.id, snapshot_s=found.time_s, size_bytes=found.size_bytes) if found else one
-        for one, found in zip(stored.cargo, chosen, strict=True)
-    )
+    cargo = tuple(_with_snapshot(one, found) if found else one for one, found in zip(stored.cargo, chosen, strict=True))
     size = sum(one.size_bytes or 0 for one in cargo)
-    transfer = replace(transfer, snapshot=first.id, snapshot_s=first.time_s, size_bytes=size)
+    transfer = replace(
+        transfer, repository=first.repository, snapshot=first.id, snapshot_s=first.time_s, size_bytes=size
+    )
     notes = []
     if first.origin != listings[0].origin:
         notes.append(f"another cluster named {first.cluster} took the snapshot, or this one before it was rebuilt")
     if sum(map(bool, chosen)) > 1:
         notes.append("the volumes were backed up one by one, so their snapshots may not match")
     return replace(stored, transfer=transfer, cargo=cargo), notes
+
+
+def _with_snapshot(cargo: Cargo, found: Snapshot) -> Cargo:
+    return replace(
+        cargo, snapshot=found.id, snapshot_s=found.time_s, size_bytes=found.size_bytes, repository=found.repository
+    )
+
+
+def _merged(listings: Mapping[str, Listing]) -> Listing:
+    """A repository that does not exist yet has no origin."""
+    found = {one.id: replace(one, repository=name) for name, each in listings.items() for one in each.snapshots}
+    return Listing(tuple(found.values()), max(one.origin for one in listings.values()))
 
 
 def _backups(transfer: Transfer, found: Listing, at_s: float) -> list[Snapshot]:
@@ -356,8 +404,8 @@ def _backups(transfer: Transfer, found: Listing, at_s: float) -> list[Snapshot]:
     return [one for one in backups if one.origin == found.origin] or backups
 
 
-def _chosen(transfer: Transfer, request: TransferRequest, found: Listing) -> Snapshot:
-    volume, place = transfer.volume, f"repository {transfer.repository}"
+def _chosen(transfer: Transfer, request: TransferRequest, found: Listing, place: str) -> Snapshot:
+    volume = transfer.volume
     usable = [one for one in found.snapshots if one.kind is not SnapshotKind.DRAFT]
     if request.snapshot:
         named = [one for one in usable if one.id.startswith(request.snapshot)]
@@ -400,6 +448,16 @@ def with_space(
     if needed > free:
         raise RefusedError(f"{transfer.target} has {size_text(free)} free, and the data needs {size_text(needed)}")
     return stored, [f"the data takes {size_text(size)}, and {transfer.target} has {size_text(free)} free"]
+
+
+def require_whole(stored: StoredTransfer) -> None:
+    """A volume that a restore has no snapshot of is used as it is on the target."""
+    target = stored.transfer.target
+    for one in (one for one in stored.cargo if not one.snapshot and one.was_partial and one.must_save):
+        raise RefusedError(
+            f"volume {one.volume} has no backup, and its copy on {target} is incomplete. Choose another node, or "
+            f"delete that copy with `skep volume rm {one.volume} --node {target}`"
+        )
 
 
 def _is_empty(space: Space) -> bool:
@@ -450,7 +508,7 @@ def _steps(stored: StoredTransfer, services: str) -> Iterator[str]:
         yield from saves
         for one in (one for one in stored.cargo if one.snapshot):
             snapshot = f"snapshot {one.snapshot[:ID_SHOWN]} of {time_text(one.snapshot_s)}"
-            yield f"restore {snapshot} into volume {one.volume} on {transfer.target}"
+            yield f"restore {snapshot} from repository {one.repository} into volume {one.volume} on {transfer.target}"
     else:
         if Step.CONSTRAIN in stored.steps:
             yield f"pin {volumes} to node {transfer.source} first, which may restart its services"

@@ -42,7 +42,7 @@ def policy_faults(spec: WorkloadSpec, cluster: ClusterFacts, repositories: Colle
             yield Fault(f"the server's settings have no [repositories.{policy.to}]{hint}", f"{path}.{to}")
         if policy.timezone and not policy.schedule and not spec.stack:
             yield Fault("is used only with Schedule; leave it out", f"{path}.Timezone")
-        if why := cluster.refusal or _unsuited(mount) or _scattered(mount.source, cluster):
+        if why := cluster.refusal or why_unsuited(mount) or _scattered(mount.source, cluster):
             yield Fault(f"skep cannot back up this volume: {why}", path)
         elif other := next((one for one in cluster.specs if _differs(one, mount)), None):
             yield Fault(f"volume {mount.source} has another policy in {_owner(other, spec)}; {_ONE_POLICY}", path)
@@ -51,7 +51,8 @@ def policy_faults(spec: WorkloadSpec, cluster: ClusterFacts, repositories: Colle
 _ONE_POLICY = "make them equal, or leave one out"
 
 
-def _unsuited(mount: Mount) -> str:
+def why_unsuited(mount: Mount) -> str:
+    """Why skep copies no data from or into this mount, or ""."""
     if mount.disposable:
         return "it is marked as disposable"
     if not mount.source:

@@ -13,6 +13,7 @@ from skep.model.transfers import (
     Step,
     StoredTransfer,
     StoredTransfers,
+    Transfer,
     TransferKind,
     TransferState,
 )
@@ -49,7 +50,7 @@ def noted(stored: StoredTransfer, cargo: Cargo, document: StoredTransfers) -> St
         return document
     if cargo.size_bytes is not None and (cargo.fill == "pinned" or transfer.kind is not TransferKind.RESTORE):
         document = replace(document, size_bytes=cargo.size_bytes)
-    if not cargo.is_confirmed or stored.outcome:
+    if not cargo.is_confirmed:  # a move confirms its snapshot even if the services fail to start
         return document
     good = replace(transfer, state=TransferState.SUCCEEDED, volume=cargo.volume, size_bytes=cargo.size_bytes)
     return replace(document, last_good=replace(good, snapshot=cargo.snapshot, snapshot_s=cargo.snapshot_s))
@@ -60,7 +61,8 @@ def _damage(stored: StoredTransfer, cargo: Cargo) -> str:
     again = (
         f"skep volume restore {transfer.volume} --as {volume}" if transfer.as_name else f"skep volume restore {volume}"
     )
-    back = f"`skep volume restore {volume} --at {cargo.saved[:ID_SHOWN]} --yes`"
+    again += f" --from {cargo.repository or transfer.repository}"
+    back = f"`skep volume restore {volume} --from {transfer.repository} --at {cargo.saved[:ID_SHOWN]} --yes`"
     return (
         f"a restore has left volume {volume} on {transfer.target} incomplete, so no service starts on it. Run "
         f"`{again} --at {cargo.snapshot[:ID_SHOWN]} --yes` again"
@@ -134,6 +136,12 @@ def halt_of(spec: WorkloadSpec, documents: Iterable[StoredTransfers]) -> Halt | 
         return Halt(f"stopped for {subject_of(first.transfer)}{limit}", first.deadline_s)
     damaged = (one.volume for one in documents if one.damage and one.volume in mounted(spec))
     return next((Halt(f"stopped because volume {volume} is not completely restored") for volume in damaged), None)
+
+
+def stopper_of(spec: WorkloadSpec, documents: Iterable[StoredTransfers]) -> Transfer | None:
+    """An active transfer that will stop the workload, or has yet to see it start again."""
+    active = (one for each in documents for one in each.transfers if one.transfer.is_active and concerns(one, spec))
+    return next((one.transfer for one in active if Step.START in (one.transfer.step, *one.steps)), None)
 
 
 def run_hold(spec: WorkloadSpec, created_s: float, documents: Iterable[StoredTransfers]) -> str:

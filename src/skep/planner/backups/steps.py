@@ -91,6 +91,7 @@ class Sight:
     pins, labels: by volume, the node that its pin names, and the one that has its label.
     strays: by volume, another node on which a service has run without the data.
     loose: the services that lack the constraint.
+    misfit: why the services could no longer follow their volumes to the target.
     """
 
     users: Sequence[User] = ()
@@ -100,6 +101,7 @@ class Sight:
     labels: Mapping[str, str] = field(default_factory=dict)
     strays: Mapping[str, str] = field(default_factory=dict)
     loose: Sequence[str] = ()
+    misfit: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -282,7 +284,7 @@ def _repinned(stored: StoredTransfer, sight: Sight) -> str:
         volume, node = min(sight.strays.items())
         return f"a service of volume {volume} has started on node {node} meanwhile, without its data"
     moved = (one for one in stored.cargo if sight.pins.get(one.volume, "") not in ("", one.home_id or target))
-    return next((f"volume {one.volume} was pinned to another node meanwhile" for one in moved), "")
+    return next((f"volume {one.volume} was pinned to another node meanwhile" for one in moved), sight.misfit)
 
 
 def _begin(stored: StoredTransfer, facts: Facts) -> Turn:
@@ -350,7 +352,8 @@ def _pin_blocker(stored: StoredTransfer, facts: Facts) -> Wait | None:
 def _pin(stored: StoredTransfer, facts: Facts) -> Turn:
     transfer = stored.transfer
     can_return = not stored.outcome and not any(is_live(stored, one) for one in stored.cargo)
-    if can_return and (trouble := _node_trouble(_seen(facts), transfer.target_id, transfer.target)):
+    trouble = _node_trouble(_seen(facts), transfer.target_id, transfer.target) or _seen(facts).misfit
+    if can_return and trouble:
         return failed(stored, trouble, facts.now_s)
     if blocker := _pin_blocker(stored, facts):
         return blocker
@@ -533,7 +536,8 @@ def _job(stored: StoredTransfer, cargo: Cargo, serial: int) -> StoredJob:
 def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
     """The order of one of the transfer's jobs. It never changes."""
     transfer, volume, step = stored.transfer, job.volume, job.step
-    labels = dict(next(one.labels for one in stored.cargo if one.volume == volume))
+    cargo = next(one for one in stored.cargo if one.volume == volume)
+    labels, repository = dict(cargo.labels), (cargo.repository if step is Step.RESTORE else "") or transfer.repository
     source = transfer.volume if transfer.as_name and step is Step.RESTORE else volume
     action: restic.Action
     if step in BACKUPS:
@@ -548,7 +552,7 @@ def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
         action = restic.Init()
     else:
         action = restic.Measure(volume) if step is Step.MEASURE else restic.Discard(volume)
-    return Order(job.name, transfer.cluster, job.node, transfer.repository, action, lane=volume)
+    return Order(job.name, transfer.cluster, job.node, repository, action, lane=volume)
 
 
 def _after_success(stored: StoredTransfer, job: StoredJob, outcome: restic.Outcome) -> StoredTransfer:
