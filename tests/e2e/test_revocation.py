@@ -56,7 +56,9 @@ def site(host_engine: HostEngine, tmp_path_factory: pytest.TempPathFactory) -> I
         leader_of(servers).run("image", "example")
         servers[0].apply(workload("web", "local", 1, StopGrace=1))
         yield Site(servers, certs)
-        assert not [server.name for server in servers if "Traceback" in server.log.read_text()]
+        for server in servers:
+            _, traceback, rest = server.log.read_text().partition("Traceback")
+            assert not traceback, rest[:4000]
 
 
 def test_a_revocation_ends_terminals_on_every_server(site: Site) -> None:
