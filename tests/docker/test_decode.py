@@ -195,6 +195,12 @@ def test_tasks_have_each_port_of_their_host_once() -> None:
     )
 
 
+@pytest.mark.parametrize(("state", "desired"), [("pending", "running"), ("running",) * 2, ("complete", "shutdown")])
+def test_the_task_of_a_job_has_the_desired_states_of_other_tasks(state: str, desired: str) -> None:
+    answer = f'{{"ID":"t","ServiceID":"s","DesiredState":"complete","Status":{{"State":"{state}"}}}}'
+    assert decode.read_task(msgspec.json.decode(answer, type=decode.TaskAnswer)).desired_state == desired
+
+
 def _templates(service: str, task: str) -> tuple[str, str]:
     """Hashes of a service's template and of what a task was made from."""
     answer = f'{{"ID":"s","Spec":{{"Name":"web","TaskTemplate":{service}}}}}'

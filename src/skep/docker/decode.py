@@ -800,6 +800,13 @@ class TaskAnswer(Struct, rename="pascal"):
     job_iteration: _Version | None = None
 
 
+def _desired_state(answer: TaskAnswer) -> str:
+    """A job's task is desired `complete` from its start. It gets the states that other tasks have."""
+    if answer.desired_state != "complete":
+        return answer.desired_state
+    return "shutdown" if answer.status.state == "complete" else "running"
+
+
 def read_task(answer: TaskAnswer) -> Task:
     """A task, with its host-mode ports only."""
     status = answer.status
@@ -813,7 +820,7 @@ def read_task(answer: TaskAnswer) -> Task:
         node_id=answer.node_id,
         slot=answer.slot,
         state=status.state,
-        desired_state=answer.desired_state,
+        desired_state=_desired_state(answer),
         message=shortened(status.message),
         error=shortened(_without_hidden(status.err, bytes(answer.spec))) if status.err else "",
         container_id=status.container_status.container_id if status.container_status else "",

@@ -14,7 +14,7 @@ from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
 from skep.controller.status.schedule_views import planned_run_s
-from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task, is_global
+from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task, is_global, is_job
 from skep.model.errors import NotFoundError
 from skep.model.service_stop import without_stop
 from skep.model.service_update import with_earlier_login
@@ -28,7 +28,6 @@ from skep.planner.render.left_fields import is_scheduled, left_fields, released_
 from skep.planner.render.service_spec import UID_LABEL, WORKLOAD_LABEL
 from skep.planner.render.stack_service import (
     ServiceChange,
-    is_job,
     mode_of,
     needs_newer_api,
     origin_of,

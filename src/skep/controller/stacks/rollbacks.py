@@ -12,13 +12,13 @@ from skep.controller.repository.stack_workloads import is_kept
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
 from skep.controller.workloads.swarm.actuator import without_drains
-from skep.model.engine import PinnedImage
+from skep.model.engine import PinnedImage, is_job
 from skep.model.json import object_at
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackService
 from skep.model.state import Deploy, Displaced, Record, Revision, ServiceImage
 from skep.planner.render.service_spec import UID_LABEL, image_of
-from skep.planner.render.stack_service import body_of, desired_spec, is_job, live_image, origin_of
+from skep.planner.render.stack_service import body_of, desired_spec, live_image, origin_of
 from skep.planner.stacks.objects import data_of, external
 from skep.specs.canonical import to_json
 from skep.specs.stack_service import workload_of

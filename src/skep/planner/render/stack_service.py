@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.addresses import normal_address
-from skep.model.engine import Node, PinnedImage, Service, is_global
+from skep.model.engine import Node, PinnedImage, Service, is_global, is_job
 from skep.model.errors import BugError
 from skep.model.images import is_of_tag, unaliased
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
@@ -41,11 +41,6 @@ def origin_of(spec: WorkloadSpec) -> StackOrigin:
 def mode_of(service: JsonObject) -> str:
     """Replicated, Global, ReplicatedJob or GlobalJob."""
     return next((mode for mode, value in object_at(service, "Mode").items() if value is not None), "Replicated")
-
-
-def is_job(service: JsonObject) -> bool:
-    """Whether the service has a job mode. Swarm runs such a service again after any update, even of a label."""
-    return mode_of(service).endswith("Job")
 
 
 def replicas_of(service: JsonObject) -> int:

@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.engine import Service, Task
+from skep.model.engine import Service, Task, is_job
 from skep.model.images import repository
 from skep.model.json import list_at, object_at, value_at
 from skep.model.service_drain import is_updating, written_mounts
@@ -14,7 +14,7 @@ from skep.model.volumes import VolumeSite, VolumeState, constraint_of, is_local,
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.constraints import constraint_parts
 from skep.planner.render.service_spec import image_of
-from skep.planner.render.stack_service import is_job, replicas_of
+from skep.planner.render.stack_service import replicas_of
 from skep.planner.volumes.pins import excluded, pinned_by, start_empty, unmet
 
 _NO_DATA = re.compile(r"/(dev|proc|sys|run|var/run|etc/localtime|etc/timezone)(/.*)?|.*\.sock")

@@ -36,9 +36,9 @@ def test_an_early_completion_fails_an_update_only_if_replicas_remain(second: str
 
 @pytest.mark.parametrize(("iteration", "counts"), [(1, (1, 1, 0)), (2, (0, 0, 0))])
 def test_a_job_counts_its_latest_run_and_retries_on_other_nodes(iteration: int, counts: tuple[int, int, int]) -> None:
-    running = replace(tasks("new", desired="complete")[0], job_iteration=1)
+    running = replace(tasks("new")[0], job_iteration=1)
     failed = replace(running, id="failed", slot=0, state="failed", desired_state="shutdown")
-    retried = replace(running, id="retried", slot=0, state="complete", node_id="n2", created_s=1.0)
+    retried = replace(failed, id="retried", state="complete", node_id="n2", created_s=1.0)
     job = replace(WEB, restart=Restart(policy="until-success"))
     found = member(replace(SERVICE, job_iteration=iteration), [running, failed, retried], job)
     assert (found.running, found.completed, found.failed) == counts
@@ -47,7 +47,7 @@ def test_a_job_counts_its_latest_run_and_retries_on_other_nodes(iteration: int, 
 
 @pytest.mark.parametrize(("attempts", "failed"), [(0, 0), (2, 1), (3, 0)])
 def test_a_global_job_fails_at_its_limit_although_swarm_retries_it(attempts: int, failed: int) -> None:
-    history = [*ended("new", "new", "new", state="failed"), *tasks("new", desired="complete")]
+    history = [*ended("new", "new", "new", state="failed"), *tasks("new")]
     shown = [replace(task, slot=0, job_iteration=0) for task in history]
     job = replace(WEB, mode="global", restart=Restart(attempts, policy="until-success"))
     assert member(replace(SERVICE, job_iteration=0), shown, job, [NODE]).failed == failed

@@ -32,7 +32,7 @@ from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.stack_removals import UNDECIDED, StackRemovals
 from skep.controller.workloads.swarm.status import TaskCounts
 from skep.controller.workloads.swarm.workload import SLOT, Workload
-from skep.model.engine import PinnedImage, Service
+from skep.model.engine import PinnedImage, Service, is_job
 from skep.model.errors import NotReadyError
 from skep.model.images import is_of_tag, repository, same_image
 from skep.model.json import JsonObject, object_at
@@ -58,7 +58,7 @@ from skep.planner.render.service_spec import (
     WORKLOAD_LABEL,
     image_of,
 )
-from skep.planner.render.stack_service import Difference, is_job, origin_of
+from skep.planner.render.stack_service import Difference, origin_of
 from skep.ports import Advance, Clock, Engine, Secrets
 from skep.store.documents import SpecDocument
 

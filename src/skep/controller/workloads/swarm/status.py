@@ -344,14 +344,8 @@ def shown_tasks(spec: WorkloadSpec, tasks: Sequence[Task]) -> tuple[Task, ...]:
 
 
 def current_run(service: Service, tasks: Sequence[Task]) -> Sequence[Task]:
-    """In a job mode, only the tasks of the latest run, with the desired states that other services use."""
-    return [
-        replace(t, desired_state="shutdown" if t.state == "complete" else "running")
-        if t.desired_state == "complete"
-        else t
-        for t in tasks
-        if t.job_iteration == service.job_iteration
-    ]
+    """In a job mode, only the tasks of the latest run."""
+    return [t for t in tasks if t.job_iteration == service.job_iteration]
 
 
 def _last(tasks: Sequence[Task]) -> Last:

@@ -19,7 +19,7 @@ def unended(service: Service, tasks: Sequence[Task]) -> list[Task]:
 
     def may_start(task: Task) -> bool:
         is_barred = is_stopped(service.spec) and task.placement == service.placement
-        return task.desired_state in (*LIVE, "complete") and not is_barred
+        return task.desired_state in LIVE and not is_barred
 
     return [task for task in tasks if task.state not in ENDED and (task.state not in _UNASSIGNED or may_start(task))]
 
