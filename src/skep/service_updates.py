@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from skep.model.engine import EXITED_STATES, LIVE, Service, Task, is_job
 from skep.model.errors import UnavailableError
 from skep.model.json import JsonObject
-from skep.model.service_stop import with_stop
+from skep.model.service_stop import is_stopped, with_stop
 from skep.model.service_update import STORED_LOGIN, Login, guarded
 from skep.ports import Clock, Engine
 
@@ -37,10 +37,17 @@ async def send_removal(manager: Engine, live: Service, clock: Clock) -> None:
     """Remove a service. A job is stopped first, because Engine 20.10 lets the tasks of a removed job run on."""
     for poll in range(STOP_POLLS):
         tasks = await manager.tasks({"service": [live.id]}) if is_job(live.spec) else ()
-        if not any(task.desired_state in LIVE and task.state not in EXITED_STATES for task in tasks):
+        if not any(_may_run(task, live) for task in tasks):
             await manager.remove_service(live.id)
             return
         if not poll:
             await send_update(manager, live, with_stop(live.spec), may_rerun=True, tasks=tasks)
         await clock.sleep(STOP_POLL_S)
     raise UnavailableError(f"Swarm has not stopped the job {live.name}")
+
+
+def _may_run(task: Task, before_stop: Service) -> bool:
+    """The stop begins another run of the job, whose tasks wait for a node for ever."""
+    is_later = (task.job_iteration or 0) > (before_stop.job_iteration or 0)
+    is_barred = is_later or (is_stopped(before_stop.spec) and task.placement == before_stop.placement)
+    return task.desired_state in LIVE and task.state not in EXITED_STATES and not is_barred

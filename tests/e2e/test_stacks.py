@@ -182,7 +182,7 @@ def test_an_unfinished_job_is_stopped_and_runs_after_a_start(swarm: World, tmp_p
     assert stack.tasks("running") == set()
     skep.run("stack", "start", stack.name)
     eventually(lambda: len(stack.tasks("running")), count)
-    skep.run("stack", "stop", stack.name, *WAIT)  # Engine 20.10 leaves the running task of a removed job
+    skep.run("stack", "stop", stack.name, *WAIT)
     stack.remove()
 
 
