@@ -73,8 +73,8 @@ def test_a_viewer_reads_the_history_of_a_volume_without_starting_a_job(tmp_path:
     with tls_running(front, tmp_path) as server:
         for role in ("viewer", "admin"):
             pair = server.authority.issue(Subject(role, units=[f"skep:{role}"]))
-            errors = json.loads(server.ask(pair, "GET", "/v1/volumes/data/history").body)["errors"]
-            assert bool(errors) == (role == "viewer")
+            found = json.loads(server.ask(pair, "GET", "/v1/volumes/data/history").body)
+            assert (found["errors"], bool(found["notes"])) == ([], role == "viewer")
     assert front.transfers.read_only_the_store == [True, False]
 
 

@@ -196,6 +196,9 @@ def test_the_history_lists_what_is_known_and_fails_for_an_unread_repository(shel
     result = shell.skep("volume", "history", "shop_data")
     check_golden("volume-history", result.out)
     assert (result.code, result.err) == (1, "skep: the password of offsite is wrong\n")
+    front.transfers.known = replace(HISTORY, notes=("no repository was read",))
+    result = shell.skep("volume", "history", "shop_data")
+    assert (result.code, "\nNote: no repository was read\n" in result.out) == (0, True)
 
 
 @pytest.mark.parametrize(

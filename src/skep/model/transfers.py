@@ -185,13 +185,17 @@ class SnapshotView:
 
 @dataclass(frozen=True, slots=True)
 class VolumeHistoryView:
-    """The kept transfers and the snapshots of a volume, newest first. `errors` name the unread repositories."""
+    """The kept transfers and the snapshots of a volume, newest first.
+
+    `errors` name the repositories that could not be read. `notes` say why none was read.
+    """
 
     volume: str
     cluster: str
     transfers: tuple[Transfer, ...] = ()
     snapshots: tuple[SnapshotView, ...] = ()
     errors: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -107,7 +107,7 @@ def transfers_router(transfers: Transfers) -> APIRouter:
         job that reads the repository. Viewers may not start that job."""
         is_denied = not (stored or may_change(request))
         found = await transfers.history(name, cluster, repository, stored=stored or is_denied)
-        return replace(found, errors=(NOT_READ,)) if is_denied else found
+        return replace(found, notes=(NOT_READ,)) if is_denied else found
 
     @router.get("/{name}/transfers/{transfer}", response_model=one, operation_id="get_transfer", name="transfer")
     async def get(

@@ -1019,6 +1019,7 @@ export interface VolumeHistoryView {
   transfers: Array<Transfer>;
   snapshots: Array<SnapshotView>;
   errors: Array<string>;
+  notes: Array<string>;
 }
 
 export interface VolumeListView {
