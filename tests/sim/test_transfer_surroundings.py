@@ -141,6 +141,18 @@ def test_a_move_gives_way_to_a_deploy_that_ties_the_service_to_its_node(change):
 
 
 @with_shop
+async def test_a_move_is_no_success_if_a_deploy_has_released_the_pin(shop):
+    _, target = await shop.open()
+    shop.restic.pass_s = 20
+    await shop.start(MOVE, node=target.id)
+    await shop.reach(Step.FIRST_RESTORE)
+    shop.file["volumes"]["data"] = {"x-skep": {"disposable": True}}
+    await shop.send()
+    done = await shop.result()
+    assert (done.state, "marked as disposable" in done.error) == ("failed", True)
+
+
+@with_shop
 async def test_a_service_is_not_freed_while_a_transfer_has_to_start_it_again(shop):
     source, _ = await shop.open()
     await shop.start(BACKUP)

@@ -102,7 +102,7 @@ def route_on_swarm(request: TransferRequest, survey: Survey, named: Node | None)
         raise NotFoundError(f"skep keeps no volume named {volume}{advice}")
     if request.kind is BACKUP:
         return Route((_cargo(survey, volume),), refusals=tuple(_source_refusals(survey, volume)))
-    if request.kind is RESTORE and (why := _why_unpinnable(survey, volume)):
+    if request.kind is RESTORE and (why := _why_unpinnable(survey.specs, volume)):
         raise RefusedError(f"skep cannot restore into volume {volume}: {why}")
     if request.as_name and site.services:
         raise RefusedError(f"{listing(list(site.services))} mounts volume {volume}. Choose another name for --as")
@@ -136,10 +136,10 @@ def _declared_labels(specs: Sequence[WorkloadSpec], volume: str) -> dict[str, st
     return {name: value for spec in specs for one in spec.mounts if one.source == volume for name, value in one.labels}
 
 
-def _why_unpinnable(survey: Survey, volume: str) -> str:
-    """Without a pin, skep could neither see all writers stop, nor start them on the restored copy."""
-    mounts = [one for spec in survey.specs for one in spec.mounts if one.type == "volume" and one.source == volume]
-    return "" if any(volume in kept_volumes(one) for one in survey.specs) else next(map(why_unsuited, mounts), "")
+def _why_unpinnable(specs: Sequence[WorkloadSpec], volume: str) -> str:
+    """Without a pin, skep could neither see all writers stop, nor start them on the new copy."""
+    mounts = [one for spec in specs for one in spec.mounts if one.type == "volume" and one.source == volume]
+    return "" if any(volume in kept_volumes(one) for one in specs) else next(map(why_unsuited, mounts), "")
 
 
 def _why_no_single_copy(survey: Survey, volume: str) -> str:
@@ -202,6 +202,9 @@ def changes_node(stored: StoredTransfer) -> bool:
 def late_misfit(transfer: Transfer, data: SwarmData, specs: Sequence[WorkloadSpec]) -> str:
     """Why the services could not start on the target after all, or "". A deploy may have come since the plan."""
     target = data.node(transfer.target_id)
+    for volume in transfer.volumes:
+        if why := _why_unpinnable(specs, volume):
+            return f"volume {volume} can no longer be pinned: {why}"
     for spec in (one for one in specs if one.mode == "replicated" and {*kept_volumes(one)} & {*transfer.volumes}):
         if target and (constraints := unmet(spec, target)):
             return f"node {transfer.target} no longer meets {', '.join(constraints)} of {spec.name}"
