@@ -47,6 +47,8 @@ def test_a_stopped_round_shows_the_last_output_and_the_ways_on(shell: Shell, fro
     assert (result.code, front.maintenance.calls) == (1, [])
     check_golden("maintain-stopped", result.out + result.err)
     assert json.loads(shell.skep("maintain", "prod", "-o", "json").out)["nodeId"] == "n2"
+    front.maintenance.states = deque([replace(STOPPED, step=Step.TEST)])
+    assert "--resume --force" in shell.skep("maintain", "prod").err
 
 
 def test_a_dry_run_or_an_obstacle_starts_nothing(shell: Shell, front: FrontDouble) -> None:

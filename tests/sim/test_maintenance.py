@@ -42,6 +42,9 @@ def test_a_round_takes_one_node_at_a_time_alarms_nobody_and_ends_balanced() -> N
         assert (fleet.site.node_ids(), round.moved) == (ids, 1)
         assert not fleet.events("NeedsYou", "UnderWay", "MaintenanceStopped")
         assert len(fleet.events("NodeMaintained")) == 5
+        assert [one.partition(" was ")[2] for one in fleet.events("Drained")] == [
+            "drained by ann: maintenance (new kernel)"
+        ] * 5
 
     maintained(test)
 
@@ -60,6 +63,7 @@ def test_only_a_host_that_asks_for_it_is_rebooted() -> None:
     maintained(test)
 
 
+@slow
 def test_many_small_services_are_spread_too() -> None:
     async def test(fleet: Fleet) -> None:
         names = [f"app{n}" for n in range(4)]
@@ -179,6 +183,7 @@ def test_a_failed_command_stops_the_round_delays_nothing_and_runs_again_on_resum
     maintained(test)
 
 
+@slow
 def test_a_command_that_outlasts_its_limit_is_not_started_a_second_time() -> None:
     async def test(fleet: Fleet) -> None:
         fleet.systems[B].outcome = Outcome(takes_s=100, output="unpacking")
@@ -208,6 +213,7 @@ def test_a_manager_that_does_not_return_stops_the_round_and_no_other_manager_fol
     maintained(test)
 
 
+@slow
 def test_a_manager_that_dies_during_the_command_keeps_the_reboot_back() -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start(nodes=(B,))
@@ -232,6 +238,7 @@ def test_a_failed_reboot_stops_the_round_at_once() -> None:
     maintained(test)
 
 
+@slow
 def test_a_node_that_is_removed_holds_nothing() -> None:
     async def test(fleet: Fleet) -> None:
         [idle] = {D, E} - {fleet.db_host}
@@ -282,6 +289,33 @@ def test_a_round_from_a_restored_store_waits_for_a_user() -> None:
     maintained(test)
 
 
+@slow
+def test_an_outage_that_the_plan_did_not_have_waits_for_force() -> None:
+    async def test(fleet: Fleet) -> None:
+        await fleet.start(Work("true"), nodes=(B, C))
+        await fleet.reach(Step.RUN, B)
+        await fleet.site.apply({**WEB, "Name": "proxy", "Count": 1, "Constraints": [f"node.hostname=={C}"]})
+        assert ((await fleet.result()).error.startswith(f"node {C} would cause an outage: proxy"), fleet.order) == (
+            True,
+            [B],
+        )
+        assert ((await fleet.resume(force=True)).state, fleet.replicas("proxy")) == ("succeeded", {C: 1})
+        assert fleet.lowest == 5
+
+    maintained(test)
+
+
+@slow
+def test_a_forced_round_still_moves_the_other_services_first() -> None:
+    async def test(fleet: Fleet) -> None:
+        await fleet.site.apply({**WEB, "Name": "proxy", "Count": 1, "Constraints": [f"node.hostname=={B}"]})
+        await fleet.sim.converged(300)
+        await fleet.start(Work("true"), nodes=(B,), force=True)
+        assert ((await fleet.result()).state, fleet.replicas("proxy"), fleet.lowest) == ("succeeded", {B: 1}, 5)
+
+    maintained(test)
+
+
 def test_a_broken_overlay_stops_the_round_until_a_user_goes_past_it() -> None:
     async def test(fleet: Fleet) -> None:
         fleet.sim.world.probes.hosts[B].blocks_data = True
@@ -296,6 +330,7 @@ def test_a_broken_overlay_stops_the_round_until_a_user_goes_past_it() -> None:
     maintained(test)
 
 
+@slow
 def test_a_replica_that_fails_on_the_emptied_node_stays_where_it_was() -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start(Work("true"), nodes=(B,))
@@ -359,7 +394,7 @@ def test_a_node_that_is_activated_in_mid_round_is_drained_again_before_its_reboo
     maintained(test)
 
 
-QUICK_CANCELS = (Step.DRAIN, Step.REBOOT, Step.MOVE)
+QUICK_CANCELS = (Step.DRAIN, Step.RUN)
 
 
 @pytest.mark.parametrize("step", [pytest.param(one, marks=() if one in QUICK_CANCELS else slow) for one in Step])
@@ -455,7 +490,9 @@ def scheduled(group: dict, **fields: object) -> dict:
 
 
 async def next_due(fleet: Fleet) -> None:
-    await fleet.clock.sleep(3600 - fleet.clock.wall_s() % 3600 + 5)
+    """A scheduler notices within a minute that the clock has jumped."""
+    fleet.clock.step(3600 - fleet.clock.wall_s() % 3600 - 65)
+    await fleet.clock.sleep(70)
 
 
 def test_scheduled_rounds_take_the_managers_first_and_skip_the_database() -> None:

@@ -39,12 +39,13 @@ async def check_one(fleet: Fleet) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("acts", range(1, 130, 3))
+@pytest.mark.parametrize("acts", range(1, 80, 3))
 def test_a_crash_beside_any_act_only_delays_a_round(acts: int) -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start(nodes=(A,))
         fleet.life.gate.crash_in(acts, after=acts % 2 == 1)
         await fleet.clock.sleep(200)
+        assert fleet.life.gate.dead.is_set()
         await fleet.restart()
         await check_one(fleet)
 

@@ -199,11 +199,16 @@ _STATES = {
 }
 
 
+_FORCIBLE = ("drain", "test", "settle", "spread")
+"""The steps whose failures --force goes past. It never overrules a node that is down, or the quorum."""
+
+
 def _stop_text(round: View) -> str:
     command, node = f"skep maintain {round['cluster']}", _node_name(round)
     lines = [
         round["error"],
         f"After you have fixed the cause, run: {command} --resume",
+        *[f"To go past this obstacle, run: {command} --resume --force"] * (round["step"] in _FORCIBLE),
         f"To go on without {'this' if node else 'a'} node, run: {command} --resume --ignore {node or 'NODE'}",
         f"To end the round, and activate the node that it has drained, run: {command} --cancel",
     ]

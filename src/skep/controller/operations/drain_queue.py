@@ -496,6 +496,7 @@ class _Attempt:
         manager = await steps.manager()
         pending = await pending_replicas(manager, self._slots)
         names = {service.id: service.name for service in await manager.services()}
+        names = {id: name for id, name in names.items() if not (self.drain.accepted and id in self._stopping)}
         missing = ", ".join(f"{names[slot.service]}.{slot.number}" for slot in pending.all if slot.service in names)
         return f"{missing} had not started elsewhere when the drain ended" if missing else ""
 

@@ -278,7 +278,7 @@ def _begin(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> N
     if fault := checks.quorum_fault(node, swarm.nodes):
         return Wait(fault, GRACE_S)
     outages = checks.outages_of(node, swarm, facts.predict(node, swarm))
-    if wait := None if visit.is_forced else _unaccepted(stored, node, outages):
+    if wait := None if visit.is_forced else _unaccepted(stored, node, outages, facts.now_s):
         return wait
     here = {task.service_id for task in swarm.tasks if task.node_id == node.id and task.runs}
     watched = sorted(here.difference(checks.short_services(swarm)).union(visit.watched))
@@ -289,14 +289,16 @@ def _begin(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> N
     return Wait(f"checking the Swarm before node {node.name}", STEADY_S, then=_at(begun, Step.DRAIN))
 
 
-def _unaccepted(stored: StoredRound, node: Node, outages: Sequence[Outage]) -> Wait | None:
+def _unaccepted(stored: StoredRound, node: Node, outages: Sequence[Outage], now_s: float) -> Wait | None:
     """An outage that the plan did not have may pass: a replica may be about to start."""
     round = stored.round
     if round.group and (note := checks.avoidance(outages, are_allowed=round.force)):
         why = f"node {node.name} would cause an outage: {'; '.join(map(str, outages))}"
         return Wait(why, GRACE_S, then=_skipped(stored, node.id, note))
     harm = "; ".join(str(one) for one in outages if one.needs_force and not round.force)
-    return Wait(f"node {node.name} would cause an outage: {harm}", REPLICAS_S) if harm else None
+    why = f"node {node.name} would cause an outage: {harm}"
+    then = stopped(stored, f"{why}. To accept it, resume with --force", now_s)
+    return Wait(why, REPLICAS_S, then=then) if harm else None
 
 
 def _missing(name: str, then: StoredRound) -> Wait:
