@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from skep.controller.workloads.swarm.stack_services import ClientLogins
 from skep.model.alerts import Receiver, ReceiverKind
 from skep.model.cleaning import HeldImage, Keep, NodeCleaningView
 from skep.model.disks import DiskUse
@@ -168,6 +169,12 @@ def test_a_failed_lookup_keeps_the_image(failure: LookupFailure) -> None:
     on_site(body)
 
 
+def test_a_clients_login_is_used_only_for_its_repository() -> None:
+    logins = ClientLogins()
+    logins.remember("shop", {"example.org/app:2": "login"})
+    assert [logins.for_image(f"{host}/app@sha256:1") for host in ("example.org", "example.com")] == ["login", None]
+
+
 def test_nodes_that_cannot_be_cleaned_are_named_and_stop_no_other() -> None:
     async def body(site: Site) -> None:
         site.pull("app:1")
@@ -267,7 +274,8 @@ def test_a_nearly_full_disk_alerts_once_until_it_is_down_to_the_lower_level() ->
         await site.restart()
         assert await site.problems(5) == [problem]
         site.disk.other, site.disk.error = 71, "it fails"
-        assert await site.problems() == [problem]
+        [stale] = await site.problems()
+        assert (replace(stale, error=""), "it fails" in stale.error) == (problem, True)
         site.disk.error = ""
         assert await site.problems(HOUR_S) == [replace(problem, cause="disk is 81% full (19B free)")]
         await site.clean()
@@ -330,7 +338,7 @@ def test_without_its_image_no_job_is_created_and_only_the_setting_complains(auto
     async def body(site: Site) -> None:
         del site.world.registry[HELPER_IMAGE]
         reasons = [one.reason for one in await site.problems(HOUR_S)]
-        assert (reasons, site.world.acts["create service"]) == (["DiskNotMeasured"] * automatic, 0)
+        assert (reasons, site.world.acts["create service"]) == (["DiskNotMeasured"] * 3 * automatic, 0)
         site.world.registry[HELPER_IMAGE] = "sha256:helper"
         assert await site.problems() == []
 

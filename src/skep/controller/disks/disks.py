@@ -182,21 +182,15 @@ class Disks:
                 self._states[one.cluster][one.subject.removeprefix(f"{one.cluster}/")] = DiskState(is_full=True)
 
     def _report(self, cluster: str, sites: Sequence[Site]) -> None:
-        """Replace the problems of a cluster. A full disk that cannot be measured now keeps its problem as it was."""
+        """Replace the problems of a cluster. Without periodic measurements, none would ever end."""
         if not self._interval_s:
             return
         before = {one.subject: one for one in self._problems if one.cluster == cluster}
-        self._states[cluster] = states = defaultdict(DiskState, {site.id: self._state(site) for site in sites})
-        found = [
-            before.get(f"{cluster}/{site.id}")
-            if levels.percent_of(states[site.id].reading) is None
-            else levels.full_problem(cluster, site.id, site.name, states[site.id], self._clock.monotonic_s())
-            for site in sites
-            if states[site.id].is_full
-        ]
-        if cluster in self._automatic:
-            named = {site.name: states[site.id] for site in sites}
-            found.append(levels.unmeasured_problem(cluster, named, is_reported=cluster in before))
+        self._states[cluster] = defaultdict(DiskState, {site.id: self._state(site) for site in sites})
+        now_s, is_automatic, found = self._clock.monotonic_s(), cluster in self._automatic, []
+        for site in sites:
+            blank, state = levels.node_problem(cluster, site.id, site.name), self._state(site)
+            found.append(levels.disk_problem(blank, state, before.get(blank.subject), now_s, is_automatic=is_automatic))
         self._set([*(one for one in self._problems if one.cluster != cluster), *filter(None, found)])
 
     def _set(self, problems: Sequence[ProblemView]) -> None:

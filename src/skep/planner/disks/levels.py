@@ -1,7 +1,6 @@
 """Decides when a node's disk is measured and cleaned, and when it is a problem."""
 
 import math
-from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from skep.model.cleaning import Keep, NodeCleaningView
@@ -113,22 +112,38 @@ def cleaned_text(view: NodeCleaningView) -> str:
 # --- Problems
 
 
-def full_problem(cluster: str, id: str, name: str, state: DiskState, now_s: float) -> ProblemView:
-    """Describe a full disk. After a cleaning, the advice says what is left to do."""
-    node, last = f"{cluster}/{id}", _recent(state, now_s)
-    problem = ProblemView(
-        id=f"node/{node}/{NEARLY_FULL}",
-        attention=Attention.NEEDS_YOU,
-        kind="node",
-        subject=node,
-        name=name,
-        reason=NEARLY_FULL,
-        cause=_level(state.reading),
-        cluster=cluster,
-        advice=f"Remove unused images before a pull fails. To automate that, set clean_images in [clusters.{cluster}].",
-        command=f"skep cluster clean {cluster}",
-        nodes=(node,),
-    )
+def node_problem(cluster: str, id: str, name: str) -> ProblemView:
+    """The part that the problems of a node's disk have in common."""
+    node, command = f"{cluster}/{id}", f"skep cluster clean {cluster}"
+    return ProblemView("", Attention.NEEDS_YOU, "node", node, name, "", "", cluster, command=command, nodes=(node,))
+
+
+def disk_problem(
+    blank: ProblemView, state: DiskState, before: ProblemView | None, now_s: float, *, is_automatic: bool
+) -> ProblemView | None:
+    """Complete a `node_problem`, if the disk has one. A full disk that cannot be measured now stays a problem."""
+    reading = state.reading
+    if not isinstance(reading, NoReport) or reading.obstacle is Obstacle.NO_SPACE:
+        return _full(blank, state, now_s) if state.is_full else None
+    if state.is_full and before:
+        return replace(before, error=f"it cannot be measured again: {reading.message}")
+    if not is_automatic or state.failures < (1 if before else FAILURES_REPORTED):
+        return None
+    cause = "disk cannot be measured, so clean_images has no effect"
+    image = "Let the node pull the image of the setting backup_image, or load it there."
+    advice = f"{image if reading.obstacle is Obstacle.NO_IMAGE else 'Fix the error.'} Until then, clean by hand."
+    return replace(_named(blank, NOT_MEASURED), cause=cause, error=reading.message, advice=advice)
+
+
+def _named(blank: ProblemView, reason: str) -> ProblemView:
+    return replace(blank, id=f"node/{blank.subject}/{reason}", reason=reason)
+
+
+def _full(blank: ProblemView, state: DiskState, now_s: float) -> ProblemView:
+    """After a cleaning, the advice says what is left to do."""
+    cluster, last = blank.cluster, _recent(state, now_s)
+    advice = f"Remove unused images before a pull fails. To automate that, set clean_images in [clusters.{cluster}]."
+    problem = replace(_named(blank, NEARLY_FULL), cause=_level(state.reading), advice=advice)
     if last is None:
         return problem
     if last.view.error:
@@ -137,14 +152,14 @@ def full_problem(cluster: str, id: str, name: str, state: DiskState, now_s: floa
     unknown = [one.detail for one in last.view.kept if one.reason is Keep.UNKNOWN]
     advice = (
         "Enlarge the disk, or free space on the node: `docker system df` there shows volumes, containers and the build "
-        "cache. This command shows why each image stays."
+        "cache. A dry run shows why each image stays."
     )
     return replace(
         problem,
         cause=f"{problem.cause}, and cleaning cannot bring it down to {CLEAN_PERCENT}%",
         error=unknown[0] if unknown else "",
         advice=f"Images stay until their registry confirms that it has them. {advice}" if unknown else advice,
-        command=f"skep cluster clean {cluster} --dry-run",
+        command=f"{blank.command} --dry-run",
     )
 
 
@@ -154,29 +169,3 @@ def _level(reading: Reading | None) -> str:
     if reading.inode_percent > reading.percent:
         return f"disk has used {reading.inode_percent}% of its inodes"
     return f"disk is {reading.percent}% full ({size_text(reading.free_bytes)} free)"
-
-
-def unmeasured_problem(cluster: str, states: Mapping[str, DiskState], *, is_reported: bool) -> ProblemView | None:
-    """Describe the nodes, by name, on which an automatic cleaning cannot work."""
-    failed = {
-        name: state.reading
-        for name, state in states.items()
-        if isinstance(state.reading, NoReport) and state.failures >= (1 if is_reported else FAILURES_REPORTED)
-    }
-    if not failed:
-        return None
-    first = next(iter(failed.values()))
-    image = "Let the nodes pull the image of the setting backup_image, or load it there."
-    return ProblemView(
-        id=f"cluster/{cluster}/{NOT_MEASURED}",
-        attention=Attention.NEEDS_YOU,
-        kind="cluster",
-        subject=cluster,
-        name=cluster,
-        reason=NOT_MEASURED,
-        cause=f"clean_images has no effect on {listing(list(failed))}: skep cannot measure the disk",
-        cluster=cluster,
-        error=first.message,
-        advice=f"{image if first.obstacle is Obstacle.NO_IMAGE else 'Fix the error.'} Until then, clean by hand.",
-        command=f"skep cluster clean {cluster}",
-    )
