@@ -8,7 +8,8 @@ from msgspec import Struct
 
 from skep.docker.connection import Connection
 from skep.model.cleaning import HeldImage
-from skep.model.errors import ConflictError, NotFoundError, SkepError
+from skep.model.errors import ConflictError, NotFoundError, SkepError, UnavailableError
+from skep.model.swarm_errors import is_out_of_space
 
 _KEEP_PARENTS = [("noprune", "1")]
 """By default, the engine also removes untagged parents, which may be local builds."""
@@ -68,12 +69,24 @@ class HeldImageCalls:
         try:
             for name in spare:
                 if (named := await self._names(name)) and named.id == image.id:
-                    await self._http.remove(what, f"images/{quote(name)}", _KEEP_PARENTS)
-            await self._http.remove(what, f"images/{image.id}", _KEEP_PARENTS)
+                    await self._remove(what, name, 1)
+            await self._remove(what, image.id, len(names))
         except SkepError:
             with suppress(SkepError):
                 await self._restore(image.id, now.tags[1:])
             raise
+
+    async def _remove(self, what: str, image: str, names: int) -> None:
+        """On a disk without a free block, the engine drops a name and then fails to save its list of names.
+
+        Each attempt drops one, and the attempt after the last name frees the layers.
+        """
+        try:
+            await self._http.remove(what, f"images/{quote(image)}", _KEEP_PARENTS)
+        except UnavailableError as error:
+            if not (names and is_out_of_space(str(error))):
+                raise
+            await self._remove(what, image, names - 1)
 
     async def _restore(self, id: str, tags: Sequence[str]) -> None:
         for name in tags:
