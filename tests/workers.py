@@ -20,6 +20,7 @@ LONGEST_FIRST = (
     "tests/e2e/test_state_manager_document.py",
     "tests/e2e/test_own_hosts.py",
     "tests/contract/test_workload.py",
+    "tests/e2e/test_maintenance.py",
     "tests/e2e/test_data_stays.py",
     "tests/e2e/test_infrakit_document.py",
     "tests/e2e/test_faults.py",

@@ -26,6 +26,7 @@ class Client:
     def __init__(self, machines: Path, service: str) -> None:
         self._machines, self._filters = machines, {"service": [service], "desired-state": ["running"]}
         self._addresses: list[tuple[str, int]] = []
+        self._of_task: dict[str, list[tuple[str, int]]] = {}
         self.sent, self.turned, self.lost = 0, 0, list[float]()
         self.over = threading.Event()
 
@@ -36,8 +37,14 @@ class Client:
                 tasks, nodes = ask(socket, "/tasks", self._filters), ask(socket, "/nodes")
                 if tasks is not None and nodes is not None:
                     hosts = {node["ID"]: _host(node) for node in nodes}
-                    self._addresses = [a for task in tasks for a in _addresses(task, hosts)]
+                    self._addresses = [a for task in tasks for a in self._addresses_of(task, hosts)]
                     break
+
+    def _addresses_of(self, task: dict, hosts: dict[str, str]) -> list[tuple[str, int]]:  # type: ignore[type-arg]
+        """After an election, the Swarm no longer tells the ports of the tasks that run on."""
+        if found := _addresses(task, hosts):
+            self._of_task[task["ID"]] = found
+        return self._of_task.get(task["ID"], []) if task["Status"]["State"] == "running" else []
 
     def send(self) -> None:
         """Ask, and go on to the next address where one does not answer."""
