@@ -95,7 +95,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "Declare a cluster of existing engines for workloads.",
         shown="none",
         repeated=True,
-        in_file="[clusters.NAME]",
+        in_file="clusters.NAME.endpoints",
     ),
     Setting(
         "cluster_tls",
@@ -107,7 +107,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "Directory with ca.pem, cert.pem and key.pem for a cluster. Enables TLS for its tcp:// endpoints.",
         shown="none",
         repeated=True,
-        in_file="[clusters.NAME]",
+        in_file="clusters.NAME.cert_path",
     ),
     Setting(
         "node_endpoint",
@@ -116,11 +116,10 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         str,
         "",
         "NAME=TEMPLATE",
-        "Endpoint of each node's engine in a Swarm, for `skep exec` and cleaning. Contains {address} or {hostname}, "
-        "as in ssh://root@{address}.",
+        "Endpoint of each node's engine in a Swarm. Contains {address} or {hostname}, as in ssh://root@{address}.",
         shown="none",
         repeated=True,
-        in_file="[clusters.NAME]",
+        in_file="clusters.NAME.node_endpoint",
     ),
     Setting(
         "shared_volumes",
@@ -132,7 +131,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "The local volumes of this Swarm lie on a file system that all its nodes share, so skep pins none.",
         shown="none",
         repeated=True,
-        in_file="[clusters.NAME]",
+        in_file="clusters.NAME.shared_volumes",
     ),
     Setting(
         "clean_images",
@@ -144,7 +143,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "Remove unused images from a node of this cluster once its disk is 85 % full, until it is down to 80 %.",
         shown="none",
         repeated=True,
-        in_file="[clusters.NAME]",
+        in_file="clusters.NAME.clean_images",
     ),
     _setting(
         "disk_check_s",
@@ -430,9 +429,12 @@ Put the settings of `skep serve` into `skep.toml` in the state directory (STATE)
 [Each setting](#all-settings) also has a flag and a variable. A flag overrides the variable, which overrides the file.
 An empty variable counts as unset. The server does not start if any setting is unknown or invalid.
 
+The server reads the file when it starts, so restart it after a change: `systemctl restart skep` with the
+[systemd unit](production.md), or `scripts/up` for the quickstart. That restarts no container.
+
 `state_dir` and `config` cannot be set in the file. Relative paths of TLS files and of the store start at the file's
-directory. The tables `[notify.NAME]` for [alerts](alerts.md) and [`[repositories.NAME]`](#repositories) exist only in
-the file.
+directory. [`[notify.NAME]`](alerts.md), [`[repositories.NAME]`](#repositories) and a cluster's
+[`doctor`](doctor.md#on-a-schedule) exist only in the file.
 
 ## Clusters of engines
 
@@ -474,8 +476,8 @@ in once to each host and keeps the connection, so a login may take up to a minut
 
 ## Engines of Swarm nodes
 
-`skep exec` and [cleaning](disks.md) need the engine of each node. skep already knows a cluster's `endpoints` and the
-machines of its own groups. For all other nodes, set a template:
+`skep exec`, `skep maintain` and [cleaning](disks.md) need a way to each node. skep already knows a cluster's
+`endpoints` and the machines of its own groups. For all other nodes, set a template:
 
     [clusters.prod]
     endpoints = ["ssh://root@manager-1"]
@@ -487,26 +489,9 @@ For a Swarm that skep formed, omit `endpoints`. The template then replaces
 The template can be any kind of endpoint, and uses the cluster's TLS files. `{address}` is the node's IP address in the
 Swarm, and `{hostname}` is its name in `docker node ls`. skep rejects values that are not a plain address or host name.
 
-## Volumes on a shared file system
-
-skep [pins local volumes](volumes.md) to their node. If all nodes of a Swarm keep their volumes on one shared file
-system, turn that off:
-
-    [clusters.prod]
-    shared_volumes = true
-
-skep then removes the pins of the services that it manages, which restarts no container.
-
-## Scheduled checkups
-
-To run [`skep doctor`](doctor.md#on-a-schedule) regularly, give a Swarm a [schedule](jobs.md) in the file:
-
-    [clusters.prod]
-    doctor = "@hourly"
-
 ## Repositories
 
-Backups and moves of volumes go through a [restic](https://restic.net) repository. The first backup creates it.
+[Backups and moves](backups.md) go through a restic repository:
 
     [repositories.offsite]
     url = "s3:https://s3.example.org/backups"
@@ -534,12 +519,17 @@ variable gets the content. skep itself reads neither.
 | A private CA | `RESTIC_CACERT` |
 | A secret address | `RESTIC_REPOSITORY_FILE`, in place of `url` |
 
-The nodes pull `backup_image`. The default names a version, and you can pin it further with `@sha256:…`. `rclone:`
-needs an image that also has rclone.
+## The image of skep's jobs
+
+The nodes pull `backup_image` for backups, checkups and the measuring of disks. The default names a version, and you
+can add `@sha256:…`. A repository with `rclone:` needs an image that also has rclone.
 
 Without a registry, install restic 0.18 or newer on skep's host, and run `skep image restic`. Then set
 `backup_image = "skep/restic:1"`. Add that image to `Images` of each group, or copy it to the nodes with `docker save`
 and `docker load`.
+
+If the setting has its default, and every group has `skep/web:1` in `Images`, all but restic's jobs use that image. So
+the quickstart needs no registry.
 
 ## All settings
 
