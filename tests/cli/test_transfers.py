@@ -154,6 +154,10 @@ def test_at_takes_what_the_history_shows(text: str, field: dict[str, object]) ->
     assert restore_point(text) == field
 
 
+def test_a_date_alone_includes_its_day() -> None:
+    assert restore_point("2027-01-15") == restore_point("2027-01-15T23:59:59")
+
+
 def test_at_takes_a_duration(shell: Shell, front: FrontDouble) -> None:
     before_s = time.time()
     shell.skep("volume", "restore", "shop_data", "--at", "2d", "--as", "before", "--from", "offsite")

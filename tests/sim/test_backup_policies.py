@@ -1,11 +1,12 @@
 """Backup policies on a simulated Swarm: their admission, schedules, upkeep and problems."""
 
 import random
+from dataclasses import replace
 
 import pytest
 
 from skep.model.engine import StaticCluster
-from skep.model.errors import InvalidError
+from skep.model.errors import InvalidError, RefusedError
 from skep.model.overview import Attention
 from skep.model.spec import Key
 from skep.model.transfers import TransferKind, TransferRequest, TransferState
@@ -41,6 +42,21 @@ async def test_a_policy_restarts_nothing_and_its_plan_names_the_outage(shop: Bac
     shop.file["volumes"]["data"] = {}
     assert "no longer backed up" in (await shop.deploy()).notes[0]
     assert (shop.tasks(), shop.swarm.services.named("shop_db").version, shop.restic.calls) == (tasks, version, [])
+
+
+@with_repository
+async def test_plans_name_a_missing_secret_and_the_list_shows_the_failure(shop: BackedUp):
+    shop.sim.repositories = {"offsite": replace(REPOSITORY, secrets={"RESTIC_PASSWORD_FILE": "absent"})}
+    await shop.restart()
+    await shop.deploy()
+    shop.set_policy(schedule="@every 5m", keep={"daily": 7})
+    assert "docker secret create absent" in (await shop.deploy()).notes[-1]
+    with pytest.raises(RefusedError, match="needs secret absent"):
+        await shop.core.transfers.plan(TransferRequest(TransferKind.BACKUP, VOLUME, "ann"))
+    await shop.until(shop.history, 400)
+    [volume] = (await shop.core.volumes.list()).volumes
+    assert volume.backup_error.count("needs secret absent") == 1
+    assert ("@every 5m" in volume.policy, "daily 7" in volume.policy, shop.restic.calls) == (True, True, [])
 
 
 @with_repository

@@ -46,12 +46,12 @@ def log_start(text: str) -> tuple[int, float | None]:
 def restore_point(text: str) -> dict[str, object]:
     """Parse a snapshot's ID, a time or a duration ago into the field of a request, or raise ValueError.
 
-    Nine or ten digits are a Unix time.
+    Nine or ten digits are a Unix time. A date alone includes that day.
     """
     if re.fullmatch(r"[0-9a-f]{8,64}", text) and not re.fullmatch(r"[0-9]{9,10}", text):
         return {"snapshot": text}
     try:
-        at_ns, ago_s = log_start(text)
+        at_ns, ago_s = log_start(f"{text}T23:59:59" if re.fullmatch(r"\d{4}-\d\d-\d\d", text) else text)
     except ValueError:
         at_ns, ago_s = 0, None
     at_s = at_ns / 10**9 if ago_s is None else time.time() - ago_s

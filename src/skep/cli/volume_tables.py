@@ -39,6 +39,8 @@ def volume_lines(found: Sequence[View], whole: Callable[[Table], list[str]]) -> 
 def _notes(volume: View, names_cluster: bool) -> Iterator[str]:
     if volume.get("damage"):
         yield volume["damage"]
+    if volume.get("backupError"):
+        yield f"the last backup failed: {volume['backupError']}"
     if transfer := volume.get("transfer"):
         yield f"a {transfer['kind']}{_destination(transfer)} is running: {progress_text(transfer)}"
     for copy in volume.get("oldCopies", ()):
@@ -74,15 +76,18 @@ def progress_text(transfer: View) -> str:
     return plain(f"{transfer['error']}; cleaning up: {text}" if transfer["error"] else text)
 
 
-def snapshots(found: Sequence[View]) -> Table:
-    """A line for each snapshot."""
+def snapshots(found: Sequence[View], transfers: Sequence[View]) -> Table:
+    """A line for each snapshot. What a move has saved is older than its time says."""
+    old = {
+        one["savedSnapshot"]: f"the old copy on node {one['target']}, " for one in transfers if one["kind"] == "move"
+    }
     rows = tuple(
         (
             short_id(one["id"]),
             moment(one["timeSeconds"]),
             _size(one["sizeBytes"]),
             one["repository"],
-            "saved before the data was replaced" * (one["purpose"] == "saved"),
+            f"{old.get(one['id'], '')}saved before the data was replaced" * (one["purpose"] == "saved"),
         )
         for one in found
     )

@@ -187,7 +187,8 @@ class SnapshotView:
 class VolumeHistoryView:
     """The kept transfers and the snapshots of a volume, newest first.
 
-    `errors` name the repositories that could not be read. `notes` say why none was read.
+    `errors` name the repositories that could not be read. `notes` say why none was read. `policy` is as in the
+    list of volumes.
     """
 
     volume: str
@@ -196,6 +197,7 @@ class VolumeHistoryView:
     snapshots: tuple[SnapshotView, ...] = ()
     errors: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    policy: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,8 @@ class VolumeView:
 
     `sizeBytes` is as of its last transfer, and null before the first. `backupSeconds` is the wall time of its last
     good backup, or 0. `repository` is that of its backup policy, or empty without one. `transfer` is the running one.
-    `damage` says why a failed restore keeps its services stopped.
+    `damage` says why a failed restore keeps its services stopped. `policy` describes the backup policy.
+    `backupError` is the error of the last backup, if that has failed.
     """
 
     name: str
@@ -28,6 +29,8 @@ class VolumeView:
     transfer: Transfer | None = None
     old_copies: tuple[OldCopy, ...] = ()
     damage: str = ""
+    policy: str = ""
+    backup_error: str = ""
 
 
 @dataclass(frozen=True, slots=True)

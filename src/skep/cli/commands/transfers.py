@@ -171,10 +171,12 @@ def history(client: Client, name: str, cluster: str, repository: str, form: str)
 
 def _history_lines(found: View) -> list[str]:
     nothing = [] if found["errors"] else [plain(f"skep knows no snapshot of volume {found['volume']}.")]
-    snapshots = show_whole(volume_tables.snapshots(found["snapshots"])) if found["snapshots"] else nothing
+    table = volume_tables.snapshots(found["snapshots"], found["transfers"])
+    snapshots = show_whole(table) if found["snapshots"] else nothing
     transfers = show_whole(volume_tables.transfers(found["transfers"])) if found["transfers"] else []
     notes = [plain(f"Note: {one}") for one in found["notes"]]
-    return [*snapshots, *notes, *([""] if snapshots and transfers else []), *transfers]
+    policy = [plain(f"Policy: {found['policy']}"), ""] if found["policy"] else []
+    return [*policy, *snapshots, *notes, *([""] if snapshots and transfers else []), *transfers]
 
 
 # --- The end of a transfer. `cluster` is the user's option, which the suggested commands repeat.

@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
+from skep.controller.backups.restic_jobs import access_of
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
@@ -16,11 +17,12 @@ from skep.controller.workloads.backend import CONTAINERS
 from skep.model.engine import ClusterKind
 from skep.model.errors import Fault, NotFoundError, NotReadyError, UnavailableError
 from skep.model.json import JsonObject
+from skep.model.restic import Repository
 from skep.model.service_stop import is_stopped
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.views import ChangeView, PlanView, StackPlanView
-from skep.model.volumes import VolumeSite, kept_volumes
-from skep.planner.backups.policy_checks import ClusterFacts, policy_faults, policy_notes
+from skep.model.volumes import VolumeSite, backup_policies, kept_volumes
+from skep.planner.backups.policy_checks import ClusterFacts, access_fault, policy_faults, policy_notes
 from skep.planner.explain.object_problems import listing
 from skep.planner.volumes.checks import (
     Writer,
@@ -114,7 +116,7 @@ class VolumeChecks:
     clusters: ClusterRegistry
     static: StaticClusters
     pins: Pins
-    repositories: Collection[str]
+    repositories: Mapping[str, Repository]
     clock: Clock
 
     async def faults(self, requests: Sequence[DataRequest], *, is_new: bool = False) -> dict[Key, list[Fault]]:
@@ -159,6 +161,7 @@ class VolumeChecks:
         found, read = {}, await self._clusters(requests)
         for one, cluster in read:
             found[one.key] = self._policy_notes(one, cluster, _beside(cluster, read))
+            found[one.key] += await self._access_notes(one, cluster) if found[one.key] else ()
             if not cluster.pins_volumes:
                 continue
             pinned = {volume for spec in one.workloads for volume in pinned_by(spec)}
@@ -183,6 +186,14 @@ class VolumeChecks:
         specs = (*request.workloads, *(cluster.stored[name] for name in names if name in cluster.stored))
         volumes = {mount.source for spec in specs for mount in spec.mounts}
         return tuple(policy_notes(volumes, [*cluster.stored.values()], cluster.after(beside), self.clock.wall_s()))
+
+    async def _access_notes(self, request: DataRequest, cluster: _Cluster) -> tuple[str, ...]:
+        names = {one.to for one in backup_policies(request.workloads).values()} if cluster.swarm else set()
+        faults = []
+        for repository in (self.repositories[name] for name in sorted(names.intersection(self.repositories))):
+            access = await access_of(await self.clusters.manager(cluster.name), repository)
+            faults.append(access_fault(repository, cluster.name, *access))
+        return tuple(f"backups cannot work yet: {fault}" for fault in faults if fault)
 
     async def _place_note(self, cluster: _Cluster, spec: WorkloadSpec, volume: str) -> str:
         if cluster.swarm is None:

@@ -24,6 +24,7 @@ from skep.model.restic import (
 )
 from skep.model.runs import Job, JobPart, RunState
 from skep.planner.backups import restic_output
+from skep.planner.backups.policy_checks import access_fault
 from skep.planner.backups.restic_requests import Helper, container_body, service_body
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.ports import Clock, Engine
@@ -96,6 +97,12 @@ class ResticJobs:
         for driver in self._drivers(order, await self._place(order)).values():
             await driver.remove()
         self._progress.pop(order.name, None)
+
+    async def access_fault(self, cluster: str, name: str) -> str:
+        """Why no job in this Swarm could reach the repository, or ""."""
+        repository = self.repositories[name]
+        async with self._jobs.manager(cluster) as manager:
+            return access_fault(repository, cluster, *await access_of(manager, repository))
 
     # --- Jobs without stored state
 
@@ -209,18 +216,12 @@ class ResticJobs:
         return Job(order.cluster, container_body(helper), (source,))
 
     async def _on_swarm(self, helper: Helper, name: str) -> Job:
-        cluster, repository, network = helper.order.cluster, helper.repository, ""
-        if repository and not repository.secrets:
-            raise RejectedError(f"cluster {cluster} is a Swarm: add `secrets` to [repositories.{repository.name}]")
+        cluster, repository = helper.order.cluster, helper.repository
         async with self._jobs.manager(cluster) as manager:
-            secrets = await manager.secret_ids() if repository else {}
-            if repository:
-                missing = [f"secret {one}" for one in sorted({*repository.secrets.values()} - secrets.keys())]
-                network = (await manager.network_ids()).get(repository.network, "") if repository.network else ""
-                missing += [f"network {repository.network}"] if repository.network and not network else []
-                if missing:
-                    needs = f"repository {repository.name} needs {' and '.join(missing)}"
-                    raise RejectedError(f"{needs}, which cluster {cluster} does not have")
+            secrets, networks = await access_of(manager, repository) if repository else ({}, {})
+            if repository and (fault := access_fault(repository, cluster, secrets, networks)):
+                raise RejectedError(fault)
+            network = networks[repository.network] if repository and repository.network else ""
             helper = replace(helper, image=await self._swarm_image(helper.order, manager))
         return Job(cluster, service_body(helper, name, secrets, network))
 
@@ -279,6 +280,11 @@ class ResticJobs:
                 Cause.NOT_STARTED, f"node {node.name} takes no jobs: its availability is {node.availability}"
             )
         return None
+
+
+async def access_of(manager: Engine, repository: Repository) -> tuple[Mapping[str, str], Mapping[str, str]]:
+    """The IDs of a Swarm's secrets, and of its networks if the repository needs one, by name."""
+    return await manager.secret_ids(), await manager.network_ids() if repository.network else {}
 
 
 def _is_lost(state: JobState) -> bool:

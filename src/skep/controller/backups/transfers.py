@@ -29,6 +29,7 @@ from skep.model.transfers import (
 )
 from skep.model.volumes import backup_policy, is_local
 from skep.planner.backups import plans, steps
+from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.records import with_transfer
 from skep.planner.backups.reports import end_event, start_event, subject_of
 from skep.ports import Clock
@@ -85,7 +86,10 @@ class Transfers:
         if active := self._rival(stored.transfer):
             raise RefusedError(plans.busy_refusal(active))
         sight = await self._places.sight(stored)
-        if refusals := [*route.refusals, *plans.refusals(stored, sight, records, self._jobs.repositories[repository])]:
+        refusals = [*route.refusals, *plans.refusals(stored, sight, records, self._jobs.repositories[repository])]
+        if route.on_swarm and (fault := await self._jobs.access_fault(cluster, repository)):
+            refusals.append(fault)
+        if refusals:
             raise RefusedError("\n".join(refusals))
         stored, notes = plans.with_constraints_first(stored, sight), list[str]()
         if request.kind is TransferKind.RESTORE:
@@ -257,6 +261,7 @@ class Transfers:
                 TransferRequest(TransferKind.RESTORE, volume, "", repository=repository), None, self._jobs.repositories
             )
         policy = backup_policy(await self._places.specs(record.cluster), volume)
+        view = replace(view, policy=policy_text(policy, self._clock.wall_s()))
         copied = (one for one in (*view.transfers, record.last_good) if one and _has_snapshots(one))
         used = {one.repository for one in copied} | ({policy.to} if policy else set())
         names = (

@@ -31,6 +31,8 @@ from skep.model.volumes import (
     kept_volumes,
 )
 from skep.planner.backups.plans import EngineVolumes, busy_refusal
+from skep.planner.backups.policy_checks import policy_text
+from skep.planner.backups.problems import failed_backups
 from skep.planner.backups.records import old_copies_by_node, pinned, stopper_of, with_old_copy, without_old_copy
 from skep.planner.volumes import changes
 from skep.planner.volumes.changes import Survey
@@ -132,6 +134,8 @@ class Volumes:
                 transfer=record.active,
                 old_copies=tuple(one for id, one in copies.items() if id not in (view.node_id, target)),
                 damage=record.damage,
+                policy=policy_text(policy, self._clock.wall_s()),
+                backup_error=next((one.error for one in failed_backups(record)), ""),
             )
 
         return tuple(map(completed, views))

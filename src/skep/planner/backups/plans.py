@@ -548,5 +548,7 @@ def _notes(stored: StoredTransfer, sight: Sight) -> Iterator[str]:
     if Step.STOP in stored.steps and transfer.kind is not RESTORE:
         yield from (f"it first waits for the release of {one.name}" for one in sight.users if one.is_releasing)
     for one in stored.cargo:
+        if transfer.kind is MOVE and one.must_save and is_worth_saving(stored, one):
+            yield f"{transfer.target} may have an old copy of volume {one.volume}. It is saved, and then replaced"
         if transfer.target_id and one.home_id != transfer.target_id and one.home_id in sight.nodes:
             yield f"the old copy stays until `skep volume rm {one.volume} --node {one.home}`"

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from skep.model.backup_policy import BackupPolicy, Keep
 from skep.model.durations import duration_text, time_text
 from skep.model.errors import Fault, did_you_mean
+from skep.model.restic import Repository
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.timetable import next_due_s
 from skep.model.volumes import VolumeSite, backup_policies, is_local
@@ -38,7 +39,7 @@ def policy_faults(spec: WorkloadSpec, cluster: ClusterFacts, repositories: Colle
             continue
         path, to = (f"volumes.{mount.source}.x-skep.backup", "to") if spec.stack else (f"Mounts[{index}].Backup", "To")
         if policy.to not in repositories:
-            hint = did_you_mean(policy.to, repositories) or f"; repositories: {', '.join(repositories) or 'none'}"
+            hint = did_you_mean(policy.to, repositories) or _choices(repositories)
             yield Fault(f"the server's settings have no [repositories.{policy.to}]{hint}", f"{path}.{to}")
         if policy.timezone and not policy.schedule and not spec.stack:
             yield Fault("is used only with Schedule; leave it out", f"{path}.Timezone")
@@ -46,6 +47,23 @@ def policy_faults(spec: WorkloadSpec, cluster: ClusterFacts, repositories: Colle
             yield Fault(f"skep cannot back up this volume: {why}", path)
         elif other := next((one for one in cluster.specs if _differs(one, mount)), None):
             yield Fault(f"volume {mount.source} has another policy in {_owner(other, spec)}; {_ONE_POLICY}", path)
+
+
+def _choices(repositories: Collection[str]) -> str:
+    return f"; repositories: {', '.join(repositories)}" if repositories else ". Add it, and restart the server"
+
+
+def access_fault(repository: Repository, cluster: str, secrets: Collection[str], networks: Collection[str]) -> str:
+    """What a Swarm with these secrets and networks lacks to reach the repository, or ""."""
+    if not repository.secrets:
+        return f"cluster {cluster} is a Swarm: add `secrets` to [repositories.{repository.name}]"
+    names = sorted({*repository.secrets.values()}.difference(secrets))
+    missing = [f"secret {one}" for one in names]
+    missing += [f"network {repository.network}"] if repository.network and repository.network not in networks else []
+    if not missing:
+        return ""
+    advice = f". Run `docker secret create {names[0]} FILE` on a manager" if names else ""
+    return f"repository {repository.name} needs {' and '.join(missing)}, which cluster {cluster} does not have{advice}"
 
 
 _ONE_POLICY = "make them equal, or leave one out"
@@ -118,6 +136,15 @@ def _promises(specs: Sequence[WorkloadSpec]) -> dict[str, _Promise]:
     }
 
 
+def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
+    """Describe a policy in a line, or return "" without one."""
+    if policy is None:
+        return ""
+    next_s = next_due_s(policy.schedule, policy.timezone, now_s) if policy.schedule else None
+    when = f"on the schedule {policy.schedule}, next at {time_text(next_s)}" if next_s else "only on a command"
+    return f"backups go to {policy.to} {when}; keeps {_rules(policy.keep) if policy.keep else 'all'}"
+
+
 def _described(volume: str, promise: _Promise, now_s: float) -> str:
     policy, stops = promise
     next_s = next_due_s(policy.schedule, policy.timezone, now_s) if policy.schedule else None
@@ -134,5 +161,8 @@ def _described(volume: str, promise: _Promise, now_s: float) -> str:
 def _kept(keep: Keep | None) -> str:
     if keep is None:
         return "All backups are kept"
-    rules = (f"{one.name} {count}" for one in fields(keep) if (count := getattr(keep, one.name)))
-    return f"From the next backup on, only these are kept: {', '.join(rules)}"
+    return f"From the next backup on, only these are kept: {_rules(keep)}"
+
+
+def _rules(keep: Keep) -> str:
+    return ", ".join(f"{one.name} {count}" for one in fields(keep) if (count := getattr(keep, one.name)))

@@ -86,7 +86,7 @@ def _backup_problem(
     record: TransferRecord, policy: BackupPolicy | None, since_s: float, now_s: float
 ) -> ProblemView | None:
     """A failure explains why a backup is overdue, so a volume has one of the two."""
-    good, failures = record.last_good, _failures(record)
+    good, failures = record.last_good, failed_backups(record)
     last = f"the last good one is from {time_text(taken_s(good))}" if good else "it has no good one"
     advice = (
         f"Fix the cause. The next good backup ends this problem. To take one: `skep volume backup {record.volume}`."
@@ -101,7 +101,7 @@ def _backup_problem(
     return None
 
 
-def _failures(record: TransferRecord) -> list[Transfer]:
+def failed_backups(record: TransferRecord) -> list[Transfer]:
     """The backups that have failed since the last good one, newest first."""
     good, transfers = record.last_good, record.transfers
     if good and any(one.id == good.id for one in transfers):

@@ -1020,6 +1020,7 @@ export interface VolumeHistoryView {
   snapshots: Array<SnapshotView>;
   errors: Array<string>;
   notes: Array<string>;
+  policy: string;
 }
 
 export interface VolumeListView {
@@ -1042,6 +1043,8 @@ export interface VolumeView {
   transfer: Transfer | null;
   oldCopies: Array<OldCopy>;
   damage: string;
+  policy: string;
+  backupError: string;
 }
 
 export interface Work {

@@ -214,13 +214,13 @@ function detailsOf({ kind, state, source, target, asName, snapshot, error, messa
 
 /** @param {VolumeView} volume */
 function details(volume) {
-  const { services, sizeBytes, repository } = volume;
+  const { services, sizeBytes, policy } = volume;
   return {
     Node: nodeLink(volume),
     Services: services.length ? services.map((one, index) => [index > 0 && ", ", link("workload", one)]) : "none",
     Size: sizeBytes !== null && bytes(sizeBytes),
     Backup: lastBackup(volume),
-    Policy: repository ? `backups go to ${repository}` : "none",
+    Policy: policy || "none",
   };
 }
 
