@@ -34,7 +34,7 @@ def test_the_columns_of_keys_are_listed(columns: tuple[tuple[str, object], ...])
         stack_tables.services([]),
         nodes.effects_table([]),
         volume_tables.volumes([]),
-        volume_tables.snapshots([]),
+        volume_tables.snapshots([], []),
         volume_tables.transfers([]),
         clusters.clusters([], []),
         tables.engines({"engines": []}),
