@@ -47,12 +47,13 @@ async def test_a_backup_while_the_store_is_open_is_restored_with_all_that_belong
     store: SqliteStore, state: Path, tmp_path: Path
 ) -> None:
     (state / "certs" / "ann").mkdir(parents=True)
-    for name in ("certs/ann/key.pem", "skep.toml", "secret.key"):
+    (state / "notify").mkdir()
+    for name in ("certs/ann/key.pem", "notify/ops", "skep.toml", "secret.key"):
         (state / name).write_text(name)
         (state / name).chmod(0o600)
     done = back_up(state, tmp_path / "b")
     await store.put("spec/workload/late", b"after the backup")
-    assert (done.specs, done.files) == (1, 3)
+    assert (done.specs, done.files) == (1, 4)
     assert stat.S_IMODE((tmp_path / "b").stat().st_mode) == 0o600
     assert names(tmp_path) == ["b", "state"]
 
@@ -60,6 +61,7 @@ async def test_a_backup_while_the_store_is_open_is_restored_with_all_that_belong
     restore(tmp_path / "b", fresh)
     assert stat.S_IMODE(fresh.stat().st_mode) == 0o700
     assert (fresh / "certs/ann/key.pem").read_text() == "certs/ann/key.pem"
+    assert (fresh / "notify/ops").read_text() == "notify/ops"
     modes = {stat.S_IMODE(path.stat().st_mode) for path in fresh.rglob("*") if path.is_file()}
     assert modes == {0o600}
     assert await documents(fresh) == {"restored": b"1", "spec/workload/web": b"one"}

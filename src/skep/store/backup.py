@@ -14,8 +14,8 @@ from skep.store.sqlite import BUSY_TIMEOUT_MS, MIGRATIONS, check_library, copy_d
 from skep.store.state_dir import HOST_FILE, KEY_DOCUMENT, KEY_FILE, PEERS_DOCUMENT, StateLock
 
 STORE = "skep.db"
-KEPT = (KEY_FILE, "skep.toml", "certs/**/*", "m/*.tags.json")
-"""Files that cannot be recreated: keys, settings, certificates, and tags added to machines after creation."""
+KEPT = (KEY_FILE, "skep.toml", "certs/**/*", "notify/*", "m/*.tags.json")
+"""Files that cannot be recreated: keys, settings, certificates, receivers' secrets, and tags added to machines."""
 RESTORED_DOCUMENT = "restored"
 """Tells the next controller that the recorded pending actions are stale (controller/repository/specs.py)."""
 
@@ -234,7 +234,7 @@ def _kept(copy: apsw.Connection) -> Files:
     return [
         (path, mode & 0o755, value)
         for path, mode, value in copy.execute("SELECT path, mode, value FROM kept_file")
-        if ".." not in PurePosixPath(path).parts and path.startswith((KEY_FILE, "skep.toml", "certs/", "m/"))
+        if ".." not in PurePosixPath(path).parts and path.startswith((KEY_FILE, "skep.toml", "certs/", "notify/", "m/"))
     ]
 
 
