@@ -12,7 +12,7 @@ import socket
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, contextmanager
+from contextlib import AsyncExitStack, contextmanager, suppress
 from typing import Never
 
 from starlette.types import ASGIApp
@@ -34,12 +34,14 @@ from skep.controller.workloads.running_owners import refuse_running_owners
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import NodeImages
 from skep.model.engine import ClusterKind, StaticCluster
-from skep.model.errors import NotFoundError, UnavailableError
+from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.model.hosts import HostRecord
 from skep.model.leadership import Home, Host
+from skep.model.maintenance import Maintenance
 from skep.model.runs import RUN_LABEL
 from skep.model.stack import NAMESPACE_LABEL
 from skep.notify import apprise_process
+from skep.planner.maintenance.reports import left_behind
 from skep.planner.render.container_spec import is_task
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.plugins.file import FileInstances
@@ -59,7 +61,7 @@ from skep.server.stores import close_local_store, lock_state_dir, open_sqlite
 from skep.service_updates import send_removal
 from skep.settings import Settings
 from skep.store.copy import documents_of, write_all
-from skep.store.documents import HOMES_PATH, SERVERS_PATH, decode, host_path, require_open
+from skep.store.documents import HOMES_PATH, MAINTENANCE_PATH, SERVERS_PATH, decode, host_path, require_open
 from skep.store.sqlite import SqliteStore
 from skep.store.state_dir import KEY_FILE, StoredSecrets, host_id
 from skep.system.clock import SystemClock
@@ -285,11 +287,23 @@ async def _tear_down(settings: Settings) -> tuple[str, ...]:
         files = await FileInstances(file_instances(settings)).remove_everything()
         removed = (*workloads, *objects, *await _remove_machines(settings, engines, host), *files)
         hosts = Counter(decode(HostRecord, stored.value).group for stored in await store.list(host_path()))
+        rounds = await _open_rounds(store)
         await write_all(store, dict.fromkeys(await documents_of(store)))
     return (
         *removed,
+        *rounds,
         *(f"group {name}, but not its {count} hosts or their Swarm" for name, count in hosts.items()),
     )
+
+
+async def _open_rounds(store: Store) -> list[str]:
+    """Nobody will activate their nodes."""
+    found = []
+    for stored in await store.list(MAINTENANCE_PATH):
+        with suppress(RefusedError):
+            if (last := decode(Maintenance, stored.value).last) and last.round.is_open:
+                found.append(f"the round of maintenance of cluster {last.round.cluster}{left_behind(last)}")
+    return found
 
 
 async def _host_with_machines(settings: Settings) -> HostEngine | None:

@@ -117,7 +117,7 @@ def _round_problem(stored: StoredRound) -> ProblemView:
         problem = _problem(round.cluster, "Maintaining", cause, round.created_s)
         step = f"skep continues with node {round.node.name}" if round.node else "skep continues with the round"
         return replace(problem, attention=Attention.UNDER_WAY, next=step)
-    cause = f"its maintenance has stopped after {_count(round)} nodes{_left_behind(stored)}"
+    cause = f"its maintenance has stopped after {_count(round)} nodes{left_behind(stored)}"
     advice = (
         f"Fix the cause, and run `skep maintain {round.cluster} --resume`. To end the round, and activate the node "
         "that it has drained, use --cancel."
@@ -127,7 +127,8 @@ def _round_problem(stored: StoredRound) -> ProblemView:
     )
 
 
-def _left_behind(stored: StoredRound) -> str:
+def left_behind(stored: StoredRound) -> str:
+    """The end of a sentence that names the node which the round has taken out, or ""."""
     round = stored.round
     if stored.move:
         return f", and node {stored.move.source} may still be paused"
