@@ -193,6 +193,7 @@ class Visit:
     is_given_up: the node only has to be activated.
     watched: the IDs of the services that had replicas on it, and lacked none.
     accepted: the names of the services that may have an outage.
+    may_halt_swarm: the managers may have one too.
     attempt: the number of the command's attempts that have failed.
     boot_id: the boot that is to end. It is stored before the reboot is requested.
     """
@@ -204,12 +205,18 @@ class Visit:
     version: str = ""
     watched: tuple[str, ...] = ()
     accepted: tuple[str, ...] = ()
+    may_halt_swarm: bool = False
     is_queued: bool = False
     attempt: int = 0
     is_started: bool = False
     has_run: bool = False
     boot_id: str = ""
     has_rebooted: bool = False
+
+    @property
+    def awaits_command(self) -> bool:
+        """Whether the command has started, and its end was not seen."""
+        return self.is_started and not self.has_run
 
 
 @dataclass(frozen=True, slots=True)

@@ -128,6 +128,8 @@ class MaintenanceSchedules:
         state, end_s = last.round.state if last else None, due.due_s + policy.window_s
         if declared.document.paused:
             return f"the group was paused {paused_by(declared.document)}"
+        if due.due_s < self._rounds.driver.restored_s:
+            return "skep's state was restored from an earlier backup, so the round may have run already"
         if state is RoundState.STOPPED:
             self._errors[due.group] = "an earlier round had stopped"
         elif state is RoundState.RUNNING:

@@ -25,7 +25,7 @@ from skep.planner.doctor import requests, subnets
 from skep.planner.doctor.node_checks import Context, Home, node_findings
 from skep.planner.doctor.output import absence
 from skep.planner.doctor.overlay import NetworkKind, network_kinds, overlay_findings
-from skep.planner.doctor.problems import open_findings
+from skep.planner.doctor.problems import beside_maintenance, open_findings
 from skep.planner.doctor.requests import Target
 from skep.planner.doctor.swarm_checks import swarm_findings
 from skep.planner.volumes.sites import SwarmData, sites
@@ -78,7 +78,8 @@ class Doctor:
             nodes, usage = swarm.data.nodes, swarm.usage
             found = [*swarm_findings(nodes), *subnets.subnet_findings(usage)]
             found += await _all([self._nodes(swarm, prefix), self._overlays(swarm, prefix, nodes, PATIENCE_S)])
-            await self.records.update(cluster, lambda old: replace(old, findings=open_findings(old.findings, found)))
+            lasting = beside_maintenance(found, nodes)
+            await self.records.update(cluster, lambda old: replace(old, findings=open_findings(old.findings, lasting)))
         found.sort(key=lambda one: ([*Check].index(one.check), one.network, one.node, one.node_id))
         return Checkup(cluster, self.clock.wall_s(), not any(one.result.fails for one in found), tuple(found))
 

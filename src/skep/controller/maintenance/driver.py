@@ -4,6 +4,7 @@ Every turn starts from the store, so a new leader just continues, also if the ol
 """
 
 import asyncio
+import math
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
@@ -44,11 +45,15 @@ class Driver:
         self._stages: dict[str, _Stage] = {}
         self._woken: dict[str, asyncio.Event] = {}
         self._tasks: asyncio.TaskGroup | None = None
+        self.restored_s = -math.inf
+        """The wall time at which a term has begun on a restored store. Rounds before it may be unknown."""
         records.listeners.append(self._attend)
 
     async def begin(self, *, is_restored: bool) -> None:
         """Load the rounds. One from a restored store must not run its command again unasked."""
         await self._records.load()
+        if is_restored:
+            self.restored_s = self._clock.wall_s()
         for cluster in list(self._records.all()) if is_restored else ():
             if stored := self._running(cluster):
                 await self._records.replace_round(stored, steps.stopped(stored, RESTORED, self._clock.wall_s()))

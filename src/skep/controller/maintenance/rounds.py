@@ -1,7 +1,7 @@
 """Takes the requests about rounds of maintenance. A round is stored here, and `driver.py` carries it out."""
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from skep.controller.groups.hosts.backend import HostGroups
@@ -95,8 +95,8 @@ class Rounds:
         await self._nodes.names(cluster)
         if why := self._nodes.why_no_swarm(cluster, "hosts to maintain"):
             raise RefusedError(why)
-        chosen, ignored = await self._ids(cluster, request.nodes), await self._ids(cluster, request.ignored)
-        swarm = await parts.swarm(cluster)
+        chosen, swarm = await self._ids(cluster, request.nodes), await parts.swarm(cluster)
+        ignored = await self._ignored_ids(cluster, request.ignored, swarm.nodes, {})
         if request.group:
             records = (await self._hosts.parts.roster.of(cluster)).values()
             chosen = {one.node_id for one in records if one.group == request.group}
@@ -116,6 +116,16 @@ class Rounds:
 
     async def _ids(self, cluster: str, names: Sequence[str]) -> Collection[str]:
         return {(await self._nodes.find_alive(name, cluster)).id for name in names}
+
+    async def _ignored_ids(
+        self, cluster: str, names: Sequence[str], nodes: Sequence[Node], known: Mapping[str, str]
+    ) -> Collection[str]:
+        """A name stands for those of the `nodes` that are down: a host that has joined again has left a stale one."""
+        ids = set[str]()
+        for name in names:
+            down = [one.id for one in nodes if one.name == name and one.state == "down"]
+            ids.update(down or ([known[name]] if name in known else await self._ids(cluster, [name])))
+        return ids
 
     async def _machines(self, cluster: str, nodes: Sequence[Node]) -> dict[str, str]:
         """The groups of the nodes that are no hosts. Such a group would replace a machine that is rebooting."""
@@ -139,9 +149,11 @@ class Rounds:
 
     async def resume(self, cluster: str, by: Caller, ignored: Sequence[str] = (), *, force: bool = False) -> Round:
         """Continue a stopped round. A running one takes `ignored` and `force` too, and so goes past a wait."""
-        known = {name: one.id for one in (await self.get(cluster)).nodes for name in (one.name, one.id)}
-        unknown = [name for name in ignored if name not in known]
-        ids = [*(known[name] for name in ignored if name in known), *await self._ids(cluster, unknown)]
+        before = await self.get(cluster)
+        planned = sorted(before.nodes, key=lambda one: one.id not in before.ignored)
+        known = {name: one.id for one in planned for name in (one.name, one.id)}
+        nodes = (await self._parts.swarm(cluster, only_nodes=True)).nodes if ignored else ()
+        ids = await self._ignored_ids(cluster, ignored, [one for one in nodes if one.id not in before.ignored], known)
 
         def resumed(stored: StoredRound) -> StoredRound:
             round = stored.round

@@ -103,7 +103,7 @@ async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -
             node = (await parts.swarm(round.cluster, only_nodes=True)).node(round.node_id)
             endpoint = await parts.node_engines.login_of(round.cluster, node) if node else ""
             return replace(facts, endpoint=endpoint, boot=await parts.hosts.boot(endpoint) if endpoint else None)
-        case Step.RUN if round.work.run and not visit.has_run:
+        case Step.RUN | Step.ACTIVATE if _needs_command(stored):
             return replace(facts, command=await parts.hosts.command(visit.endpoint, command_id(round, visit.attempt)))
         case Step.REBOOT if round.work.reboot != "never":
             return replace(facts, boot=await parts.hosts.boot(visit.endpoint))
@@ -112,6 +112,13 @@ async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -
         case Step.TEST if not (round.cancelled_by or visit.is_forced):
             return replace(facts, overlay=await parts.test_overlay(round.cluster, round.node_id))
     return facts
+
+
+def _needs_command(stored: StoredRound) -> bool:
+    round, visit = stored.round, stored.visit
+    if round.step is Step.RUN:
+        return bool(round.work.run) and not visit.has_run
+    return visit.awaits_command and not round.cancelled_by
 
 
 async def _of_swarm(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -> Facts:

@@ -1,8 +1,11 @@
 """Turns the findings of scheduled checkups into problems."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from skep.model.doctor import Check, CheckResult, Finding
+from skep.model.engine import Node
+from skep.model.nodes import is_maintained
 from skep.model.overview import Attention, ProblemView
 from skep.planner.explain.object_problems import listing
 
@@ -28,6 +31,14 @@ def open_findings(before: Sequence[Finding], found: Sequence[Finding]) -> tuple[
     unmade = {_key(one) for one in found if one.result in (CheckResult.UNKNOWN, CheckResult.NOT_CHECKED)}
     kept = (one for one in before if _is_trouble(one) and _key(one) in unmade)
     return (*kept, *(one for one in found if _is_trouble(one) or one.result is CheckResult.UNKNOWN))
+
+
+def beside_maintenance(found: Sequence[Finding], nodes: Sequence[Node]) -> Sequence[Finding]:
+    """A round reports the manager that it reboots. As a finding, that would be a problem until the next checkup."""
+    lost = [node for node in nodes if node.reachability not in ("", "reachable")]
+    if not (lost and all(map(is_maintained, lost))):
+        return found
+    return [replace(one, result=CheckResult.NOT_CHECKED) if one.check is Check.QUORUM else one for one in found]
 
 
 def after_refusal(before: Sequence[Finding], why: str) -> tuple[Finding, ...]:

@@ -52,12 +52,19 @@ def quorum_fault(node: Node, nodes: Sequence[Node]) -> str:
 
 
 def outages_of(node: Node, swarm: SwarmData, effects: Sequence[DrainEffectView]) -> tuple[Outage, ...]:
-    """The outages while the node is out, given the `effects` of its drain. Jobs have none: a round waits for them."""
+    """The outages while the node is out, given the `effects` of its drain.
+
+    A round waits for the jobs that are running. Their future runs have an outage if they need a volume of the node.
+    """
     jobs = {service.name for service in swarm.services if ends(service)}
-    count = sum(bool(one.reachability) for one in swarm.nodes)
-    own = [Outage("", _NO_SPARE[count])] if node.reachability and count in _NO_SPARE else []
-    harmful = (one for one in effects if one.needs_force and one.service not in jobs)
-    return (*own, *map(_outage, harmful))
+    own = [Outage("", why)] if (why := no_spare(node, swarm.nodes)) else []
+    lasting = (one for one in effects if one.service not in jobs or (one.pinned and not one.replicas))
+    return (*own, *(_outage(one) for one in lasting if one.needs_force))
+
+
+def no_spare(node: Node, nodes: Sequence[Node]) -> str:
+    """Why the managers are too few to work without this node, or ""."""
+    return _NO_SPARE.get(sum(bool(one.reachability) for one in nodes), "") if node.reachability else ""
 
 
 def _outage(effect: DrainEffectView) -> Outage:

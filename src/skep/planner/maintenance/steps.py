@@ -5,7 +5,7 @@ continues from the store after any crash.
 """
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
@@ -176,7 +176,7 @@ def ended(stored: StoredRound, now_s: float) -> StoredRound:
     return _with(stored, state=state, node_id="", ended_s=now_s)
 
 
-def resumed(stored: StoredRound, ignored: Sequence[str], *, force: bool) -> StoredRound:
+def resumed(stored: StoredRound, ignored: Collection[str], *, force: bool) -> StoredRound:
     """A round that has been stopped checks the Swarm and drains its node again, before it touches the host."""
     round = stored.round
     after = _with(stored, ignored=tuple(sorted({*round.ignored, *ignored})))
@@ -286,6 +286,7 @@ def _begin(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> N
     begun = _with(_marked(stored, node.id, NodeProgress.BEGUN), node_id=node.id)
     version = visit.version or node.engine_version
     begun = _noted(begun, endpoint="", version=version, watched=tuple(watched), accepted=tuple(accepted))
+    begun = _noted(begun, may_halt_swarm=bool(checks.no_spare(node, swarm.nodes)))
     return Wait(f"checking the Swarm before node {node.name}", STEADY_S, then=_at(begun, Step.DRAIN))
 
 
@@ -296,9 +297,12 @@ def _unaccepted(stored: StoredRound, node: Node, outages: Sequence[Outage], now_
         why = f"node {node.name} would cause an outage: {'; '.join(map(str, outages))}"
         return Wait(why, GRACE_S, then=_skipped(stored, node.id, note))
     harm = "; ".join(str(one) for one in outages if one.needs_force and not round.force)
+    return _needs_force(stored, node, harm, REPLICAS_S, now_s) if harm else None
+
+
+def _needs_force(stored: StoredRound, node: Node, harm: str, limit_s: float, now_s: float) -> Wait:
     why = f"node {node.name} would cause an outage: {harm}"
-    then = stopped(stored, f"{why}. To accept it, resume with --force", now_s)
-    return Wait(why, REPLICAS_S, then=then) if harm else None
+    return Wait(why, limit_s, then=stopped(stored, f"{why}. To accept it, resume with --force", now_s))
 
 
 def _missing(name: str, then: StoredRound) -> Wait:
@@ -374,8 +378,10 @@ def _unsafe(stored: StoredRound, facts: Facts) -> Next | None:
         return stopped(stored, f"somebody has activated node {node.name} during its maintenance", facts.now_s)
     if facts.tasks_here:
         return Wait(f"containers are still running on node {node.name}", REPLICAS_S)
-    fault = checks.quorum_fault(node, facts.swarm.nodes)
-    return Wait(fault, GRACE_S) if fault else None
+    if fault := checks.quorum_fault(node, facts.swarm.nodes):
+        return Wait(fault, GRACE_S)
+    harm = "" if stored.round.force or stored.visit.may_halt_swarm else checks.no_spare(node, facts.swarm.nodes)
+    return _needs_force(stored, node, harm, GRACE_S, facts.now_s) if harm else None
 
 
 def _run(stored: StoredRound, facts: Facts) -> Next:
@@ -463,8 +469,10 @@ def _return(stored: StoredRound, facts: Facts) -> Next:
 def _activate(stored: StoredRound, facts: Facts) -> Next:
     """Only a drain of maintenance is undone. A user's drain of the same node replaces that."""
     round, node = stored.round, _node(stored, facts)
-    if node is None or round.node is None:
+    if facts.swarm is None or node is None or round.node is None:
         return _unseen(facts)
+    if error := _unfinished(stored, facts, facts.swarm, node):
+        return stopped(stored, error, facts.now_s)
     if is_maintained(node):
         return Wait(f"activating node {node.name}", GRACE_S, Act.ACTIVATE)
     if stored.visit.is_given_up:
@@ -473,6 +481,23 @@ def _activate(stored: StoredRound, facts: Facts) -> Next:
     if node.availability != "active":
         return _done(stored, "it stays drained" if node.availability == "drain" else "it stays paused")
     return _done(stored, "its overlay was not tested") if round.cancelled_by else _at(stored, Step.TEST)
+
+
+def _unfinished(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> str:
+    """Why the round cannot go on without this manager: its command may restart Docker while the next one is down."""
+    round = stored.round
+    has_ended = facts.command is not None and facts.command.state is not CommandState.RUNNING
+    if round.cancelled_by or has_ended or not (stored.visit.awaits_command and node.reachability and serves(node)):
+        return ""
+    pending = {one.id for one in round.nodes if one.state is NodeProgress.PENDING}.difference(round.ignored)
+    without = [replace(one, state="down") if one.id == node.id else one for one in swarm.nodes]
+    risky = sorted(one.name for one in without if one.id in pending and checks.quorum_fault(one, without))
+    if not risky:
+        return ""
+    return (
+        f"the command {'is still' if facts.command else 'may still be'} running on manager {node.name}, so the quorum "
+        f"cannot spare {listing(risky)}. End the command on its host, or ignore those nodes too"
+    )
 
 
 def _deeds(visit: Visit) -> list[str]:
