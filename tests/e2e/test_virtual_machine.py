@@ -1,6 +1,7 @@
 """skep as a service on Debian 13 with its own kernel: systemd, cgroup v2, privileged machines, IPVS and a reboot."""
 
 import json
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -43,6 +44,16 @@ printf 'Host here\nHostName 127.0.0.1\nIdentityFile ~/.ssh/for-skep\n' >config
 AS_ADMIN = "runuser -u admin -- env XDG_RUNTIME_DIR=/run/user/$(id -u admin)"
 MACHINES = "$(docker ps -aq --filter label=skep.machine)"
 MAIN_PID = "systemctl show --property MainPID --value skep"
+
+SSHD_SETTINGS = "/etc/ssh/sshd_config.d"
+STRICT_LOGINS = rf"""
+mv {SSHD_SETTINGS}/quick-logins.conf /root
+printf 'KillUserProcesses=yes\nKillExcludeUsers=nobody\n' >>/etc/systemd/logind.conf
+systemctl restart systemd-logind
+systemctl restart ssh
+"""
+PATCH = "systemctl restart skep ssh docker && cat /proc/self/cgroup >>/root/runs && touch /var/run/reboot-required"
+READ_SECRET = "docker exec $(docker ps -q --filter name=web) cat /run/secrets/key"
 
 REPLICAS_BEHIND_EACH_NODE = """
 for node in 10.20.0.10 10.20.0.11; do
@@ -102,6 +113,25 @@ def test_a_server_that_ends_without_an_error_is_started_again(vm: VirtualMachine
     vm.run(f"kill -TERM $({MAIN_PID})")
     vm.await_output("systemctl show --property NRestarts --value skep; systemctl is-active skep", "1\nactive")
     vm.run("skep status")
+
+
+def test_skep_patches_and_reboots_the_host_that_it_runs_on(vm: VirtualMachine) -> None:
+    """The command ends skep and its login, and logind kills all that is left of a login."""
+    vm.run(STRICT_LOGINS)
+    vm.run("skep image example; docker swarm init --advertise-addr 10.0.2.15")
+    vm.run("echo hunter2 | docker secret create key -; docker service create -d --name web --secret key skep/web:1")
+    vm.run("systemctl restart skep")
+    vm.await_output(READ_SECRET, "hunter2")
+    boot = vm.boot_id()
+    with phase("virtual machine: maintenance"):
+        vm.run(f"skep maintain edge --run '{PATCH}' --reboot if-required --force --detach")
+        vm.await_other_boot(boot)
+        vm.await_output("systemctl is-active skep", "active")
+        print(vm.run("skep maintain edge"))
+    assert re.fullmatch(r"0::/system.slice/skep-\S+\.scope", vm.run("cat /root/runs"))
+    assert vm.run("docker node ls --format '{{.Status}} {{.Availability}}'") == "Ready Active"
+    vm.await_output(READ_SECRET, "hunter2")
+    vm.run(f"docker swarm leave --force; mv /root/quick-logins.conf {SSHD_SETTINGS}; systemctl restart ssh")
 
 
 def test_machines_are_privileged_and_limited_by_cgroup_v2(swarm: VirtualMachine) -> None:

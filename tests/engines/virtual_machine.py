@@ -110,8 +110,14 @@ class VirtualMachine:
 
     def reboot(self) -> None:
         """Returns when the next boot accepts logins."""
-        boot = self.run("cat /proc/sys/kernel/random/boot_id")
+        boot = self.boot_id()
         self.call("systemctl reboot")  # may lose its connection
+        self.await_other_boot(boot)
+
+    def boot_id(self) -> str:
+        return self.run("cat /proc/sys/kernel/random/boot_id")
+
+    def await_other_boot(self, boot: str) -> None:
         self.await_output(f"grep -c {boot} /proc/sys/kernel/random/boot_id", "0")
 
 
