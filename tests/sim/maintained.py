@@ -9,6 +9,7 @@ from skep.controller.control_plane import ControlPlane
 from skep.controller.maintenance.rounds import Rounds
 from skep.model.maintenance import Round, RoundRequest, RoundState, Step, Work
 from skep.model.overview import Attention, ProblemView
+from skep.model.restic import HELPER_IMAGE
 from skep.model.views import Caller
 from tests.fakes.host_control import System
 from tests.fakes.swarm import SimNode
@@ -40,6 +41,7 @@ class Fleet:
         self.lowest, self.may_be_out, self.order = 0, set[str](), list[str]()
         for host in self.site.hosts.values():
             host.engine.images["web:2"] = "sha256:2"
+            host.engine.images[HELPER_IMAGE] = "sha256:3"
 
     async def open(self, *documents: object) -> None:
         await self.begin()

@@ -7,9 +7,11 @@ import pytest
 from skep.controller.repository.records import RESTORED_PATH
 from skep.model.engine import StaticCluster
 from skep.model.maintenance import Work
+from skep.model.restic import HELPER_IMAGE
+from skep.planner.maintenance.plans import NO_PROBE
 from tests.fakes.host_control import Outcome
 from tests.sim.loop import run
-from tests.sim.maintained import DB, PATCH, Fleet, maintained
+from tests.sim.maintained import ANN, DB, PATCH, Fleet, maintained
 from tests.sim.own_hosts import A, B, C, D, E, managers, workers
 from tests.sim.test_maintenance import next_due, scheduled, states
 
@@ -66,6 +68,31 @@ def test_no_manager_follows_an_ignored_one_whose_command_still_runs() -> None:
         assert states(await fleet.resume()) == {B: "skipped", C: "done"}
 
     maintained(test)
+
+
+@slow
+def test_cancelling_a_stopped_round_waits_for_a_command_that_still_runs() -> None:
+    async def test(fleet: Fleet) -> None:
+        fleet.systems[B].outcome = Outcome(takes_s=100)
+        await fleet.start(replace(PATCH, timeout_s=60), nodes=(B, C))
+        await fleet.result()
+        await fleet.rounds.cancel("managers", ANN)
+        await fleet.clock.sleep(20)
+        assert fleet.out() == {B}
+        assert ((await fleet.result()).state, fleet.out(), fleet.reboots()[B]) == ("cancelled", set(), 0)
+
+    maintained(test)
+
+
+def test_the_plan_warns_if_no_overlay_can_be_tested() -> None:
+    async def main() -> None:
+        fleet = await without_groups()
+        for host in fleet.site.hosts.values():
+            del host.engine.images[HELPER_IMAGE]
+        assert (await fleet.rounds.plan(fleet.request())).warnings == (NO_PROBE,)
+        await fleet.life.kill()
+
+    run(main)
 
 
 def test_ignoring_a_name_means_its_stale_node() -> None:

@@ -417,6 +417,7 @@ class ControlPlane:
             GroupReadiness(self._topology, self.observations, world.clock),
             self._drain_scope,
             self.doctor.overlay_of,
+            self.doctor.has_image,
             world.clock,
             world.rng,
         )

@@ -112,6 +112,7 @@ class Rounds:
             survey,
             faults={id: one for id, one in found.items() if isinstance(one, str)},
             versions={id: one for id, one in found.items() if not isinstance(one, str)},
+            can_probe=await parts.can_probe(cluster),
         )
 
     async def _ids(self, cluster: str, names: Sequence[str]) -> Collection[str]:

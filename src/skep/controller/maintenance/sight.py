@@ -48,6 +48,7 @@ class MaintenanceParts:
     groups: Readiness
     scope: Callable[[str], Awaitable[DrainScope]]
     test_overlay: Callable[[str, str], Awaitable[Finding]]
+    can_probe: Callable[[str], Awaitable[bool]]
     clock: Clock
     rng: Random
 

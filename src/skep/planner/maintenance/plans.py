@@ -18,6 +18,11 @@ Predict = Callable[[Node, SwarmData], Sequence[DrainEffectView]]
 
 IGNORED = "it is ignored"
 
+NO_PROBE = (
+    "the manager neither has the image of the setting backup_image nor can pull it. Unless the nodes have it, the "
+    "overlay test will stop the round after its first node"
+)
+
 
 @dataclass(frozen=True, slots=True)
 class Survey:
@@ -26,6 +31,7 @@ class Survey:
     chosen: the nodes that the request is about.
     machines: the group of each node whose machine skep has created.
     faults: why skep cannot work on a host.
+    can_probe: the image for the test of an overlay is available.
     """
 
     swarm: SwarmData
@@ -35,6 +41,7 @@ class Survey:
     machines: Mapping[str, str] = field(default_factory=dict)
     faults: Mapping[str, str] = field(default_factory=dict)
     versions: Mapping[str, EngineVersions] = field(default_factory=dict)
+    can_probe: bool = True
 
 
 def left_out(node: Node, survey: Survey) -> str:
@@ -58,6 +65,7 @@ def plan(request: RoundRequest, survey: Survey) -> RoundPlan:
             swarm = replace(swarm, tasks=_after_drain(node, swarm))
     taken = [one for one in nodes if one.state is NodeProgress.PENDING]
     warnings = (*(f"{name}: {detail}" for name, detail in strays.items()), *_version_warnings(taken, survey.versions))
+    warnings += (NO_PROBE,) if taken and swarm.nodes[1:] and not survey.can_probe else ()
     obstacles = () if request.group else tuple(_obstacles(request, survey, taken))
     return RoundPlan(request.cluster, tuple(nodes), warnings, obstacles)
 

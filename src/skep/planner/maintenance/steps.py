@@ -190,10 +190,11 @@ def resumed(stored: StoredRound, ignored: Collection[str], *, force: bool) -> St
 
 
 def cancelled(stored: StoredRound, by: str, *, force: bool) -> StoredRound:
-    """A running round first lets its command or reboot end, so that no replica starts on a host that is going down."""
+    """A round first lets its command or reboot end, so that no replica starts on a host that is going down."""
     round = stored.round
+    is_idle = round.state is RoundState.STOPPED and not (round.step is Step.RUN and stored.visit.awaits_command)
     after = _with(stored, state=RoundState.RUNNING, cancelled_by=round.cancelled_by or by, error="", ended_s=0.0)
-    if round.node_id and (force or round.state is RoundState.STOPPED or round.step in (Step.CHECK, Step.DRAIN)):
+    if round.node_id and (force or is_idle or round.step in (Step.CHECK, Step.DRAIN)):
         return _noted(_at(after, Step.ACTIVATE), is_given_up=True)
     return after
 
