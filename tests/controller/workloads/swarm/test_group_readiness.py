@@ -57,7 +57,9 @@ def test_an_update_waits_for_machines_that_move_and_not_for_those_that_stand_sti
         async def ask(key: Key) -> KeyState:
             return stands
 
-        groups = GroupReadiness(Placed(), SimpleNamespace(standing=ask, is_draining=lambda cluster: False), clock)
+        drains = SimpleNamespace(maintained={})
+        observations = SimpleNamespace(standing=ask, is_draining=lambda cluster: False, drains=lambda: drains)
+        groups = GroupReadiness(Placed(), observations, clock)
         assert await groups.moves(cluster, [GROUP]) == at_once
         await clock.sleep(STANDSTILL_S)
         assert await groups.moves(cluster, [GROUP]) == later
