@@ -7,11 +7,13 @@ from collections.abc import Mapping
 from functools import partial
 
 from skep.controller.clusters.machine_identity import fingerprint as machines_fingerprint
-from skep.model.spec import GroupSpec, WorkloadSpec
+from skep.model.spec import GroupSpec, StackSpec, WorkloadSpec
 from skep.planner.render import container_spec, service_spec
 from skep.specs.canonical import to_json
+from skep.specs.compose.host import Host
+from skep.specs.compose.reader import read_stack
 from skep.specs.parse import SourceFile, parse
-from tests.upgrades.written import GROUPS, WORKLOADS
+from tests.upgrades.written import GROUPS, STACK_FILES, WORKLOADS
 
 DIGEST = "sha256:" + "b" * 64
 
@@ -32,8 +34,15 @@ def image_of(spec: WorkloadSpec) -> str:
     return spec.image if "@" in spec.image else f"{spec.image}@{DIGEST}"
 
 
+def _stack_of(file: Mapping[str, object]) -> StackSpec:
+    host = Host({"/p/.env": b"", "/p/stack.yml": json.dumps(file).encode()}.__getitem__, {}, "/p")
+    return StackSpec("shop", read_stack(["stack.yml"], "shop", host).contents)
+
+
 def made_of(written: Mapping[str, object]) -> Mapping[str, object]:
     """The canonical text of a spec, what is sent for it, and the fingerprints that members bear."""
+    if "services" in written:
+        return {"written": written, "canonical": to_json(_stack_of(written)).decode()}
     (parsed,) = parse([SourceFile("spec.json", json.dumps(written))])
     spec = parsed.spec
     told = {"written": written, "canonical": to_json(spec).decode()}
@@ -54,5 +63,5 @@ def made_of(written: Mapping[str, object]) -> Mapping[str, object]:
 
 def lines() -> str:
     """One line of JSON for each spec."""
-    made = map(made_of, (*WORKLOADS, *GROUPS))
+    made = map(made_of, (*WORKLOADS, *GROUPS, *STACK_FILES))
     return "".join(json.dumps(one, ensure_ascii=False, separators=(",", ":")) + "\n" for one in made)

@@ -25,9 +25,9 @@ from tests.e2e.world import World
 from tests.engines.etcd import etcd_cluster
 from tests.engines.host import HostEngine, host_engine
 from tests.engines.ports import reserved_port
-from tests.upgrades import golden
+from tests.upgrades import golden, stored
 from tests.upgrades.recorded import CONTENTS, CONTROLLER, HOME, digest, folder_of, observed
-from tests.upgrades.scenario import User, play
+from tests.upgrades.scenario import ROUTES, User, play
 
 SETTINGS = f"""\
 controller = "{CONTROLLER}"
@@ -83,6 +83,7 @@ def record(commit: str, target: Path) -> None:
         _write(target / "told.json", told | {"documents": documents})
         _write(target / "world.json", _world(user, own))
     (target / "specs.jsonl").write_text(golden.lines())
+    _write(target / "samples.json", stored.encoded())
 
 
 def _server(host: HostEngine, own: HostEngine, peer: str) -> Server:
@@ -126,7 +127,9 @@ def _told(skep: Server) -> dict[str, Any]:
     _await_rest(skep)
     views = observed(skep.socket)
     histories = {key: ask(skep.socket, f"/v1/{key.replace('/', 's/')}/history") for key in views}
-    return {"views": views, "histories": histories}
+    answers = {route: ask(skep.socket, f"/v1/{route}") for route in ROUTES}
+    assert all(answers.values()), answers
+    return {"views": views, "histories": histories, "answers": answers}
 
 
 def _documents(skep: Server) -> dict[str, str]:

@@ -1,5 +1,6 @@
-"""The commands that a release runs before it is recorded. They leave one of everything that skep stores.
+"""The commands that a release runs before it is recorded. They leave the state that can stay at rest.
 
+The recording is served years later, so nothing may fall due or call out. `stored.py` has samples of the other state.
 The clusters are `managers`, a Swarm that skep forms; `own`, a Swarm from the settings; and `plain`, a plain Engine.
 """
 
@@ -16,6 +17,11 @@ from tests.engines.host import HostEngine
 IMAGE = "skep/web:1"
 WAIT = ("--wait", "--timeout", f"{WITHIN_S:g}s")
 LOCAL_IMAGES = ("--resolve-image", "never")
+
+IN_2052 = "0 0 * 2 4#5"
+"""The fifth Thursday of a February: no schedule is due later."""
+ROUTES = ("revocations", "jobs", "workloads/job-own/runs", "workloads/job-plain/runs")
+"""Routes that show the scenario's state, and hold no message that a release may reword."""
 
 
 @dataclass
@@ -57,6 +63,9 @@ def play(user: User, own: HostEngine) -> None:
     _release_and_roll_back(user)
     _adopt_free_and_delete(user, own)
     _rotate_secrets(user, manager)
+    _restart_stop_and_run(user)
+    _leave_and_stop_stacks(user, own)
+    user.skep.run("certs", "revoke", "ann")
     _pause(user, own)
 
 
@@ -125,15 +134,16 @@ def _adopt_free_and_delete(user: User, own: HostEngine) -> None:
     user.skep.run("workload", "rm", "deleted", *WAIT)
 
 
-def _service(**fields: object) -> object:
+def _service(**fields: object) -> dict[str, object]:
     """It needs no virtual IP, because some kernels lack IPVS."""
     return {"image": IMAGE, "stop_grace_period": "1s", "deploy": {"endpoint_mode": "dnsrr"}, **fields}
 
 
 def _rotate_secrets(user: User, manager: Path) -> None:
+    """On the Swarm, the volume gets a pin."""
     stack = {
         "services": {"web": _service(configs=["page"], secrets=["password"], volumes=["data:/data"])},
-        "configs": {"page": {"file": "page"}},
+        "configs": {"page": {"file": "page", "x-skep": {"encrypted": True}}},
         "secrets": {"password": {"file": "password"}},
         "volumes": {"data": {}},
     }
@@ -144,6 +154,28 @@ def _rotate_secrets(user: User, manager: Path) -> None:
             user.deploy(name, cluster, stack, "--why", f"content {number}", *WAIT)
         for secret in docker(manager, "secret", "ls", "--quiet").split():
             user.secrets.setdefault(secret, password)
+
+
+def _restart_stop_and_run(user: User) -> None:
+    job = {"Count": 0, "Command": ["sh", "-c", "echo done"], "Restart": "none", "Schedule": IN_2052}
+    for cluster in ("own", "plain"):
+        restarted, stopped, scheduled = (f"{name}-{cluster}" for name in ("restarted", "stopped", "job"))
+        specs = [_workload(restarted, cluster), _workload(stopped, cluster), _workload(scheduled, cluster, **job)]
+        user.apply(f"lifecycle-{cluster}", specs, *WAIT)
+        user.skep.run("workload", "restart", restarted, *WAIT)
+        user.skep.run("workload", "stop", stopped, "--why", "out of season", *WAIT)
+        user.skep.run("job", "run", scheduled, "--wait")
+
+
+def _leave_and_stop_stacks(user: User, own: HostEngine) -> None:
+    """Docker scales a service whose volume is not pinned. The stopped stack keeps its pin."""
+    web = _service(volumes=["data:/data"])
+    left = {"web": web | {"x-skep": {"leave": ["replicas"], "rollback": "keep"}}}
+    user.deploy("left", "own", {"services": left, "volumes": {"data": {"x-skep": {"disposable": True}}}}, *WAIT)
+    own.docker("service", "scale", "--detach", "left_web=2")
+    user.deploy("closed", "own", {"services": {"web": web}, "volumes": {"data": {}}}, *WAIT)
+    user.skep.run("stack", "stop", "closed", "--why", "out of season", *WAIT)
+    eventually(lambda: own.docker("stack", "services", "left", "--format", "{{.Replicas}}"), "2/2")
 
 
 def _pause(user: User, own: HostEngine) -> None:

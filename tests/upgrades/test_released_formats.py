@@ -2,7 +2,7 @@
 
 import json
 from dataclasses import replace
-from typing import Any
+from typing import Any, get_args, get_type_hints
 
 import pytest
 
@@ -10,8 +10,10 @@ from skep.controller.clusters.machine_identity import fingerprint as machines_fi
 from skep.model.spec import GroupSpec, Rolling, WorkloadSpec
 from skep.planner.render import container_spec, service_spec
 from skep.specs.canonical import from_json, to_json
+from skep.store import documents
 from tests.fakes.tasks import with_defaults
-from tests.upgrades.golden import image_of, keyed_hash, made_of, names_of
+from tests.upgrades import stored
+from tests.upgrades.golden import image_of, keyed_hash, lines, made_of, names_of
 from tests.upgrades.recorded import RECORDED, RELEASES, told_by
 
 FORMATS = {"0.1.0": 1} | {release: told_by(release)["format"] for release in RECORDED}
@@ -26,6 +28,10 @@ MADE = [
     pytest.param(release, made, id=f"{release}-{n}") for release in FORMATS for n, made in enumerate(made_by(release))
 ]
 WORKLOADS = [one for one in MADE if "service" in one.values[1]]  # type: ignore[operator]
+FINGERPRINTED = [one for one in MADE if "services" not in one.values[1]["written"]]  # type: ignore[index]
+"""All but the stack files."""
+
+SAMPLES = {file.parent.name: json.loads(file.read_text()) for file in sorted(RELEASES.glob("*/samples.json"))}
 
 
 @pytest.mark.parametrize(("release", "made"), MADE)
@@ -35,7 +41,7 @@ def test_what_was_written_reads_and_is_stored_as_before(release: str, made: dict
     assert made_of(made["written"])["canonical"] == made["canonical"]
 
 
-@pytest.mark.parametrize(("release", "made"), MADE)
+@pytest.mark.parametrize(("release", "made"), FINGERPRINTED)
 def test_fingerprints_stay_as_the_release_made_them(release: str, made: dict[str, Any]) -> None:
     spec = from_json(made["canonical"].encode())
     if isinstance(spec, GroupSpec):
@@ -64,6 +70,24 @@ def test_a_container_of_a_release_is_rendered_as_it_was_sent(release: str, made:
     spec = from_json(made["canonical"].encode())
     assert isinstance(spec, WorkloadSpec)
     assert container_spec.render(spec, image_of(spec), "skep", FORMATS[release]) == made["container"]
+
+
+@pytest.mark.parametrize("release", [*SAMPLES, "next"])
+def test_every_kind_of_document_keeps_its_path_and_fields(release: str) -> None:
+    samples = SAMPLES.get(release) or stored.encoded()
+    assert samples.keys() - stored.KINDS.keys() == set()
+    assert {field for path in samples for one in samples[path] for field in stored.unread(path, one.encode())} == set()
+
+
+def test_the_next_recording_has_every_kind_of_document() -> None:
+    assert set(get_args(get_type_hints(documents.encode)["document"])) - set(stored.KINDS.values()) == set()
+    prefixes = [value for name, value in vars(documents).items() if name.endswith("_PATH")]
+    assert [one for one in prefixes if not any(path.startswith(one) for path in stored.KINDS)] == []
+
+
+def test_the_specs_of_the_next_recording_are_valid() -> None:
+    for canonical in (json.loads(line)["canonical"] for line in lines().splitlines()):
+        assert to_json(from_json(canonical.encode())).decode() == canonical
 
 
 def test_a_service_whose_spec_has_changed_is_written_in_the_newest_format() -> None:

@@ -7,31 +7,13 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import msgspec
 import pytest
 
-from skep.model.leadership import Home
-from skep.model.state import AdoptedContainers, ClusterState, Event, Record
-from skep.store.documents import ReportedProblems, ServerSettings, SpecDocument, decode
 from tests.conditions import until
 from tests.e2e.machine import ask
 from tests.upgrades.recorded import RECORDED, RELEASES, Object, digest, observed, told_by
+from tests.upgrades.stored import lost, unread
 from tests.upgrades.upgraded import STORES, WITHIN_S, Upgraded, upgraded
-
-DOCUMENTS = {
-    "spec": SpecDocument,
-    "freed": SpecDocument,
-    "record": Record,
-    "adopted": AdoptedContainers,
-    "cluster": ClusterState,
-    "event": Event,
-    "overview": ReportedProblems,
-    "servers": ServerSettings,
-    "home": Home,
-    "late": None,
-    "secret": None,
-}
-"""The type of each stored document, by the start of its path. None stands for plain bytes."""
 
 VIEW = ("generation", "observedGeneration", "converged", "desired", "current", "ready", "outdated", "completed")
 REVISION = ("generation", "who", "whenSeconds", "why", "removed", "spec", "result", "image", "restorable")
@@ -41,22 +23,14 @@ REVISION = ("generation", "who", "whenSeconds", "why", "removed", "spec", "resul
 def facts(views: Mapping[str, Object]) -> Object:
     return {
         key: {name: view[name] for name in VIEW}
-        | {"paused": bool(view["paused"]), "members": sorted((one["id"], one["current"]) for one in view["members"])}
+        | {"paused": bool(view["paused"]), "stopped": bool(view.get("stopped"))}
+        | {"members": sorted((one["id"], one["current"]) for one in view["members"])}
         for key, view in views.items()
     }
 
 
 def revisions(history: list[Object]) -> list[Object]:
     return [{name: revision[name] for name in REVISION} for revision in history]
-
-
-def lost(before: Any, after: Any, path: str) -> list[str]:
-    """The paths of values that `after` lacks or has changed. It may have more fields."""
-    if isinstance(before, dict) and isinstance(after, dict):
-        return [one for name, value in before.items() for one in lost(value, after.get(name, ...), f"{path}.{name}")]
-    if isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
-        return [one for pair in zip(before, after, strict=True) for one in lost(*pair, f"{path}[]")]
-    return [] if before == after else [path]
 
 
 async def get(skep: Upgraded, path: str) -> Any:
@@ -88,9 +62,7 @@ async def test_every_field_of_every_document_is_read(release: str, store: str) -
     if store == "backup":  # a restore leaves a mark, and asks the managers about their Swarm again
         del documents["restored"], wanted["cluster/managers"]
     assert {path: digest(value) for path, value in documents.items()} == wanted
-    for path, value in documents.items():
-        if kind := DOCUMENTS[path.partition("/")[0]]:
-            assert lost(json.loads(value)["body"], json.loads(msgspec.json.encode(decode(kind, value))), path) == []
+    assert [field for path, value in documents.items() for field in unread(path, value)] == []
 
 
 @pytest.mark.parametrize("store", STORES)
@@ -102,13 +74,15 @@ async def test_the_server_shows_the_same_and_changes_nothing(release: str, store
             await until(lambda: shown(skep), facts(told["views"]), within_s=WITHIN_S)
             for key, history in told["histories"].items():
                 assert revisions(await get(skep, f"{key.replace('/', 's/')}/history")) == revisions(history), key
+            for route, answer in told.get("answers", {}).items():
+                assert lost(answer, await get(skep, route), route) == []
             assert await get(skep, "status?fresh=true")
+            await until(lambda: shown(skep), facts(told["views"]), within_s=WITHIN_S)
             events = await get(skep, "events")
         stored = [json.loads(value)["body"] for path, value in skep.documents.items() if path.startswith("event/")]
         assert [event["message"] for event in events[: len(stored)]] == [event["message"] for event in stored]
-        # After a restore, the Swarm is unknown until its managers have answered.
-        news = {"Unavailable", "Available"} if store == "backup" else set()
-        news |= {"LeaderChanged"} if store in ("etcd", "swarm") else set()
+        # Members are unseen after a restore, and if a busy host delays an engine's first response by two seconds.
+        news = {"Unavailable", "Available"} | ({"LeaderChanged"} if store in ("etcd", "swarm") else set())
         assert [event for event in events[len(stored) :] if event["reason"] not in news] == []
         assert (skep.acts, machine_files(skep.state)) == ([], machine_files(skep.recording / "state"))
 

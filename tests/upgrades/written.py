@@ -3,6 +3,14 @@
 from collections.abc import Mapping, Sequence
 
 SMALL: Mapping[str, object] = {"Name": "web", "Image": "nginx:1.27", "Count": 3}
+JOB = {**SMALL, "Count": 0, "Restart": "none"}
+KEEP = {"Last": 1, "Hourly": 2, "Daily": 3, "Weekly": 4, "Monthly": 5, "Yearly": 6}
+
+
+def mounting(**fields: object) -> Mapping[str, object]:
+    """A workload with one replica, whose volume has these fields."""
+    return {**SMALL, "Count": 1, "Mounts": [{"Source": "data", "Target": "/data", **fields}]}
+
 
 WORKLOADS: Sequence[Mapping[str, object]] = [
     SMALL,
@@ -92,6 +100,16 @@ WORKLOADS: Sequence[Mapping[str, object]] = [
     },
     {**SMALL, "Env": {"TASK": "{{.Task.ID}}", "NODE": "{{.Node.Hostname}}"}},
     {**SMALL, "Env": {"TASK": "{{.Task.ID}}"}, "GoTemplates": True},
+    {**SMALL, "Leave": ["replicas", "image"]},
+    {**SMALL, "Count": 0, "ServiceLabels": {"swarm.cronjob.enable": "true", "swarm.cronjob.schedule": "@daily"}},
+    {"Name": "report", "Image": "app:3", "Schedule": "@daily"},
+    {**JOB, "Schedule": "30 2 * * MON-FRI", "Timezone": "Europe/Berlin", "Overlap": "replace", "Timeout": "1h"},
+    {**JOB, "Schedule": "CRON_TZ=Asia/Tokyo */10 * * * * *", "Overlap": "allow", "ReplicasPerRun": 2},
+    mounting(Disposable=True),
+    mounting(Backup={"To": "offsite"}),
+    mounting(Backup={"To": "offsite", "Schedule": "0 3 * * *", "Timezone": "Asia/Tokyo", "Keep": KEEP}),
+    mounting(Backup={"To": "offsite", "While": "running", "StopDeadline": "90s"}),
+    {**SMALL, "Count": "2", "Init": "true"},
 ]
 
 
@@ -102,6 +120,8 @@ def group(allocation: object, instance: object, flavor: object, **more: object) 
 
 WORKER = {"Plugin": "flavor-swarm", "Properties": {"Type": "worker"}}
 DOCKER = {"Plugin": "instance-docker"}
+HOSTS = {"LogicalIDs": ["10.0.0.1", "10.0.0.2"]}
+SSH = {"Plugin": "instance-ssh", "Properties": {"User": "admin", "Hosts": {"10.0.0.2": "db.example.org"}}}
 
 GROUPS: Sequence[Mapping[str, object]] = [
     group({"Size": 3}, DOCKER, WORKER),
@@ -124,4 +144,58 @@ GROUPS: Sequence[Mapping[str, object]] = [
         {"Plugin": "instance-file", "Properties": {"b": 1.50, "a": [1e21, -0.0, None, True, "<ü>&"], "": {}}},
         {"Plugin": "flavor-vanilla", "Properties": {"Init": ["apt-get update", 'echo "a"'], "Tags": {"x": "y"}}},
     ),
+    group(
+        HOSTS,
+        SSH,
+        {"Plugin": "flavor-swarm", "Properties": {"Type": "manager", "NodeLabels": {"a": "b"}}},
+    ),
+    group(HOSTS, SSH, WORKER, Maintenance={"Schedule": "@weekly", "Reboot": "always"}),
+    group(
+        HOSTS,
+        SSH,
+        WORKER,
+        Maintenance={
+            "Schedule": "0 3 * * SUN",
+            "Timezone": "Europe/Berlin",
+            "Window": "2h",
+            "Run": "apt-get -y upgrade",
+            "Reboot": "if-required",
+            "Timeout": "30m",
+            "RebootTimeout": "5m",
+            "AllowOutages": True,
+        },
+    ),
+    group(
+        {"Size": 2},
+        {"Plugin": "instance-cloud", "Properties": {"AddressType": "private"}},
+        {"Plugin": "flavor-swarm", "Properties": {"Type": "worker", "Advertise": "eth1"}},
+    ),
 ]
+
+
+def stack_file(service: Mapping[str, object], volume: object = None, **more: object) -> Mapping[str, object]:
+    """A stack file with one service and its volume."""
+    services = {"app": {"image": "app:3", "volumes": ["data:/data"], **service}}
+    return {"services": services, "volumes": {"data": volume}, **more}
+
+
+IDLE = {"replicas": 0, "restart_policy": {"condition": "none"}}
+RUNS = {
+    "schedule": "30 2 * * *",
+    "timezone": "Europe/Berlin",
+    "overlap": "allow",
+    "timeout": "1h",
+    "replicas_per_run": 2,
+}
+CRON_LABELS = {f"swarm.cronjob.{k}": v for k, v in {"enable": "true", "schedule": "@hourly", "replicas": "2"}.items()}
+BACKUP = {"to": "offsite", "schedule": "@daily", "timezone": "Asia/Tokyo", "while": "running", "stop_deadline": "90s"}
+
+STACK_FILES: Sequence[Mapping[str, object]] = [
+    stack_file({"x-skep": {"leave": ["replicas", "image"], "rollback": "keep"}}),
+    stack_file({"deploy": IDLE, "x-skep": RUNS}),
+    stack_file({"deploy": {**IDLE, "labels": CRON_LABELS}}, **{"x-skep": {"schedule": "labels"}}),
+    stack_file({}, {"x-skep": {"disposable": True}}),
+    stack_file({}, {"x-skep": {"backup": {"to": "offsite"}}}),
+    stack_file({}, {"x-skep": {"backup": {**BACKUP, "keep": {name.lower(): n for name, n in KEEP.items()}}}}),
+]
+"""The keys of `x-skep`. The scenario has `encrypted`, which needs a file."""

@@ -1,0 +1,114 @@
+"""Every kind of stored document, with samples that hold each field and each value of an enum.
+
+A recording has the samples as its release encoded them. They stand in for state that the scenario cannot leave at rest,
+such as a running transfer or round of maintenance. Their values mean nothing.
+"""
+
+import json
+from collections.abc import Mapping
+from dataclasses import fields, is_dataclass
+from enum import Enum
+from types import NoneType, UnionType
+from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
+
+import msgspec
+
+from skep.api.revocations import CERTIFICATES_PATH, LINKS_PATH
+from skep.controller.loop.late_calls import LATE_PATH
+from skep.controller.operations.drain_queue import LABEL_MARK, MARK
+from skep.controller.repository.records import RESTORED_PATH
+from skep.model.alerts import Outbox
+from skep.model.doctor import CheckupRecord
+from skep.model.hosts import HostRecord
+from skep.model.leadership import Home
+from skep.model.maintenance import Maintenance
+from skep.model.nodes import DataDrain
+from skep.model.runs import StoredRuns
+from skep.model.schedules import ScheduleStart
+from skep.model.spec import Key, Kind
+from skep.model.state import AdoptedContainers, ClusterState, Event, Record
+from skep.model.transfers import StoredTransfers
+from skep.model.upkeep import UpkeepRecord
+from skep.model.volumes import Pin
+from skep.store import documents
+from skep.store.state_dir import KEY_DOCUMENT, PEERS_DOCUMENT
+from skep.system.ssh.keys import HOST_KEYS
+
+_WEB = Key(Kind.WORKLOAD, "web")
+
+KINDS: Mapping[str, type | None] = {
+    documents.spec_path(_WEB): documents.SpecDocument,
+    documents.freed_path(_WEB): documents.SpecDocument,
+    documents.record_path(_WEB): Record,
+    documents.adopted_path(_WEB): AdoptedContainers,
+    documents.home_path(Key(Kind.GROUP, "workers")): Home,
+    documents.cluster_path("prod"): ClusterState,
+    documents.event_path(1): Event,
+    documents.pin_path("prod", "data"): Pin,
+    documents.runs_path("web"): StoredRuns,
+    documents.transfers_path("prod", "data"): StoredTransfers,
+    documents.host_path("prod", "10.0.0.1"): HostRecord,
+    documents.SCHEDULES_PATH: ScheduleStart,
+    documents.BACKUP_SCHEDULES_PATH: ScheduleStart,
+    documents.DOCTOR_SCHEDULES_PATH: ScheduleStart,
+    documents.MAINTENANCE_SCHEDULES_PATH: ScheduleStart,
+    documents.UPKEEP_PATH: UpkeepRecord,
+    documents.CHECKUPS_PATH: CheckupRecord,
+    documents.MAINTENANCE_PATH: Maintenance,
+    documents.DATA_DRAINS_PATH: DataDrain,
+    documents.OUTBOXES_PATH: Outbox,
+    documents.SERVERS_PATH: documents.ServerSettings,
+    documents.PROBLEMS_PATH: documents.ReportedProblems,
+    documents.CLOSED_PATH: documents.Closed,
+    **dict.fromkeys((documents.SWARMS_PATH, documents.PROBES_PATH, LATE_PATH, MARK, LABEL_MARK, RESTORED_PATH)),
+    **dict.fromkeys((KEY_DOCUMENT, PEERS_DOCUMENT, HOST_KEYS, CERTIFICATES_PATH, LINKS_PATH)),
+}
+"""The type of each document, by a path or prefix that today's code builds. None stands for plain bytes."""
+
+_BY_FOLDER = {path.partition("/")[0]: kind for path, kind in KINDS.items()}
+_PLAIN = {NoneType: None, bool: True, int: 3, float: 0.5, str: "text", bytes: b"bytes"}
+
+
+def samples(kind: Any) -> list[Any]:
+    """A few values of a type, in which every alternative occurs at every depth."""
+    origin, inner = get_origin(kind), [one for one in get_args(kind) if one is not ...]
+    if is_dataclass(kind):
+        hints = get_type_hints(kind)
+        return [kind(*row) for row in _rows([hints[field.name] for field in fields(kind)])]
+    if origin in (Union, UnionType):
+        return [value for one in inner for value in samples(one)]
+    if origin in (tuple, frozenset):
+        return [origin(row) for row in _rows(inner)]
+    if origin is Mapping:
+        return [dict([row]) for row in _rows(inner)]
+    if origin is Literal:
+        return inner
+    return [*kind] if issubclass(kind, Enum) else [_PLAIN[kind]]
+
+
+def _rows(kinds: list[Any]) -> list[tuple[Any, ...]]:
+    columns = [samples(kind) for kind in kinds]
+    return [tuple(column[n % len(column)] for column in columns) for n in range(max(map(len, columns)))]
+
+
+def encoded() -> dict[str, list[str]]:
+    """The samples by path: the content of a recording's `samples.json`."""
+    return {
+        path: [documents.encode(one).decode() for one in samples(kind)] if kind else [] for path, kind in KINDS.items()
+    }
+
+
+def unread(path: str, value: bytes) -> list[str]:
+    """The fields of a stored document that today's code loses or changes."""
+    if (kind := _BY_FOLDER[path.partition("/")[0]]) is None:
+        return []
+    return lost(json.loads(value)["body"], json.loads(msgspec.json.encode(documents.decode(kind, value))), path)
+
+
+def lost(before: Any, after: Any, path: str) -> list[str]:
+    """The paths of values that `after` lacks or has changed. It may have more fields."""
+    if isinstance(before, dict) and isinstance(after, dict):
+        return [one for name, value in before.items() for one in lost(value, after.get(name, ...), f"{path}.{name}")]
+    if isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
+        return [one for pair in zip(before, after, strict=True) for one in lost(*pair, f"{path}[]")]
+    return [] if before == after else [path]
