@@ -136,7 +136,6 @@ def test_every_fault_of_the_file_is_told_at_once_with_its_place(file: Path) -> N
             f"{at}: cluster_tls: must be set as cert_path in a [clusters.NAME] table",
             f"{at}: clusters.flat: must be a table with endpoints",
             f"{at}: clusters.a.endpoint: unknown cluster setting; did you mean endpoints?",
-            f'{at}: clusters.a.endpoints: must be a list of URLs, such as ["tcp://10.0.0.1:2376"]',
             f'{at}: clusters.b.endpoints: must be a list of URLs, such as ["tcp://10.0.0.1:2376"]',
             f"{at}: clusters.b.nonsense: unknown cluster setting; valid settings: endpoints, cert_path, "
             "tlscacert, tlscert, tlskey, node_endpoint, shared_volumes, clean_images, doctor",

@@ -84,6 +84,20 @@ def test_cancelling_a_stopped_round_waits_for_a_command_that_still_runs() -> Non
     maintained(test)
 
 
+def test_a_plan_has_the_next_round_and_a_stopped_round_names_its_outage() -> None:
+    async def test(fleet: Fleet) -> None:
+        [plan] = await fleet.site.plan(scheduled(workers(D, E)))
+        assert 0 < plan.next_run_s - fleet.clock.wall_s() <= 3600
+        fleet.systems[fleet.db_host].outcome = Outcome(exit_code=1)
+        await fleet.start(nodes=(fleet.db_host,))
+        await fleet.result()
+        [problem] = await fleet.needs_you()
+        assert "outage of db" in problem.cause
+        assert "the command failed" in (await fleet.cancel()).nodes[0].note
+
+    maintained(test)
+
+
 def test_the_plan_warns_if_no_overlay_can_be_tested() -> None:
     async def main() -> None:
         fleet = await without_groups()

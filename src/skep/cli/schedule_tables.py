@@ -44,7 +44,8 @@ def schedule_facts(one: Schedule | None) -> list[tuple[str, str]]:
 
 def planned_run(change: Mapping[str, Any]) -> str:
     """The next run of a plan or a change, if it has a schedule. An older server sends none."""
-    return f"next run {moment(change['nextRunSeconds'])}" if change.get("nextRunSeconds") else ""
+    what = "maintenance" if change.get("key", "").startswith("group/") else "run"
+    return f"next {what} {moment(change['nextRunSeconds'])}" if change.get("nextRunSeconds") else ""
 
 
 def _next_run(one: Schedule) -> str:

@@ -278,7 +278,7 @@ class PlanView:
 
     `generation` is the generation that the plan starts from, or 0 for a new object. Send it as `ifGeneration` to
     confirm the plan. `restores` is the generation that a rollback returns to, or 0. `positions` are the changed lines.
-    `nextRunSeconds` is the wall time of a workload's next scheduled run, or 0.
+    `nextRunSeconds` is the wall time of a workload's next scheduled run or a group's next maintenance, or 0.
     """
 
     key: str

@@ -240,7 +240,7 @@ def _endpoints_of_tables(
         given = Given(endpoints, f"{one.given.place}.endpoints", one.given.file)
         if isinstance(endpoints, list) and endpoints and all(isinstance(word, str) for word in endpoints):
             found[name] = _Read(",".join(endpoints), given)
-        elif endpoints is not None or one.value.keys().isdisjoint((*_SWARM_KEYS, "doctor")):
+        elif endpoints is not None or one.value.keys() <= {*_KEYS}.difference((*_SWARM_KEYS, "doctor")):
             faults.append(given.fault('must be a list of URLs, such as ["tcp://10.0.0.1:2376"]'))
     return found
 

@@ -43,7 +43,7 @@ def maintain(client: Client, name: str, detach: bool, form: str, **options: Any)
     stops at the first failure, and then waits for --resume or --cancel.
 
     Without --run and --reboot, the command shows the last round. It follows a running round, which continues after
-    Ctrl-C. Exits 1 if the round stops or is cancelled.
+    Ctrl-C. Exits 1 if the round stops, or if somebody else cancels it.
 
     \b
     Examples:
@@ -186,7 +186,9 @@ def _round_lines(round: View) -> Iterator[str]:
     by = f"{round['who']} ({round['why']})" if round["why"] else round["who"]
     done = f"{sum(one['state'] == 'done' for one in round['nodes'])} of {len(round['nodes'])} nodes are done"
     moved = f", and {round['moved']} of the replicas moved to spread them again" if round["moved"] else ""
-    yield plain(f"The round of {moment(round['createdSeconds'])} by {by} {_STATES[round['state']]}: {done}{moved}.")
+    is_idle = round["state"] == "succeeded" and not any(one["state"] == "done" for one in round["nodes"])
+    state = "has ended" if is_idle else _STATES[round["state"]]
+    yield plain(f"The round of {moment(round['createdSeconds'])} by {by} {state}: {done}{moved}.")
     if round["state"] == "running":
         yield plain(f"To follow it, run: skep maintain {round['cluster']}")
 
@@ -205,8 +207,11 @@ _FORCIBLE = ("drain", "test", "settle", "spread")
 
 def _stop_text(round: View) -> str:
     command, node = f"skep maintain {round['cluster']}", _node_name(round)
+    outages = (one for each in round["nodes"] if each["id"] == round["nodeId"] for one in each["outages"])
+    down = [one["service"] for one in outages if one["service"] and round["step"] in ("run", "reboot", "return")]
     lines = [
         round["error"],
+        *[f"The outage of {', '.join(down)} lasts until node {node} is active again."] * bool(down),
         f"After you have fixed the cause, run: {command} --resume",
         *[f"To go past this obstacle, run: {command} --resume --force"] * (round["step"] in _FORCIBLE),
         f"To go on without {'this' if node else 'a'} node, run: {command} --resume --ignore {node or 'NODE'}",

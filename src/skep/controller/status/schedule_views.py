@@ -9,7 +9,7 @@ from skep.controller.repository.revisions import is_paused_by_user
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.runs import Runs
 from skep.model.schedules import ScheduleView
-from skep.model.spec import Key, Kind, Spec, WorkloadSpec
+from skep.model.spec import GroupSpec, Key, Kind, Spec, WorkloadSpec
 from skep.model.timetable import next_due_s, timetable, zone_name
 from skep.planner.explain.object_problems import listing
 from skep.planner.schedules import next_run_s
@@ -82,7 +82,10 @@ def pause_notes(documents: Iterable[SpecDocument]) -> tuple[str, ...]:
 
 
 async def planned_run_s(catalog: SpecCatalog, spec: Spec, now_s: float) -> float:
-    """The next run if `spec` is stored now. 0 if it has no schedule, or the schedule is suspended."""
+    """The next run, or a group's next round, if `spec` is stored now. 0 without a schedule, or if that is suspended."""
+    if isinstance(spec, GroupSpec) and (policy := spec.maintenance):
+        is_paused = (group := await catalog.get(spec.key)) and _by_user(group)
+        return 0.0 if is_paused else float(next_due_s(policy.schedule, policy.timezone, now_s) or 0)
     if not isinstance(spec, WorkloadSpec) or not spec.schedule:
         return 0.0
     stored = await catalog.get(spec.key)

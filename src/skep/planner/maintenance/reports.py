@@ -6,6 +6,7 @@ from dataclasses import replace
 from skep.model.durations import time_text
 from skep.model.maintenance import Due, Maintenance, NodeProgress, Round, RoundState, Step, StoredRound
 from skep.model.overview import Attention, ProblemView
+from skep.planner.explain.object_problems import listing
 from skep.planner.maintenance.steps import LEFT
 
 KIND = "maintenance"
@@ -132,8 +133,10 @@ def left_behind(stored: StoredRound) -> str:
     round = stored.round
     if stored.move:
         return f", and node {stored.move.source} may still be paused"
-    is_out = round.step not in (Step.TEST, Step.SETTLE)
-    return f", and node {round.node.name} may still be drained" if round.node and is_out else ""
+    if round.node is None or round.step in (Step.TEST, Step.SETTLE):
+        return ""
+    down = listing(list(stored.visit.accepted)) if stored.visit.accepted else ""
+    return f", and node {round.node.name} may still be drained" + f", with an outage of {down}" * bool(down)
 
 
 def _shortfall_problem(cluster: str, due: Due) -> ProblemView:

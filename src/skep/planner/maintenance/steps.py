@@ -311,7 +311,7 @@ def _missing(name: str, then: StoredRound) -> Wait:
 
 
 def _unseen(facts: Facts, limit_s: float = GRACE_S) -> Wait:
-    return Wait(facts.error, limit_s)
+    return Wait(f"waiting for a response: {facts.error}", limit_s)
 
 
 # --- The steps of a node
@@ -502,7 +502,11 @@ def _unfinished(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node)
 
 
 def _deeds(visit: Visit) -> list[str]:
-    return ["the command succeeded"] * visit.has_run + ["rebooted"] * visit.has_rebooted
+    unfinished = (
+        "the command's end was not seen" if visit.awaits_command else "the command failed" * bool(visit.attempt)
+    )
+    ran = "the command succeeded" if visit.has_run else unfinished
+    return [ran] * bool(ran) + ["rebooted"] * visit.has_rebooted
 
 
 def _done(stored: StoredRound, remark: str = "") -> StoredRound:
