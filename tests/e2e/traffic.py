@@ -18,6 +18,7 @@ from tests.e2e.machine import ask
 PER_SECOND = 20
 ANSWER_S = 2.0
 LOOK_S = 0.2
+BEGIN_S = 300.0
 
 
 class Client:
@@ -26,7 +27,7 @@ class Client:
     def __init__(self, machines: Path, service: str) -> None:
         self._machines, self._filters = machines, {"service": [service], "desired-state": ["running"]}
         self._addresses: list[tuple[str, int]] = []
-        self._of_task: dict[str, list[tuple[str, int]]] = {}
+        self._ports: dict[str, list[int]] = {}
         self.sent, self.turned, self.lost = 0, 0, list[float]()
         self.over = threading.Event()
 
@@ -41,10 +42,18 @@ class Client:
                     break
 
     def _addresses_of(self, task: dict, hosts: dict[str, str]) -> list[tuple[str, int]]:  # type: ignore[type-arg]
-        """After an election, the Swarm no longer tells the ports of the tasks that run on."""
-        if found := _addresses(task, hosts):
-            self._of_task[task["ID"]] = found
-        return self._of_task.get(task["ID"], []) if task["Status"]["State"] == "running" else []
+        """After an election, the Swarm no longer tells the ports of the tasks that run on. Their engines do."""
+        if task["Status"]["State"] != "running" or task.get("NodeID") not in hosts:
+            return []
+        told = [port["PublishedPort"] for port in (task["Status"].get("PortStatus") or {}).get("Ports") or []]
+        self._ports[task["ID"]] = told or self._ports.get(task["ID"]) or self._bound_ports(task["ID"])
+        return [(hosts[task["NodeID"]], port) for port in self._ports[task["ID"]]]
+
+    def _bound_ports(self, task_id: str) -> list[int]:
+        filters = {"label": [f"com.docker.swarm.task.id={task_id}"]}
+        found = (ask(socket, "/containers/json", filters) or [] for socket in self._machines.glob("*/e.sock"))
+        ports = (port for containers in found for one in containers for port in one["Ports"])
+        return [port["PublicPort"] for port in ports if port.get("IP") == "0.0.0.0"]
 
     def send(self) -> None:
         """Ask, and go on to the next address where one does not answer."""
@@ -64,13 +73,6 @@ def _host(node: dict) -> str:  # type: ignore[type-arg]
     return str(known.get("Addr", "")).partition(":")[0]
 
 
-def _addresses(task: dict, hosts: dict[str, str]) -> list[tuple[str, int]]:  # type: ignore[type-arg]
-    if task["Status"]["State"] != "running" or task.get("NodeID") not in hosts:
-        return []
-    ports = (task["Status"].get("PortStatus") or {}).get("Ports") or []
-    return [(hosts[task["NodeID"]], port["PublishedPort"]) for port in ports]
-
-
 def _answers(host: str, port: int) -> bool:
     connection = http.client.HTTPConnection(host, port, timeout=ANSWER_S)
     try:
@@ -87,7 +89,10 @@ def main() -> None:
     client = Client(Path(sys.argv[1]), sys.argv[2])
     threading.Thread(target=client.look, daemon=True).start()
     threading.Thread(target=lambda: (sys.stdin.read(), client.over.set()), daemon=True).start()
+    until_s = time.monotonic() + BEGIN_S
     while not client._addresses:
+        if time.monotonic() > until_s:
+            sys.exit(f"{sys.argv[2]} has no address")
         time.sleep(LOOK_S)
     print("begun", flush=True)
     while not client.over.is_set():
