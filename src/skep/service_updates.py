@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from skep.model.engine import EXITED_STATES, LIVE, Service, Task, is_job
 from skep.model.errors import UnavailableError
 from skep.model.json import JsonObject
-from skep.model.service_stop import is_stopped, with_stop
+from skep.model.service_stop import is_barred, with_stop
 from skep.model.service_update import STORED_LOGIN, Login, guarded
 from skep.ports import Clock, Engine
 
@@ -49,5 +49,5 @@ async def send_removal(manager: Engine, live: Service, clock: Clock) -> None:
 def _may_run(task: Task, before_stop: Service) -> bool:
     """The stop begins another run of the job, whose tasks wait for a node for ever."""
     is_later = (task.job_iteration or 0) > (before_stop.job_iteration or 0)
-    is_barred = is_later or (is_stopped(before_stop.spec) and task.placement == before_stop.placement)
-    return task.desired_state in LIVE and task.state not in EXITED_STATES and not is_barred
+    is_wanted = task.desired_state in LIVE and task.state not in EXITED_STATES
+    return is_wanted and not is_later and not is_barred(before_stop, task)

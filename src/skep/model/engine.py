@@ -123,7 +123,7 @@ def with_constraints(spec: JsonObject, constraints: list[str]) -> JsonObject:
 
 
 def is_job(spec: JsonObject) -> bool:
-    """Whether a service's spec has one of Swarm's job modes."""
+    """Whether a service's spec has one of Swarm's job modes. Swarm runs it again after any update, even of a label."""
     return any(value_at(spec, "Mode", mode) is not None for mode in ("ReplicatedJob", "GlobalJob"))
 
 
@@ -153,6 +153,9 @@ class Service:
 
 EXITED_STATES = frozenset({"complete", "failed", "rejected"})
 """States of tasks that ended without being stopped."""
+
+ENDED = frozenset({"complete", "shutdown", "failed", "rejected", "remove", "orphaned"})
+"""States of tasks that have ended in any way."""
 
 ALIVE = frozenset({"assigned", "accepted", "preparing", "ready", "starting", "running"})
 """States of a task in which it has, or may still get, a process on its node."""

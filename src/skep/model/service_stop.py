@@ -4,7 +4,7 @@ A stopped service has a constraint that no node meets. That stops global service
 keeps other tools from starting a task by scaling. Like a drain's, the constraint is no part of a workload's spec.
 """
 
-from skep.model.engine import constraints_of, with_constraints
+from skep.model.engine import Service, Task, constraints_of, with_constraints
 from skep.model.json import JsonObject, value_at
 
 NO_NODE = "node.id==skep.stopped"
@@ -13,6 +13,11 @@ NO_NODE = "node.id==skep.stopped"
 def is_stopped(service: JsonObject) -> bool:
     """Whether skep has stopped the service with this spec."""
     return NO_NODE in constraints_of(service)
+
+
+def is_barred(service: Service, task: Task) -> bool:
+    """Whether the task was made under the service's stop, and so never gets a node."""
+    return is_stopped(service.spec) and task.placement == service.placement
 
 
 def wants_tasks(service: JsonObject) -> bool:

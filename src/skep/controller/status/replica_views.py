@@ -10,9 +10,9 @@ from skep.controller.status.builds import container_build, task_build
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.containers.inventory import Found
 from skep.controller.workloads.swarm.actuator import ServiceActuator
-from skep.controller.workloads.swarm.status import ENDED, FAILED, STOPPED, error_of, has_restart_limit
+from skep.controller.workloads.swarm.status import FAILED, STOPPED, error_of, has_restart_limit
 from skep.controller.workloads.swarm.workload import Workload
-from skep.model.engine import EXITED_STATES, LIVE, ClusterKind, ClusterSnapshot, Node, Task
+from skep.model.engine import ENDED, EXITED_STATES, LIVE, ClusterKind, ClusterSnapshot, Node, Task
 from skep.model.errors import SkepError
 from skep.model.images import unaliased
 from skep.model.nodes import address_of, availability_of

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 
 from skep.model.doctor import PROBE_LABEL, Check, CheckResult, Finding
-from skep.model.engine import Service, Task, is_global
+from skep.model.engine import ENDED, Service, Task, is_global
 from skep.model.json import JsonObject, list_at, number_at, value_at
 from skep.model.spec import WorkloadSpec
 from skep.model.stack_objects import ClusterObject
@@ -24,8 +24,6 @@ DEFAULT_ADDRESSES = 254
 
 PROBE_POOL = IPv4Network("198.18.0.0/15")
 """Reserved for tests of networks (RFC 2544)."""
-
-_ENDED = frozenset({"complete", "shutdown", "failed", "rejected", "remove", "orphaned"})
 
 
 def overlays(networks: Iterable[ClusterObject]) -> list[ClusterObject]:
@@ -116,7 +114,7 @@ class Usage:
     def tasks_by_network(self) -> Mapping[str, list[Task]]:
         """The tasks that have not ended. A container from `docker run` has a task without a service."""
         names, found = {one.id: one.name for one in self.networks}, defaultdict(list)
-        for task in (task for task in self.tasks if task.state not in _ENDED):
+        for task in (task for task in self.tasks if task.state not in ENDED):
             user = self.users.get(task.service_id)
             for name in user.networks if user else (names.get(id, id) for id in task.networks):
                 found[name].append(task)

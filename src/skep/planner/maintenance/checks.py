@@ -30,6 +30,11 @@ def role_of(node: Node) -> str:
     return "leader" if node.leader else "manager" if node.reachability else "worker"
 
 
+def rank_of(node: Node) -> int:
+    """The place of its role in a round."""
+    return ROLES.index(role_of(node))
+
+
 def is_paused(node: Node) -> bool:
     """Whether the node is paused for good. A drain pauses its node too."""
     return availability_of(node) is Availability.PAUSED

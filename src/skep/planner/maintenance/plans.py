@@ -57,7 +57,7 @@ def plan(request: RoundRequest, survey: Survey) -> RoundPlan:
     """A scheduled round has no obstacles. It skips the nodes that it must not take, and stops if one is down."""
     chosen = [node for node in survey.swarm.nodes if node.id in survey.chosen]
     swarm, nodes, strays = survey.swarm, [], dict[str, str]()
-    for node in sorted(chosen, key=lambda one: (checks.ROLES.index(checks.role_of(one)), one.name, one.id)):
+    for node in sorted(chosen, key=lambda one: (checks.rank_of(one), one.name, one.id)):
         effects = survey.predict(node, swarm)
         nodes.append(planned := _planned(request, survey, node, effects))
         if planned.state is NodeProgress.PENDING:

@@ -29,6 +29,7 @@ from skep.model.nodes import drain_of, is_maintained, serves
 from skep.model.service_drain import nodes_left
 from skep.planner.explain.object_problems import listing
 from skep.planner.maintenance import checks, spreading
+from skep.planner.maintenance.checks import rank_of
 from skep.planner.maintenance.plans import IGNORED, Predict
 from skep.planner.volumes.sites import SwarmData
 
@@ -222,7 +223,7 @@ def _await_turn(stored: StoredRound, facts: Facts, swarm: SwarmData, pending: Se
     if down := checks.down_fault(swarm.nodes, round.ignored):
         return Wait(down, GRACE_S)
     ids = [one.id for one in pending]
-    nodes = sorted((one for one in swarm.nodes if one.id in ids), key=lambda one: (_rank(one), ids.index(one.id)))
+    nodes = sorted((one for one in swarm.nodes if one.id in ids), key=lambda one: (rank_of(one), ids.index(one.id)))
     # A release that needs a node which is already drained would wait for the round.
     may_pass = stored.visit.is_forced or (round.node and nodes[0].availability == "drain")
     if busy := facts.busy or ("" if may_pass else facts.releasing):
@@ -233,10 +234,6 @@ def _await_turn(stored: StoredRound, facts: Facts, swarm: SwarmData, pending: Se
 def _turn_s(round: Round) -> float:
     """A scheduled round waits until its window closes, and then skips the rest. A stop would block the next one."""
     return math.inf if round.window_end_s and not round.node_id else TURN_S
-
-
-def _rank(node: Node) -> int:
-    return checks.ROLES.index(checks.role_of(node))
 
 
 def _why_skipped(round: Round, planned: RoundNode, facts: Facts) -> str:
@@ -257,7 +254,7 @@ def _skipped(stored: StoredRound, id: str, why: str) -> StoredRound:
 def _choose(stored: StoredRound, facts: Facts, swarm: SwarmData, nodes: Sequence[Node]) -> Next:
     """A node that is busy lets the others go first: those of its role at once, and the rest after a while."""
     visit = stored.visit
-    allowed = nodes if visit.is_impatient else [one for one in nodes if _rank(one) == _rank(nodes[0])]
+    allowed = nodes if visit.is_impatient else [one for one in nodes if rank_of(one) == rank_of(nodes[0])]
     if node := next((one for one in allowed if not _work_on(one, stored, facts, swarm)), None):
         return _begin(stored, facts, swarm, node)
     why = f"waiting for {_work_on(nodes[0], stored, facts, swarm)} on node {nodes[0].name}"

@@ -13,8 +13,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import SILENT_MAX_PERCENT, StaticClusters
 from skep.controller.status.overview.unmanaged import UnmanagedStacks
 from skep.controller.workloads.backend import CONTAINERS
-from skep.controller.workloads.swarm.status import ENDED
-from skep.model.engine import LIVE, NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Container, Node
+from skep.model.engine import ENDED, LIVE, NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Container, Node
 from skep.model.errors import NotFoundError, NotReadyError, SkepError, UnavailableError
 from skep.model.json import object_at
 from skep.planner.render.container_spec import SHARES_OF_A_CORE

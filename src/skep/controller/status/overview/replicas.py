@@ -10,8 +10,8 @@ from skep.controller.status.replica_views import RESTART_DELAY_S, Now, outlook_o
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.controller.workloads.swarm.group_readiness import is_newer
-from skep.controller.workloads.swarm.status import ENDED, error_of
-from skep.model.engine import EXITED_STATES, LIVE, Task
+from skep.controller.workloads.swarm.status import error_of
+from skep.model.engine import ENDED, EXITED_STATES, LIVE, Task
 from skep.model.overview import (
     NodeState,
     NodeSummary,

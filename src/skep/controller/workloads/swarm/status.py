@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
-from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
+from skep.model.engine import ENDED, EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.plan import Cause, NoteKind
 from skep.model.service_drain import is_halted
 from skep.model.spec import Restart, WorkloadSpec
@@ -116,8 +116,6 @@ def _most_common(found: Sequence[Trouble]) -> Trouble:
 
 # --- Task counts
 
-ENDED = frozenset({"complete", "shutdown", "failed", "rejected", "remove", "orphaned"})
-"""Task states without a running container."""
 
 UNDONE = frozenset({"paused", "rollback_started", "rollback_paused", "rollback_completed"})
 """Update states in which SwarmKit has stopped or undone a revision."""

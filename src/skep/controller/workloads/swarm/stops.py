@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from skep.controller.workloads.swarm.status import ENDED, FAILED
-from skep.model.engine import LIVE, Node, Service, Task
-from skep.model.service_stop import is_stopped, wants_tasks
+from skep.controller.workloads.swarm.status import FAILED
+from skep.model.engine import ENDED, LIVE, Node, Service, Task
+from skep.model.service_stop import is_barred, is_stopped, wants_tasks
 from skep.model.service_update import last_tasks, may_complete
 from skep.model.state import Health, Life, Member
 from skep.planner.explain.object_problems import listing
@@ -18,8 +18,7 @@ def unended(service: Service, tasks: Sequence[Task]) -> list[Task]:
     """The tasks that have a container, or may still get one. `tasks` include those of a job's earlier runs."""
 
     def may_start(task: Task) -> bool:
-        is_barred = is_stopped(service.spec) and task.placement == service.placement
-        return task.desired_state in LIVE and not is_barred
+        return task.desired_state in LIVE and not is_barred(service, task)
 
     return [task for task in tasks if task.state not in ENDED and (task.state not in _UNASSIGNED or may_start(task))]
 
