@@ -119,7 +119,10 @@ class Outage:
 
 @dataclass(frozen=True, slots=True)
 class RoundNode:
-    """A node in a round. `role` is manager, leader or worker. `note` says why it is skipped, or what was done."""
+    """A node in a round. `role` is manager, leader or worker. `note` says why it is skipped, or what was done.
+
+    `hasLeft`: it is skipped because it is no longer in the Swarm.
+    """
 
     id: str
     name: str
@@ -127,6 +130,7 @@ class RoundNode:
     state: NodeProgress = NodeProgress.PENDING
     note: str = ""
     outages: tuple[Outage, ...] = ()
+    has_left: bool = False
 
 
 @dataclass(frozen=True, slots=True)

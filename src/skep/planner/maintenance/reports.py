@@ -7,7 +7,6 @@ from skep.model.durations import time_text
 from skep.model.maintenance import Due, Maintenance, NodeProgress, Round, RoundState, Step, StoredRound
 from skep.model.overview import Attention, ProblemView
 from skep.planner.explain.object_problems import listing
-from skep.planner.maintenance.steps import LEFT
 
 KIND = "maintenance"
 """The kind of these problems. Their subject is the cluster."""
@@ -20,7 +19,7 @@ def with_round(document: Maintenance, stored: StoredRound) -> Maintenance:
     """Note a round's new state. A scheduled round leaves a shortfall, which a later round of those nodes makes up."""
     round = stored.round
     done = {one.id for one in round.nodes if one.state is NodeProgress.DONE}
-    left = [one for one in round.nodes if one.state is NodeProgress.SKIPPED and one.note != LEFT]
+    left = [one for one in round.nodes if one.state is NodeProgress.SKIPPED and not one.has_left]
     left = [one for one in left if one.id not in round.ignored]
 
     def after(due: Due) -> Due:

@@ -51,9 +51,6 @@ REPLICAS_S = 600.0
 TURN_S = 3600.0
 """The longest wait for jobs, transfers, releases and other drains. A drain has shorter limits of its own."""
 
-LEFT = "it has left the Swarm"
-WINDOW_CLOSED = "the window had closed"
-
 
 class Act(Enum):
     """A change outside the store. Each can be repeated."""
@@ -123,7 +120,7 @@ def advance(stored: StoredRound, facts: Facts) -> Next:
     """The next state of a running round, or what it waits for."""
     round = stored.round
     if round.node_id and facts.swarm and facts.swarm.node(round.node_id) is None:
-        return _missing(_name(stored), _left(stored, NodeProgress.SKIPPED, LEFT))
+        return _skip_missing(_left(stored, NodeProgress.SKIPPED), round.node_id)
     return _STEPS[round.step](stored, facts)
 
 
@@ -161,7 +158,7 @@ def _marked(stored: StoredRound, id: str, state: NodeProgress, note: str = "") -
     return _with(stored, nodes=tuple(nodes))
 
 
-def _left(stored: StoredRound, state: NodeProgress, note: str) -> StoredRound:
+def _left(stored: StoredRound, state: NodeProgress, note: str = "") -> StoredRound:
     marked = _marked(stored, stored.round.node_id, state, note)
     return replace(_with(marked, step=Step.CHECK, node_id="", output=""), visit=Visit())
 
@@ -219,7 +216,7 @@ def _check(stored: StoredRound, facts: Facts) -> Next:
 def _await_turn(stored: StoredRound, facts: Facts, swarm: SwarmData, pending: Sequence[RoundNode]) -> Next:
     round = stored.round
     if gone := next((one for one in pending if swarm.node(one.id) is None), None):
-        return _missing(gone.name, _marked(stored, gone.id, NodeProgress.SKIPPED, LEFT))
+        return _skip_missing(stored, gone.id)
     if down := checks.down_fault(swarm.nodes, round.ignored):
         return Wait(down, GRACE_S)
     ids = [one.id for one in pending]
@@ -240,7 +237,7 @@ def _why_skipped(round: Round, planned: RoundNode, facts: Facts) -> str:
     if planned.id in round.ignored:
         return IGNORED
     if not round.node_id and 0 < round.window_end_s <= facts.now_s:
-        return WINDOW_CLOSED
+        return "the window had closed"
     node = facts.swarm.node(planned.id) if facts.swarm else None
     return checks.PAUSED if node and checks.is_paused(node) else ""
 
@@ -305,6 +302,13 @@ def _needs_force(stored: StoredRound, node: Node, harm: str, limit_s: float, now
 
 def _missing(name: str, then: StoredRound) -> Wait:
     return Wait(f"the Swarm does not list node {name}", MISSING_S, then=then)
+
+
+def _skip_missing(stored: StoredRound, id: str) -> Wait:
+    nodes = stored.round.nodes
+    node = next(one for one in nodes if one.id == id)
+    gone = replace(node, state=NodeProgress.SKIPPED, note="it has left the Swarm", has_left=True)
+    return _missing(node.name, _with(stored, nodes=tuple(gone if one is node else one for one in nodes)))
 
 
 def _unseen(facts: Facts, limit_s: float = GRACE_S) -> Wait:

@@ -689,6 +689,7 @@ export interface RoundNode {
   state: NodeProgress;
   note: string;
   outages: Array<Outage>;
+  hasLeft: boolean;
 }
 
 export interface RoundPlan {
