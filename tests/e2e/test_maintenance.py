@@ -140,7 +140,7 @@ def unharmed(fleet: Fleet) -> Iterator[None]:
     ):
         yield
     print(web, solo, seen)
-    assert web["lost"] == solo["lost"] == 0 < min(web["sent"], solo["sent"])
+    assert web["lost"] == solo["lost"] == 0 < min(web["sent"], solo["sent"]), (web, solo)
     assert (seen.least, max(map(len, seen.away)) <= 1) == (REPLICAS, True)
     assert fleet.nodes() == fleet.all_well()
     read = f"{in_database} sh -ec 'psql -Atc \"SELECT max(id) FROM rows\"; cat /run/secrets/password'"
@@ -150,6 +150,7 @@ def unharmed(fleet: Fleet) -> Iterator[None]:
 
 
 @pytest.mark.slow
+@pytest.mark.alone
 def test_a_whole_round_loses_no_request_and_ends_balanced(shop: Fleet) -> None:
     request, leader = ("--run", PATCH, "--reboot", "if-required"), shop.leader()
     assert "shop_db" in maintain(shop.skep, *request, "--dry-run")
@@ -170,6 +171,7 @@ def test_a_whole_round_loses_no_request_and_ends_balanced(shop: Fleet) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.alone
 def test_a_command_that_fails_stops_the_round_until_it_is_resumed(shop: Fleet) -> None:
     skep, (broken, later) = shop.skep, shop.workers
     broken.run("echo 'E: dpkg was interrupted' >/etc/broken")
@@ -189,6 +191,7 @@ def test_a_command_that_fails_stops_the_round_until_it_is_resumed(shop: Fleet) -
 
 
 @pytest.mark.slow
+@pytest.mark.alone
 def test_a_manager_that_does_not_return_stops_the_round(shop: Fleet) -> None:
     skep, leader = shop.skep, shop.leader()
     lost, *others = sorted(shop.managers, key=lambda host: host.name == leader)
@@ -208,6 +211,7 @@ def test_a_manager_that_does_not_return_stops_the_round(shop: Fleet) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.alone
 def test_a_server_that_is_killed_in_each_step_finishes_the_round(shop: Fleet) -> None:
     skep, manager, worker = shop.skep, shop.managers[0], shop.workers[1]
     command = f"{PATCH}; timeout {ROUND_S:g} sh -c 'until [ -e /var/log/go ]; do sleep 0.2; done'"

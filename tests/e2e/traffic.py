@@ -9,6 +9,7 @@ import json
 import sys
 import threading
 import time
+from collections import Counter
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
@@ -28,7 +29,7 @@ class Client:
         self._machines, self._filters = machines, {"service": [service], "desired-state": ["running"]}
         self._addresses: list[tuple[str, int]] = []
         self._ports: dict[str, list[int]] = {}
-        self.sent, self.turned, self.lost = 0, 0, list[float]()
+        self.sent, self.turned, self.lost = 0, 0, list[str]()
         self.over = threading.Event()
 
     def look(self) -> None:
@@ -57,14 +58,14 @@ class Client:
 
     def send(self) -> None:
         """Ask, and go on to the next address where one does not answer."""
-        began_s, addresses = time.monotonic(), list(self._addresses)
+        addresses, fault = list(self._addresses), "no address"
         self.sent += 1
         first = self.sent % max(1, len(addresses))
         for host, port in addresses[first:] + addresses[:first]:
-            if _answers(host, port):
+            if not (fault := _fault_of(host, port)):
                 return
             self.turned += 1
-        self.lost.append(began_s)
+        self.lost.append(fault)
 
 
 def _host(node: dict) -> str:  # type: ignore[type-arg]
@@ -73,19 +74,21 @@ def _host(node: dict) -> str:  # type: ignore[type-arg]
     return str(known.get("Addr", "")).partition(":")[0]
 
 
-def _answers(host: str, port: int) -> bool:
+def _fault_of(host: str, port: int) -> str:
+    """Empty if it answers. A timeout points to a starved host, a refusal to a task that is gone."""
     connection = http.client.HTTPConnection(host, port, timeout=ANSWER_S)
     try:
         connection.request("GET", "/")
-        return connection.getresponse().status == http.client.OK
-    except (OSError, http.client.HTTPException):
-        return False
+        status = connection.getresponse().status
+        return "" if status == http.client.OK else f"status {status}"
+    except (OSError, http.client.HTTPException) as error:
+        return type(error).__name__
     finally:
         connection.close()
 
 
 def main() -> None:
-    """Until the input ends; then tell how it went."""
+    """Until the input ends; then tell how it went, and why requests were lost."""
     client = Client(Path(sys.argv[1]), sys.argv[2])
     threading.Thread(target=client.look, daemon=True).start()
     threading.Thread(target=lambda: (sys.stdin.read(), client.over.set()), daemon=True).start()
@@ -99,7 +102,7 @@ def main() -> None:
         threading.Thread(target=client.send, daemon=True).start()
         time.sleep(1 / PER_SECOND)
     time.sleep(ANSWER_S)
-    print(json.dumps({"sent": client.sent, "turned": client.turned, "lost": len(client.lost)}))
+    print(json.dumps({"sent": client.sent, "turned": client.turned, "lost": len(client.lost), **Counter(client.lost)}))
 
 
 if __name__ == "__main__":
