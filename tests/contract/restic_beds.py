@@ -98,7 +98,7 @@ class Bed(ABC):
 
     @abstractmethod
     def make_tiny(self, volume: str) -> None:
-        """Create a volume that has no room for another's content."""
+        """Create a volume that has no room for two rows."""
 
     @abstractmethod
     def signal(self, order: Order, signal: str) -> None:

@@ -154,6 +154,7 @@ async def retention_takes_only_this_clusters_backups(bed: Bed) -> None:
 
 async def each_trouble_has_its_cause(bed: Bed) -> None:
     bed.write(volume := name(), "one")
+    bed.write(volume, "two")
     assert cause(await bed.run(Backup(volume))) is Cause.NO_REPOSITORY
     assert (await bed.run(Init()), await bed.run(Init())) == (Done(), Done())
     assert cause(await bed.run(Init(), "wrong")) is Cause.WRONG_PASSWORD
