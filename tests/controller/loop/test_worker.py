@@ -345,6 +345,26 @@ def test_all_ends_when_the_term_is_over() -> None:
     on_a_bench(body)
 
 
+def test_a_new_key_may_be_woken_while_the_workers_end() -> None:
+    async def body(bench: Bench) -> None:
+        async def slow_to_end(key: Key) -> ReconcileResult:
+            try:
+                return await asyncio.Future()
+            finally:
+                await bench.clock.sleep(2.0)
+
+        bench.turns.does = slow_to_end
+        await bench.add(WEB)
+        async with bench.running() as task:
+            task.cancel()
+            await bench.clock.sleep(1.0)
+            bench.controller.wake(OTHER)
+            await asyncio.wait([task])
+        assert (task.cancelled(), bench.turns.count(OTHER)) == (True, 0)
+
+    on_a_bench(body)
+
+
 def test_keys_of_another_kind_are_not_woken() -> None:
     async def body(bench: Bench) -> None:
         async with bench.running():

@@ -13,6 +13,7 @@ from functools import partial
 from skep.controller.backups.places import Places
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.loop.late_calls import LATE_S
+from skep.controller.loop.tasks import start_task
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.transfers import Progress, TransferRecords
 from skep.model.errors import NotReadyError, RejectedError, SkepError, StaleTermError, UnavailableError, shortened
@@ -108,11 +109,7 @@ class Driver:
             if known is None and self._tasks:
                 inherited = (*stored.jobs, *stored.spent) if self._is_shared else ()
                 work.doubted = {job.name: self._clock.monotonic_s() for job in inherited}
-                following = self._follow(key, work)
-                try:
-                    self._tasks.create_task(following, name=f"transfer {' '.join(key)}")
-                except RuntimeError:
-                    following.close()
+                if not start_task(self._tasks, self._follow(key, work), f"transfer {' '.join(key)}"):
                     return
             if known != stored:
                 work.woken.set()

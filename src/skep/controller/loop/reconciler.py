@@ -21,6 +21,7 @@ from weakref import WeakValueDictionary
 
 from skep.controller.loop import rounds
 from skep.controller.loop.backend import Backend, DrainScope, Resolved
+from skep.controller.loop.tasks import start_task
 from skep.controller.repository import ledger as ledgers
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.image_digests import has_tag_moved
@@ -82,13 +83,8 @@ class Actions:
 
     def start(self, key: Key, request: str, act: Callable[[], Awaitable[None]]) -> None:
         """Start an action. During shutdown, leave it in the ledger for the next controller."""
-        running = self._run(key, request, act)
-        try:
-            self._group.create_task(running, name=f"{key} {request}")
-        except RuntimeError:
-            running.close()
-            return
-        self._running.setdefault(key, set()).add(request)
+        if start_task(self._group, self._run(key, request, act), f"{key} {request}"):
+            self._running.setdefault(key, set()).add(request)
 
     def running(self, key: Key) -> frozenset[str]:
         return frozenset(self._running.get(key, ()))

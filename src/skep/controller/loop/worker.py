@@ -14,6 +14,7 @@ from typing import Protocol
 
 from skep.controller.loop import rounds
 from skep.controller.loop.reconciler import ReconcileResult
+from skep.controller.loop.tasks import start_task
 from skep.controller.loop.turnstile import Turnstile
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import BugError, SkepError, StaleTermError
@@ -114,7 +115,7 @@ class WorkerPool:
         worker = self._workers.get(key)
         if worker is None:
             worker = self._workers[key] = _Worker(asyncio.Event())
-            self._group.create_task(self._work(key, worker), name=f"worker {key}")
+            start_task(self._group, self._work(key, worker), f"worker {key}")
         # The round's reads may be older than those of a reconcile that runs alone.
         worker.round = None if worker.is_alone else round
         worker.is_alone = worker.round is None

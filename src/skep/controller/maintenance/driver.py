@@ -8,6 +8,7 @@ import math
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
+from skep.controller.loop.tasks import start_task
 from skep.controller.maintenance.records import MaintenanceRecords
 from skep.controller.maintenance.sight import MaintenanceParts, error_text, observe, with_rivals
 from skep.model.engine import Node
@@ -88,12 +89,7 @@ class Driver:
         elif turns.pop(cluster, None):
             self._parts.clusters.announce(cluster)
         if stored and cluster not in self._woken:
-            following = self._follow(cluster)
-            try:
-                self._tasks.create_task(following, name=f"maintenance of {cluster}")
-            except RuntimeError:
-                following.close()
-                return
+            start_task(self._tasks, self._follow(cluster), f"maintenance of {cluster}")
         if stored:
             self._woken.setdefault(cluster, asyncio.Event()).set()
 

@@ -15,6 +15,7 @@ from skep.controller.backups.transfers import Transfers
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.groups.move_advice import departing_nodes
 from skep.controller.loop.observations import Observations
+from skep.controller.loop.tasks import start_task
 from skep.controller.operations.drain_queue import RETRY_S, DrainQueue
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
@@ -175,7 +176,7 @@ class DataDrains:
     def _start_worker(self, node_id: str) -> None:
         if node_id not in self._waits:
             self._waits[node_id] = ""
-            self._tasks.create_task(self._work(node_id), name=f"data of node {node_id}")
+            start_task(self._tasks, self._work(node_id), f"data of node {node_id}")
 
     async def _work(self, node_id: str) -> None:
         while node_id in self._drains:

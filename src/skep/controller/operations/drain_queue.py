@@ -16,6 +16,7 @@ from random import Random
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.observations import Observations
+from skep.controller.loop.tasks import start_task
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.controller.volume_pins import Pins
@@ -229,7 +230,7 @@ class DrainQueue:
     def _start_label_watch(self, cluster: str) -> None:
         if cluster not in self._nodes_changed:
             self._nodes_changed[cluster] = asyncio.Event()
-            self._tasks.create_task(self._watch_labels(cluster), name=f"drain labels of {cluster}")
+            start_task(self._tasks, self._watch_labels(cluster), f"drain labels of {cluster}")
 
     async def _watch_labels(self, cluster: str) -> None:
         """Remove the labels that `docker node update` has overruled, so that a later drain does not revive them."""
@@ -269,7 +270,7 @@ class DrainQueue:
     def _start_worker(self, cluster: str) -> None:
         if not self._is_busy(cluster):
             self._observations.drains().requested.add(cluster)
-            self._tasks.create_task(self._work(cluster), name=f"drains of {cluster}")
+            start_task(self._tasks, self._work(cluster), f"drains of {cluster}")
 
     async def _work(self, cluster: str) -> None:
         while True:

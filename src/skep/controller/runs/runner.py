@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
+from skep.controller.loop.tasks import start_task
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.jobs import Jobs
@@ -121,13 +122,8 @@ class Runner:
         if (run.workload, run.name) in self._work or self._tasks is None:
             return
         work = _Work(is_fresh, self._clock.monotonic_s())
-        following = self._follow(run.workload, run.name, work)
-        try:
-            self._tasks.create_task(following, name=f"run {run.name}")
-        except RuntimeError:
-            following.close()
-            return
-        self._work[run.workload, run.name] = work
+        if start_task(self._tasks, self._follow(run.workload, run.name, work), f"run {run.name}"):
+            self._work[run.workload, run.name] = work
 
     def wake(self, run: Run) -> None:
         """Take the run's next step at once."""
