@@ -147,7 +147,7 @@ def site(whole: Site) -> Iterator[Site]:
     """All processes run, whatever the previous test did."""
     whole.etcd.start()
     for server in whole.servers:
-        if server.server is None:
+        if server.server is None or server.server.poll() is not None:
             server.start()
     leader_of(whole.servers).await_converged()
     yield whole

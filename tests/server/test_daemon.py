@@ -127,6 +127,27 @@ def test_without_the_engine_that_runs_its_machines_it_says_so_and_ends(tmp_path:
     assert "docker context 'nowhere'" in said
 
 
+WITH_A_BUG = """
+from skep.cli.main import main
+from skep.server import daemon
+
+async def collect_while_busy():
+    raise KeyError("a bug")
+
+daemon.collect_while_busy = collect_while_busy
+main(["serve", "--log-format=json", "--web-listen=off"])
+"""
+
+
+def test_a_bug_that_ends_it_is_named_and_logged_with_its_place(tmp_path: Path) -> None:
+    environment = {"SKEP_STATE_DIR": str(tmp_path), "DOCKER_CONTEXT": "nowhere"}
+    command = [sys.executable, "-c", WITH_A_BUG]
+    run = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=WITHIN_S, check=False)
+    *_, logged, last = run.stderr.splitlines()
+    assert "in collect_while_busy" in json.loads(logged)["exception"]
+    assert (run.returncode, "internal error: KeyError: 'a bug'" in last) == (70, True)
+
+
 LIBRARIES_SPEAK = """
 import logging, warnings
 from skep.system.logs import configure

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-from skep.model.errors import SkepError
+from skep.model.errors import SkepError, leaves
 
 
 class Failure(SkepError):  # noqa: N818 - a message for the user
@@ -55,7 +55,5 @@ def unreachable(server: object, why: object) -> str:
 
 def texts_of(error: BaseException) -> list[str] | None:
     """The messages of a SkepError or a group of them, otherwise None."""
-    if isinstance(error, BaseExceptionGroup):
-        parts = [texts_of(one) for one in error.exceptions]
-        return None if None in parts else [text for part in parts for text in part or ()]
-    return [str(error)] if isinstance(error, SkepError) else None
+    errors = leaves(error)
+    return [str(one) for one in errors] if all(isinstance(one, SkepError) for one in errors) else None

@@ -16,6 +16,7 @@ from skep.cli.errors import Failure, texts_of
 from skep.cli.find_server import find_client
 from skep.cli.output import drop_output, flush, printing
 from skep.cli.parameters import Command
+from skep.model.errors import leaves
 
 INTERRUPTED = 130
 BROKEN_PIPE = 141
@@ -53,7 +54,8 @@ def _run(arguments: list[str]) -> int:
     except Exception as error:  # last resort
         if os.environ.get("SKEP_DEBUG"):
             raise
-        sys.stderr.write(f"skep: internal error: {type(error).__name__}: {error}; set SKEP_DEBUG=1 for a traceback\n")
+        causes = "; ".join(f"{type(one).__name__}: {one}" for one in leaves(error))
+        sys.stderr.write(f"skep: internal error: {causes}; set SKEP_DEBUG=1 for a traceback\n")
         return INTERNAL
 
 

@@ -21,6 +21,13 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
     return f"; did you mean {spellings[close[0]]}?" if close else ""
 
 
+def leaves(error: BaseException) -> list[BaseException]:
+    """The errors in a group at any depth, or the error itself."""
+    if isinstance(error, BaseExceptionGroup):
+        return [leaf for one in error.exceptions for leaf in leaves(one)]
+    return [error]
+
+
 class SkepError(Exception):
     """Base class of all expected errors. The message is written for users."""
 

@@ -34,7 +34,7 @@ from skep.controller.workloads.running_owners import refuse_running_owners
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import NodeImages
 from skep.model.engine import ClusterKind, StaticCluster
-from skep.model.errors import NotFoundError, RefusedError, UnavailableError
+from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError, leaves
 from skep.model.hosts import HostRecord
 from skep.model.leadership import Home, Host
 from skep.model.maintenance import Maintenance
@@ -80,8 +80,13 @@ def serve(settings: Settings, reword: Callable[[Line], Line] = dict, state_dir_w
     apprise_process.check(settings.notify, str(settings.config))
     keep_pauses_short()
     _raise_open_files_limit()
-    while asyncio.run(_serve(settings, state_dir_with)):
-        log.info("restarting")
+    try:
+        while asyncio.run(_serve(settings, state_dir_with)):
+            log.info("restarting")
+    except Exception as error:
+        for bug in (one for one in leaves(error) if not isinstance(one, SkepError)):
+            log.error("stopped after an unexpected error", exc_info=bug)  # a second run may not repeat it
+        raise
     # Everything is closed. Skipping the garbage collection at exit saves 0.4 s of CPU.
     gc.freeze()
 

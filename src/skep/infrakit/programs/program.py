@@ -15,7 +15,7 @@ import click
 from skep.infrakit.plugin_server import Application, answer_on, plugin_socket
 from skep.model.durations import parse_duration
 from skep.model.engine import TlsFiles
-from skep.model.errors import RefusedError, SkepError
+from skep.model.errors import RefusedError, SkepError, leaves
 from skep.system.folders import home_folder, plugins_folder
 from skep.system.logs import configure, log
 
@@ -129,18 +129,15 @@ def run(name: str, level: int, serve: Serve) -> None:
         asyncio.run(_run(name, serve))
     except Exception as error:  # the traceback is shown only with --log 5
         log.debug("ended", exc_info=error)
-        for text in _texts(error):
+        for text in map(_text, leaves(error)):
             click.echo(f"{Path(sys.argv[0]).name}: {text}", err=True)
         raise SystemExit(1) from None
 
 
-def _texts(error: BaseException) -> list[str]:
-    """One message per error, flattening exception groups."""
-    if isinstance(error, BaseExceptionGroup):
-        return [text for one in error.exceptions for text in _texts(one)]
+def _text(error: BaseException) -> str:
     if isinstance(error, SkepError):
-        return [str(error)]
-    return [f"internal error ({type(error).__name__}): a bug in skep; --log 5 shows the traceback"]
+        return str(error)
+    return f"internal error ({type(error).__name__}): a bug in skep; --log 5 shows the traceback"
 
 
 async def _run(name: str, serve: Serve) -> None:
