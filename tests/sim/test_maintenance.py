@@ -252,6 +252,7 @@ def test_a_node_that_is_removed_holds_nothing() -> None:
             "it has left the Swarm",
             1,
         )
+        assert [one.name for one in round.nodes if one.has_left] == [idle]
 
     maintained(test)
 

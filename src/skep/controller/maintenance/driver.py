@@ -88,9 +88,9 @@ class Driver:
             turns[cluster] = turn
         elif turns.pop(cluster, None):
             self._parts.clusters.announce(cluster)
-        if stored and cluster not in self._woken:
-            start_task(self._tasks, self._follow(cluster), f"maintenance of {cluster}")
-        if stored:
+        if stored is None:
+            return
+        if cluster in self._woken or start_task(self._tasks, self._follow(cluster), f"maintenance of {cluster}"):
             self._woken.setdefault(cluster, asyncio.Event()).set()
 
     # --- The task of a round
