@@ -28,6 +28,9 @@ settings.load_profile("suite")
 # The usual threshold of 700 spends up to a tenth of the tests' time in the garbage collector.
 gc.set_threshold(20_000)
 
+# These helpers hold whole scenarios. Without this, their failed assertions show no values.
+pytest.register_assert_rewrite("tests.e2e.classic_faults", "tests.e2e.lasting_faults", "tests.e2e.swarm_faults")
+
 BEGAN_CPU_S = pytest.StashKey[float]()
 
 

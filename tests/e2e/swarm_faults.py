@@ -37,7 +37,7 @@ def a_worker_of_a_swarm_is_lost(place: Place) -> None:
             eventually(lambda: len(watch.running(worker)), 0)
             eventually(lambda: skep.workload("web")["converged"], True)
             assert set(watch.running()) == newest
-            assert watch.least == 4
+            assert (len(newest), watch.least) == (4, 4)
         moves_use_up_no_tries(skep, manager)
 
 

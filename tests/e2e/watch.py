@@ -30,10 +30,15 @@ class Watch:
         self._thread = threading.Thread(target=self._watch, name="watch")
         self._lock = threading.Lock()
         self.away: set[Path] = set()
-        self.begin()
+        self._forget()
 
     def begin(self) -> None:
-        """From now on, only what is there now counts."""
+        """From now on, only what is there now counts. It looks at once: the thread may be late on a busy host."""
+        with self._lock:
+            self._forget()
+            self._look()
+
+    def _forget(self) -> None:
         self.most, self.least = 0, 1_000_000
         self.doubles: set[str] = set()
         self.ids: set[str] = set()
