@@ -69,7 +69,11 @@ def test_a_viewers_streams_leave_room_for_changes(
         refused = server.ask(eve, "GET", "/v1/status")
         assert (refused.status, refused.json()["error"][:27]) == (503, "eve has 13 open connections")
         assert silent.sock.recv(1) == b""
+        with closing(connect()) as ended:
+            ended.connect()
+            ended.sock.unwrap()
         assert server.ask(server.authority.issue(Subject("ann")), *SCALE).status == 200
+        assert server.ask(eve, "GET", "/v1/status").status == 503  # cuts off a connection that has ended
 
 
 def test_a_viewers_link_leaves_room_for_an_admins(

@@ -10,10 +10,12 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
+from starlette.types import Receive, Scope, Send
 
 from skep.api.access import Role, TlsPeer, tls_peer
 from skep.api.listeners.tls import (
@@ -28,6 +30,7 @@ from skep.api.listeners.tls import (
 from skep.certificates.folder import check_for_servers
 from skep.model.errors import RefusedError
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
+from tests.api.routes.test_exec import on_tls
 from tests.api.running import DEADLINE_S
 from tests.api.tls_certificates import CLIENT, DAY, EXPIRED, SERVER, Pair, Subject, TestAuthority
 from tests.api.tls_running import TlsRunning, tls_running
@@ -424,6 +427,27 @@ def test_a_replaced_ca_ends_streams_at_once_and_others_after_their_request(
     busy.go_on(body[3:])
     assert busy.answer() == 200
     assert busy.is_over()
+
+
+@pytest.mark.parametrize("close", ["close_websocket", "abort"])
+def test_a_terminal_whose_client_has_left_can_be_closed_again(
+    front: FrontDouble, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, close: str
+) -> None:
+    ended: Future[None] = Future()
+
+    async def app(scope: Scope, receive: Receive, send: Send) -> None:
+        await send({"type": "websocket.accept"})
+        await scope["state"]["closed"]
+        try:
+            ended.set_result(scope["state"][close]())
+        except Exception as error:
+            ended.set_exception(error)
+
+    monkeypatch.setattr("tests.api.tls_running.create_api", lambda _: app)
+    with tls_running(front, tmp_path) as server:
+        with on_tls(server):
+            pass
+        assert ended.exception(DEADLINE_S) is None
 
 
 def test_a_renewed_certificate_of_the_server_ends_no_connection(server: TlsRunning) -> None:

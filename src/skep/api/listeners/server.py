@@ -17,6 +17,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
 from skep.api.error_body import Problem, problem_json, problem_response
+from skep.api.listeners.transports import cut_off
 from skep.api.listeners.unix_sockets import BACKLOG, enlarge_send_buffer, listen_unix, peer_of, removed_at_exit, user
 from skep.api.listeners.websocket import WebSocketProtocol
 from skep.model.errors import UnavailableError
@@ -174,14 +175,14 @@ class LimitedProtocol(HttpToolsProtocol):
         """Close the connection now, even in the middle of a request."""
         if not self.transport.is_closing():
             self.shutdown()
-        self.transport.abort()
+        cut_off(self.transport)
 
     def send_400_response(self, msg: str) -> None:
         self._refuse(400, Problem("the request is not valid HTTP/1.1", "Invalid"))
 
     def pause_writing(self) -> None:
         super().pause_writing()
-        self._stuck = self._stuck or self.loop.call_later(self.config.patience.stuck_s, self.transport.abort)
+        self._stuck = self._stuck or self.loop.call_later(self.config.patience.stuck_s, cut_off, self.transport)
 
     def resume_writing(self) -> None:
         super().resume_writing()

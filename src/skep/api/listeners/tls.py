@@ -21,6 +21,7 @@ from skep.api.access import Credential, Role, RoleGuard, foreign_page, opens_pag
 from skep.api.error_body import Problem
 from skep.api.limits import Client, connection_fault
 from skep.api.listeners.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
+from skep.api.listeners.transports import cut_off
 from skep.api.listeners.web_files import WebFiles
 from skep.model.errors import RefusedError
 from skep.specs.endpoints import https_origins, listen_address
@@ -476,7 +477,7 @@ class TlsAcceptor:
         if fault := connection_fault(client, [one.holder for one in self._connected() if one.holder]):
             self._dismissed.append(protocol.transport)
             if len(self._dismissed) > DISMISSED_MAX:
-                self._dismissed.popleft().abort()
+                cut_off(self._dismissed.popleft())
         else:
             protocol.holder = client
         return fault

@@ -6,6 +6,8 @@ from typing import Any
 
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 
+from skep.api.listeners.transports import cut_off
+
 SEND_BYTES = 64 * 1024
 """The send buffer of a Unix socket. With the large one for lists, output would scroll on long after Ctrl-C."""
 
@@ -54,4 +56,4 @@ class WebSocketProtocol(WebSocketsSansIOProtocol):
             self._closed.set_result("the server closed the session")
         if not self.transport.is_closing():
             super().shutdown()
-        self.transport.abort()
+        cut_off(self.transport)
