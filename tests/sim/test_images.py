@@ -61,6 +61,34 @@ def test_an_image_that_all_groups_copy_runs_under_its_alias() -> None:
     scenario(body)
 
 
+@pytest.mark.parametrize("listed", [("own:1",), ()], ids=["another is listed", "none is listed"])
+def test_new_machines_get_an_image_that_is_no_longer_listed_until_its_replicas_are_replaced(listed: tuple[str]) -> None:
+    async def body(sim: Simulation) -> None:
+        sim.world.registry["own:1"] = "sha256:own"
+        await sim.apply(managers(1), workers(2), workload("web", 6, "web:1"))
+        await sim.converged(120)
+        groups = listing(managers(1), *listed), listing(workers(2, Size="big"), *listed)
+        await sim.apply(*groups, workload("web", 6, "own:1"))
+        await sim.until(lambda _: any("own:1" in image for image in tasks(sim).values()), 600)
+        assert "No such image: " + alias("web:1") not in "".join(sim.world.kernel.history)
+
+    scenario(body)
+
+
+def test_a_new_machine_does_not_get_an_image_that_is_neither_listed_nor_used() -> None:
+    async def body(sim: Simulation) -> None:
+        await sim.apply(managers(1), workers(1), workload("web", 2, "web:1"))
+        await sim.converged(120)
+        await sim.apply(listing(managers(1), "own:1"), listing(workers(1), "own:1"), workload("web", 2, "own:1"))
+        await sim.converged(120)
+        await sim.apply(listing(workers(2), "own:1"))
+        await sim.converged(120)
+        [swarm] = sim.world.swarms()
+        assert sorted(alias("web:1") in node.host.images for node in swarm.nodes.values()) == [False, True, True]
+
+    scenario(body)
+
+
 def test_replicas_that_run_the_tag_survive_the_return_from_a_failed_release() -> None:
     async def body(sim: Simulation) -> None:
         await sim.apply(managers(1), listing(workers(0)), workload("web", 3, "web:1"))

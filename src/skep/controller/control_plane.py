@@ -487,7 +487,7 @@ class ControlPlane:
             options.poll_s,
             options.burst,
             options.own_machine,
-            self._group_images.pinned_builds,
+            self._group_images.still_needed,
             self._reach,
         )
         groups = HostBackend(self._hosts, machines, options.limits, options.drain_wait_s, options.poll_s)

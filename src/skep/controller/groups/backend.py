@@ -225,8 +225,8 @@ A listing may be stale, or an unanswered creation may still succeed, and only on
 UNKNOWN_HEALTH = MemberHealth(Health.UNKNOWN)
 
 
-PinnedBuilds = Callable[[GroupSpec], Awaitable[Sequence[str]]]
-"""Returns the image IDs that services name. A new machine needs these too, since their tags may have moved."""
+NeededImages = Callable[[GroupSpec], Awaitable[Sequence[str]]]
+"""Returns the images that replicas may run although `Images` no longer names them. A new machine needs these too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,7 +252,7 @@ class Group:
     lapsed: str = ""
     first: Spec | None = None
     idle: bool = False
-    pinned_builds: PinnedBuilds | None = None
+    needed_images: NeededImages | None = None
     reach: MachineReach | None = None
 
 
@@ -271,14 +271,14 @@ class GroupBackend:
         poll_s: float,
         burst: int = BURST_MAX,
         own: str = "",
-        pinned_builds: PinnedBuilds | None = None,
+        needed_images: NeededImages | None = None,
         reach: MachineReach | None = None,
     ) -> None:
         self._topology, self._plugins, self._clusters, self._clock = topology, plugins, clusters, clock
         self._limits, self._drain_wait_s, self._poll_s, self._burst = limits, drain_wait_s, poll_s, burst
         self._memories: dict[Key, GroupCache] = {}
         self._lapsing: dict[Key, tuple[str, float]] = {}
-        self._own, self._pinned_builds, self._reach = own, pinned_builds, reach
+        self._own, self._needed_images, self._reach = own, needed_images, reach
         self._homes, self._tokens = homes, TokenRotation(clusters, clock)
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
@@ -353,7 +353,7 @@ class GroupBackend:
             place,
             ends=self._ends(place.cluster, managers),
             first=first_spec(document),
-            pinned_builds=self._pinned_builds,
+            needed_images=self._needed_images,
             reach=self._reach if self._reach and self._reach.covers(instance, place) else None,
         )
 
@@ -682,10 +682,10 @@ class GroupActuator:
 
     async def _boot(self, group: Group, instance: Bootable, spec: InstanceSpec, advance: Advance) -> None:
         machine = await instance.boot(spec)
-        if group.spec.images and can(instance, HoldsImages):
-            builds = await group.pinned_builds(group.spec) if group.pinned_builds else ()
-            outdated = await instance.outdated_images(machine, [*group.spec.images, *builds])
-            if outdated:
+        if can(instance, HoldsImages):
+            needed = await group.needed_images(group.spec) if group.needed_images else ()
+            images = [*group.spec.images, *needed]
+            if images and (outdated := await instance.outdated_images(machine, images)):
                 await advance(Phase.PROVISION)
                 await instance.load_images(machine, outdated)
 

@@ -16,7 +16,7 @@ from skep.model.plan import Cause
 from skep.model.spec import GroupSpec, Kind, WorkloadSpec
 from skep.model.state import Life
 from skep.ports import Engine, HoldsImages, Plugins, can
-from skep.store.documents import spec_of
+from skep.store.documents import is_readable, spec_of
 
 PATIENCE_S = 5.0
 """How long a machine may take to list its images."""
@@ -60,14 +60,26 @@ class GroupImages:
         staying = [one.id for one in listed if one.life is Life.RUNNING and one.id not in leaving]
         return any(await asyncio.gather(*map(lacks, staying)))
 
-    async def pinned_builds(self, group: GroupSpec) -> list[str]:
-        """The IDs to which workloads have pinned the group's `Images`, for their current and settled revisions."""
-        builds = set()
+    async def still_needed(self, group: GroupSpec) -> list[str]:
+        """What a new machine needs besides `Images`, to take over replicas of workloads' current and settled revisions.
+
+        These are the IDs of pinned builds, and images that have left both `Images` and their workload's spec: that
+        workload's release waits for the group's drains, which wait for its old replicas to run elsewhere.
+        """
+        stored = await self._catalog.get(group.key)
+        past = [spec_of(one.spec) for one in stored.history if is_readable(one.spec)] if stored else []
+        needed = set()
         for document in await self._catalog.list(Kind.WORKLOAD):
             record = await self._observations.record(document.key)
-            pins = (record.image_spec, record.image), (record.settled_image_spec, settled_image(record))
-            builds |= {pin for tag, pin in pins if is_id(pin) and lists(group, tag)}
-        return sorted(builds)
+            wanted = None if document.removed or document.fault else spec_of(document.spec)
+            for tag, pin in (record.image_spec, record.image), (record.settled_image_spec, settled_image(record)):
+                is_replaced = isinstance(wanted, WorkloadSpec) and not same_image(wanted.image, tag)
+                was_listed = is_replaced and any(isinstance(one, GroupSpec) and lists(one, tag) for one in past)
+                if is_id(pin) and (was_listed or lists(group, tag)):
+                    needed.add(pin)
+                elif was_listed and not lists(group, tag):
+                    needed.add(tag)
+        return sorted(needed)
 
     async def alias_on(self, cluster: str, spec: WorkloadSpec, manager: Engine) -> str:
         """The image's alias, if every node gets the image from this host and it is not known to be in a registry.
