@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import re
 import stat
 import struct
 import subprocess
@@ -10,6 +11,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -36,6 +38,7 @@ from skep.model.restic import (
     SnapshotKind,
     Space,
 )
+from skep.planner.backups.restic_requests import service_body
 from tests.contract.engine_bed import WITHIN_S, name
 from tests.contract.restic_beds import CLUSTER, Bed, RealBed, real_bed, sim_bed
 from tests.engines.certificates import Authority
@@ -400,6 +403,33 @@ async def a_repository_may_run_in_the_cluster(bed: RealBed) -> None:
     bed.host.docker("rm", "--force", bed.path)
 
 
+async def a_false_start_is_repeated_by_a_swarm(bed: RealBed) -> None:
+    """Docker's race cannot be provoked, so a missing program takes its place."""
+    order = bed.order(Init())
+
+    def without_program(*arguments: Any) -> Any:
+        body: Any = service_body(*arguments)
+        body["TaskTemplate"]["ContainerSpec"]["Command"] = ["/absent"]
+        return body
+
+    with (
+        patch("skep.controller.backups.restic_jobs.service_body", without_program),
+        patch("skep.model.swarm_errors._BUSY_SECRETS", re.compile("/absent")),
+    ):
+        await bed.jobs.create(order)
+        state = await bed.until(order, lambda state: state.outcome)
+        tasks = await bed.engine.tasks({"service": [order.name]})
+        assert (cause(state.outcome), [task.state for task in tasks]) == (Cause.NOT_STARTED, ["failed"] * 3)
+        await bed.jobs.remove(order)
+
+        await bed.jobs.create(order := bed.order(Init()))
+        async with asyncio.timeout(WITHIN_S):
+            while not any(task.error for task in await bed.engine.tasks({"service": [order.name]})):  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+        await bed.stop(order)
+        await bed.jobs.remove(order)
+
+
 REAL_CHECKS: list[Callable[[RealBed], Awaitable[None]]] = [
     a_copy_keeps_owners_modes_links_attributes_and_holes,
     plain_restic_gets_the_data_out,
@@ -449,7 +479,7 @@ def on_real_bed(request: pytest.FixtureRequest) -> Iterator[Callable[[Any], None
     [
         pytest.param(kind, check, id=f"{kind}-{check.__name__}", marks=() if check in QUICK[kind] else pytest.mark.slow)
         for kind in KINDS
-        for check in (*CHECKS, *REAL_CHECKS)
+        for check in (*CHECKS, *REAL_CHECKS, *([a_false_start_is_repeated_by_a_swarm] if kind == "swarm" else ()))
     ],
     indirect=["on_real_bed"],
     scope="module",

@@ -31,6 +31,11 @@ if TYPE_CHECKING:
     from tests.fakes.swarm import SimNode, SimSwarm
 
 
+BUSY_SECRETS = (
+    "starting container failed: unable to remount dir as readonly: mount tmpfs:/var/lib/docker/containers/1/mounts"
+    "/secrets, flags: 0x21, data: uid=0,gid=0: device or resource busy"
+)
+
 _EXIT = re.compile(r"\bexit (\d+)")
 """A command that ends with this is taken at its word."""
 
@@ -45,6 +50,7 @@ class Orchestrator:
         self.stopping: dict[str, SimService] = {}
         """Removed services whose containers still run. Swarm lists their tasks until then."""
         self.bad_images: set[str] = set()
+        self.false_starts = 0
         self.host_login = ""
         """The registry login of skep's host."""
 
@@ -369,7 +375,7 @@ class Orchestrator:
             self._kernel.later(self._kernel.spread(self._kernel.timings.task_start_s), self._start, service, task, node)
 
     def _start(self, service: SimService, task: SimTask, node: "SimNode") -> None:
-        if task.state != "preparing" or not node.host.alive:
+        if task.state != "preparing" or not node.host.alive or self._fails_by_chance(service, task):
             return
         container = json.loads(task.made_of)["ContainerSpec"]
         restic = self._kernel.restic if HELPER_LABEL in (container.get("Labels") or {}) else None
@@ -402,6 +408,13 @@ class Orchestrator:
         if unaliased(task.image).partition("@")[0] in self.bad_images:
             self._kernel.later(self._kernel.timings.task_fail_s, self._die, service, task)
         self.reconcile()
+
+    def _fails_by_chance(self, service: SimService, task: SimTask) -> bool:
+        if not self.false_starts:
+            return False
+        self.false_starts -= 1
+        self._fail(service, task, "failed", BUSY_SECRETS)
+        return True
 
     def _holds_back(self, service: SimService, task: SimTask, node: "SimNode", own: Condition) -> bool:
         """Reject or delay a probe, if its node does that."""

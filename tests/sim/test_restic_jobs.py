@@ -146,3 +146,30 @@ def test_nodes_get_an_image_that_they_need_not_look_up(known: str, expected: str
         assert bed.host.swarm.services.named(order.name).image == expected
 
     run(main)
+
+
+@pytest.mark.parametrize(("false_starts", "calls"), [(1, 1), (2, 1), (3, 0)])
+def test_a_start_that_fails_by_chance_gets_three_attempts(false_starts: int, calls: int) -> None:
+    async def check(bed: SimBed) -> None:
+        bed.host.swarm.services.false_starts = false_starts
+        outcome = await bed.run(Init())
+        assert outcome == Done() if calls else cause(outcome) is Cause.NOT_STARTED
+        assert (len(bed.restic.calls), await bed.engine.services()) == (calls, [])
+
+    on_a_worker(check)()
+
+
+@pytest.mark.parametrize("is_seen", [False, True])
+def test_a_job_that_is_stopped_after_a_false_start_never_runs(is_seen: bool) -> None:
+    async def check(bed: SimBed) -> None:
+        bed.host.swarm.services.false_starts = 1
+        await bed.jobs.create(order := bed.order(Init()))
+        await bed.clock.sleep(30)
+        if is_seen:
+            await bed.jobs.observe(order)
+        await bed.stop(order)
+        await bed.jobs.observe(order)
+        await bed.clock.sleep(60)
+        assert bed.restic.calls == []
+
+    on_a_worker(check)()

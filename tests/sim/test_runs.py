@@ -438,3 +438,14 @@ async def test_a_result_counts_even_if_it_is_seen_after_the_deadline(shop):
     await shop.restart()
     run = await result(shop.core, run)
     assert (run.state, run.ended_s - run.started_s < 30) == (RunState.SUCCEEDED, True)
+
+
+@with_database
+async def test_a_start_that_fails_by_chance_is_repeated_only_for_a_single_replica(shop):
+    await with_job(shop)
+    shop.swarm.services.false_starts = 1
+    run = await result(shop.core, await start(shop.core))
+    assert (run.state, len(started(shop, run))) == (RunState.SUCCEEDED, 1)
+    shop.swarm.services.false_starts = 1
+    run = await result(shop.core, await start(shop.core, replicas=2))
+    assert (run.failure, len(started(shop, run))) == (RunFailure.NOT_STARTED, 1)

@@ -21,6 +21,8 @@ _NO_IMAGE = re.compile(
 
 _START_FAILED = "starting container failed"
 
+_BUSY_SECRETS = re.compile(r"unable to remount dir as readonly: .*device or resource busy")
+
 _NODE_FAULTS = ("No such container", "node no longer meets constraints")
 
 _EXIT = re.compile(r"non-zero exit \((-?\d+)\)")
@@ -52,6 +54,11 @@ def is_failed_pull(error: str) -> bool:
 def is_failed_start(error: str) -> bool:
     """Whether the container was created, but its program never ran."""
     return error.startswith(_START_FAILED)
+
+
+def is_start_race(error: str) -> bool:
+    """Whether the start failed by chance, as it now and then does with secrets or configs (moby#48783)."""
+    return is_failed_start(error) and bool(_BUSY_SECRETS.search(error))
 
 
 def is_out_of_space(error: str) -> bool:

@@ -10,14 +10,14 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.workloads.containers.launch import connect_networks, with_data_files
 from skep.model import placeholders
-from skep.model.engine import Container, Service
+from skep.model.engine import Container, Service, Task
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
 from skep.model.logs import LogLine, LogOptions
 from skep.model.runs import RUN_LABEL, Job, JobPart, StoredRun
 from skep.planner.render import container_spec
 from skep.planner.render.service_spec import CONTROLLER_LABEL
-from skep.planner.runs.copies import is_sealed, sealed
-from skep.planner.runs.progress import container_part, task_parts
+from skep.planner.runs.copies import is_sealed, restarted, sealed
+from skep.planner.runs.progress import container_part, false_starts, task_parts
 from skep.ports import Engine, StreamsLogs, can
 from skep.service_updates import send_update
 
@@ -35,7 +35,7 @@ class JobDriver(Protocol):
         """Create and start what is missing. No container starts twice."""
 
     async def observe(self) -> Sequence[JobPart] | None:
-        """None if the job does not exist, or is incomplete."""
+        """None if the job does not exist, or is incomplete. Repeats a start that has failed by chance."""
 
     async def stop(self) -> Sequence[JobPart]:
         """Make sure that its containers stop and never start again. Their output stays. Returns what is left."""
@@ -102,8 +102,16 @@ class _SwarmJob:
         listed = await manager.services({"name": [self.name]})
         return next((one for one in listed if self.owner.items() <= one.labels.items()), None)
 
-    async def _parts(self, manager: Engine, service: Service) -> Sequence[JobPart]:
+    async def _tasks(self, manager: Engine, service: Service, *, may_restart: bool = False) -> Sequence[Task]:
+        """The tasks that count. With `may_restart`, a false start of the current spec is followed by another task."""
         tasks = await manager.tasks({"service": [service.id]})
+        void = false_starts(service, tasks)
+        if may_restart and len(void) == len(tasks) and any(task.template == service.template for task in void):
+            with suppress(ConflictError, NotFoundError):
+                await send_update(manager, service, restarted(service.spec), may_rerun=True, tasks=())
+        return [task for task in tasks if task not in void]
+
+    async def _parts(self, manager: Engine, tasks: Sequence[Task]) -> Sequence[JobPart]:
         nodes = sorted({task.node_id for task in tasks if task.node_id})
         return task_parts(tasks, await manager.nodes({"id": nodes}) if nodes else ())
 
@@ -120,8 +128,9 @@ class _SwarmJob:
 
     async def observe(self) -> Sequence[JobPart] | None:
         async with self._manager() as manager:
-            service = await self._find(manager)
-            return await self._parts(manager, service) if service else None
+            if (service := await self._find(manager)) is None:
+                return None
+            return await self._parts(manager, await self._tasks(manager, service, may_restart=True))
 
     async def stop(self) -> Sequence[JobPart]:
         async with self._manager() as manager:
@@ -129,7 +138,7 @@ class _SwarmJob:
                 return ()
             if not is_sealed(service.spec):
                 await send_update(manager, service, sealed(service.spec), may_rerun=True, tasks=())
-            return await self._parts(manager, service)
+            return await self._parts(manager, await self._tasks(manager, service))
 
     async def end(self) -> bool:
         """Until a service has its first task, Swarm may still make one from the spec before the seal."""
@@ -137,7 +146,7 @@ class _SwarmJob:
             return all(part.end and not part.may_run for part in parts)
         async with self._manager() as manager:
             service = await self._find(manager)
-            tasks = await manager.tasks({"service": [service.id]}) if service else ()
+            tasks = await self._tasks(manager, service) if service else ()
             return service is None or (bool(tasks) and not any(task.run for task in tasks))
 
     async def output(self, part: JobPart, tail: int | None) -> Sequence[LogLine]:

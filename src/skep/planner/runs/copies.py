@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from skep.model.json import Json, JsonObject, list_at, map_strings, object_at, value_at
+from skep.model.json import Json, JsonObject, list_at, map_strings, number_at, object_at, value_at
 from skep.model.placeholders import with_workload
 from skep.model.runs import RUN_LABEL, StoredRun
 from skep.model.spec import WorkloadSpec
@@ -75,6 +75,12 @@ def _labels(labels: JsonObject, name: str, controller: str) -> JsonObject:
 
 def _without(fields: JsonObject, *names: str) -> dict[str, Json]:
     return {name: value for name, value in fields.items() if name not in names}
+
+
+def restarted(job: JsonObject) -> JsonObject:
+    """The spec that gives a job a new task."""
+    template = object_at(job, "TaskTemplate")
+    return {**job, "TaskTemplate": {**template, "ForceUpdate": number_at(template, "ForceUpdate") + 1}}
 
 
 # --- Jobs that have ended

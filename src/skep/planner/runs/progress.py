@@ -4,11 +4,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from skep.model.durations import duration_text
-from skep.model.engine import LIVE, Container, Node, Task
+from skep.model.engine import LIVE, Container, Node, Service, Task
 from skep.model.images import unaliased
+from skep.model.json import number_at
 from skep.model.phrases import OUT_OF_MEMORY
 from skep.model.runs import JobPart, Run, RunFailure, RunState, Stage, StoredRun, Verdict
-from skep.model.swarm_errors import NODE_DIED_CODE, exit_code, is_failed_start, is_node_fault
+from skep.model.swarm_errors import NODE_DIED_CODE, exit_code, is_failed_start, is_node_fault, is_start_race
 
 START_S = 600.0
 """The longest wait for a cluster, a volume or a node. A run with a shorter timeout waits only that long."""
@@ -19,6 +20,9 @@ LATE_S = 3600.0
 SILENT_S = 60.0
 """A plain Engine that does not respond for this long counts as down."""
 
+START_ATTEMPTS = 3
+"""How often a job is started if Docker fails by chance before its program runs."""
+
 SUCCESS = Verdict(RunState.SUCCEEDED, exit_code=0)
 
 
@@ -28,6 +32,14 @@ def failure(kind: RunFailure, message: str, code: int | None = None) -> Verdict:
 
 
 # --- Containers
+
+
+def false_starts(service: Service, tasks: Sequence[Task]) -> list[Task]:
+    """The tasks that do not count, because they get another attempt. That would also repeat a job's other replicas."""
+    if number_at(service.spec, "Mode", "Replicated", "Replicas") != 1:
+        return []
+    raced = (task for task in tasks if is_start_race(task.error))
+    return sorted(raced, key=lambda task: task.created_s)[: START_ATTEMPTS - 1]
 
 
 def task_parts(tasks: Sequence[Task], nodes: Sequence[Node]) -> list[JobPart]:
