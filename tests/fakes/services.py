@@ -120,6 +120,7 @@ class Orchestrator:
         service.login = (self.host_login if login is None else login) or service.login
         service.version += 1
         service.update_state, service.update_message, service.update_began_s = "", "", 0.0
+        service.stale_replicas = None
         service.not_before.clear()
         self._turn_to(service, self._kernel.spread(self._kernel.timings.update_begin_s))
         self._kernel.changed(f"service {service.name} updated", by_us=True)
@@ -314,7 +315,8 @@ class Orchestrator:
         if service.replicas is None:
             wanted = [(0, node.id) for node in self._nodes(service)]
         else:
-            wanted = [(slot, "") for slot in range(1, service.replicas + 1)]
+            replicas = service.replicas if service.stale_replicas is None else service.stale_replicas
+            wanted = [(slot, "") for slot in range(1, replicas + 1)]
         # A slot that is updated start-first holds two, and both go with it.
         taken = {slot_of(service, task) for task in service.tasks if task.wanted}
         for task in [task for task in service.tasks if task.live and slot_of(service, task) not in wanted]:

@@ -88,6 +88,8 @@ class SimService:
     restarted: Counter[tuple[tuple[int, str], str]] = field(default_factory=Counter)
     given_up: set[tuple[tuple[int, str], str]] = field(default_factory=set)
     tasks: list[SimTask] = field(default_factory=list)
+    stale_replicas: int | None = None
+    """The count that Swarm keeps until the next update, because it has missed the last one."""
 
     @property
     def name(self) -> str:

@@ -15,6 +15,7 @@ from tests.fakes.services import Orchestrator
 from tests.fakes.tasks import with_defaults
 from tests.sim.controller import managers, simulation, workload
 from tests.sim.loop import run
+from tests.sim.stack_files import request, service, shop
 
 
 def test_a_repair_that_repairs_nothing_backs_off_and_names_the_field(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -90,6 +91,29 @@ def test_what_the_cluster_lacks_is_told_at_once_and_used_as_soon_as_it_is_there(
             state = state_of(as_json(view))
             assert (state.word, "no network front;" in state.detail, view.ready) == ("Refused", True, 2)
             swarm.networks["front"] = "id-of-front"
+            await sim.converged(60)
+
+    run(main)
+
+
+@pytest.mark.parametrize("name", ["web", "shop_web"])
+@pytest.mark.parametrize("stale", [0, 1, 3])
+def test_a_count_that_swarm_has_missed_is_sent_again_and_replaces_no_task(name: str, stale: int) -> None:
+    async def main() -> None:
+        sim = simulation(seed=1)
+        async with sim.running() as core:
+            await sim.apply(managers(1), workload("web", 2))
+            await core.commands.apply(request(shop(service("web", replicas=2), service("db"))), Caller("ann"))
+            await sim.converged(120)
+            [swarm] = sim.world.swarms()
+            live = swarm.services.named(name)
+            live.stale_replicas, version = stale, live.version
+            swarm.services.reconcile()
+            kept = {task.id for task in live.tasks if task.wanted}
+            assert len(kept) == stale
+            await sim.clock.sleep(120)
+            running = {task.id for task in live.tasks if task.state == "running"}
+            assert (len(running), len(running & kept), live.version) == (2, min(stale, 2), version + 1)
             await sim.converged(60)
 
     run(main)

@@ -97,12 +97,13 @@ RATIO_DIGITS = 6
 INTERRUPTED = "the rollout stopped because a node became unavailable"
 MOVED = "rescheduling used up the restart attempts"
 DOUBLED = "a replica has more than one running task"
+MISCOUNTED = "Swarm has missed a change of the replica count"
 FAILED = "the release failed; restoring the previous version"
 RENEWED = "a newer login for the image's registry"
 STALE_CANARY = "the canary of an earlier release is no longer needed"
 STARTED = "started after a stop"
 RESTARTED = "restarted by a user"
-LEFT_SO = frozenset({INTERRUPTED, MOVED, DOUBLED, FAILED, STALE_CANARY})
+LEFT_SO = frozenset({INTERRUPTED, MOVED, DOUBLED, MISCOUNTED, FAILED, STALE_CANARY})
 """Problems that Swarm does not repair by itself. They are reported as drift, so that skep updates the service."""
 
 

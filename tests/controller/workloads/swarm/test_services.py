@@ -16,7 +16,7 @@ from skep.model.engine import Node, Service, Task
 from skep.model.json import Json, JsonObject
 from skep.model.spec import Key, Kind, Restart, WorkloadSpec
 from skep.model.state import Desired, Member
-from skep.planner.render.service_spec import DOUBLED, FAILED, INTERRUPTED, MOVED, NO_NAMES, render
+from skep.planner.render.service_spec import DOUBLED, FAILED, INTERRUPTED, MISCOUNTED, MOVED, NO_NAMES, render
 from skep.ports import Engine
 from skep.store.memory import MemoryStore
 from tests.controller.lab import Lab, nobody, removal
@@ -271,6 +271,28 @@ def test_the_swarm_is_told_again_of_a_service_that_runs_a_replica_twice(
         for at_s, version, state, shown in looks
     ]
     assert [m.drift for m in found] == [()] * (len(looks) - 1) + [drift]
+
+
+@pytest.mark.parametrize(
+    ("why", "kept", "restart", "state", "after_s", "is_drift"),
+    [
+        ("one too many", 3, Restart(), "", 10.0, True),
+        ("one too few", 1, Restart(), "completed", 10.0, True),
+        ("for a moment", 3, Restart(), "", 9.0, False),
+        ("as many as it should", 2, Restart(), "", 10.0, False),
+        ("the other may have completed", 1, Restart(policy="on-failure"), "", 10.0, False),
+        ("the other may have used up its attempts", 1, Restart(attempts_max=1), "", 10.0, False),
+        ("an update is under way", 3, Restart(), "updating", 10.0, False),
+        ("another update would resume the failed one", 3, Restart(), "paused", 10.0, False),
+    ],
+)
+def test_a_count_that_swarm_has_missed_is_drift(
+    why: str, kept: int, restart: Restart, state: str, after_s: float, is_drift: bool
+) -> None:
+    service = replace(SERVICE, spec={"Mode": {"Replicated": {"Replicas": 2}}}, update_state=state)
+    timers, spec, shown = Timers(), replace(WEB, restart=restart), tasks(*["new"] * kept)
+    found = [member(service, shown, spec, timers=timers, at_s=at_s).drift for at_s in (0.0, after_s)]
+    assert found == [(), (MISCOUNTED,) * is_drift]
 
 
 @pytest.mark.parametrize(("fingerprint", "told"), [("f2", "No such image: web:none"), ("f1", "")])

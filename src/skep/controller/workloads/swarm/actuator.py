@@ -48,6 +48,7 @@ from skep.planner.render.service_spec import (
     FINGERPRINT_LABEL,
     FORMAT,
     INTERRUPTED,
+    MISCOUNTED,
     MOVED,
     RENEWED,
     RESTARTED,
@@ -59,8 +60,8 @@ from skep.planner.volumes.pins import ServicePins
 from skep.ports import Actuator, Advance, Clock, Engine
 from skep.service_updates import send_removal, send_update
 
-DOUBLED_S = 10.0
-"""How long a replica may have two tasks before skep intervenes. A start-first update has two briefly."""
+CATCH_UP_S = 10.0
+"""How long a service may have the wrong number of tasks before skep intervenes. Updates cause that briefly."""
 
 _LOST_BUILD = (
     "the service is pinned to a build that the node lacks: if the tag {image} has moved, `skep apply --resolve` "
@@ -76,8 +77,11 @@ class Timers:
 
     def elapsed_s(self, key: Key, timer: str, state: object, now_s: float) -> float:
         """Seconds since `state` last changed. A false `state` resets the timer."""
+        if not state:
+            self._since.get(key, {}).pop(timer, None)
+            return 0.0
         timers = self._since.setdefault(key, {})
-        if not state or timer not in timers or timers[timer][0] != state:
+        if timer not in timers or timers[timer][0] != state:
             timers[timer] = state, now_s
         return now_s - timers[timer][1]
 
@@ -324,6 +328,15 @@ class ServiceActuator:
     def _elapsed_s(self, timer: str, state: object) -> float:
         return self._timers.elapsed_s(self._workload.spec.key, timer, state, self._clock.monotonic_s())
 
+    def _lasts(self, fault: str, found: Service, *, holds: bool) -> bool:
+        """Whether a fault has lasted too long. An update of the service gives Swarm that time again."""
+        return self._elapsed_s(fault, holds and (found.version,)) >= CATCH_UP_S
+
+    def _stays_miscounted(self) -> bool:
+        assert self._live is not None
+        live, tasks = self._live
+        return self._lasts(MISCOUNTED, live, holds=service_status.is_miscounted(self._workload.spec, live, tasks))
+
     def _is_incomplete(self, found: Service) -> bool:
         """Whether the service has another template or Mode than the last fully rolled-out revision."""
         last = self._workload.last_complete
@@ -383,7 +396,6 @@ class ServiceActuator:
         undone = found.update_state in service_status.UNDONE and not interrupted
         busy = found.update_state in ("updating", "rollback_started")
         healthy = counted.is_through and not undone and not busy
-        doubled_s = self._elapsed_s("doubled", counted.doubled and not busy and (found.version,))
         changed = self._changed(found, desired.fingerprint) if workload.rendered else ()
         if workload.rendered and service_spec.modes_differ(found.spec, workload.rendered[FORMAT]):
             changed = ("Mode", *changed)
@@ -400,7 +412,8 @@ class ServiceActuator:
                 *changed,
                 *[INTERRUPTED] * interrupted,
                 *[MOVED] * counted.stranded,
-                *[DOUBLED] * (doubled_s >= DOUBLED_S),
+                *[DOUBLED] * self._lasts(DOUBLED, found, holds=counted.doubled and not busy),
+                *[MISCOUNTED] * self._stays_miscounted(),
                 *[STALE_CANARY] * (self._canary is not None and applied == desired.fingerprint),
                 *[RENEWED] * renewed,
             ),

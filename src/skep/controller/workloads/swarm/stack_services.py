@@ -51,6 +51,7 @@ from skep.planner.render.service_spec import (
     FINGERPRINT_LABEL,
     FORMAT,
     INTERRUPTED,
+    MISCOUNTED,
     MONITOR_S,
     MOVED,
     RENEWED,
@@ -202,6 +203,7 @@ class StackServices:
     client_logins: ClientLogins
     catalog: SpecCatalog
     timers: Timers = field(default_factory=Timers)
+    removal_timers: Timers = field(default_factory=Timers)
 
     async def prepare(self, document: SpecDocument, record: Record, workload: Workload, desired: Desired) -> Prepared:
         """Implements services.Prepare."""
@@ -230,7 +232,7 @@ class StackServices:
         hold = "another tool has deployed the stack" if deploy.yielded else ""
         if stack and not (deploy.yielded or deploy.orphaned or document.removed):
             removals, is_expected = (
-                StackRemovals(self.catalog, self.clusters, self.clock, self.timers),
+                StackRemovals(self.catalog, self.clusters, self.clock, self.removal_timers),
                 deploy.delivered or deploy.settled,
             )
             record, hold = await removals.check(stack, workload, record, is_expected=is_expected)
@@ -257,7 +259,7 @@ class StackServices:
             hold=hold,
             limits=replace(desired.limits, progress_s=progress_s, failure_action=""),
         )
-        actuator = StackServiceActuator(workload, deploy, self.clusters, self.clock, self.rng)
+        actuator = StackServiceActuator(workload, deploy, self.clusters, self.clock, self.rng, self.timers)
         return Prepared(record, desired, actuator, missing)
 
     def _hash(self, login: str | None) -> str:
@@ -322,9 +324,15 @@ class StackServiceActuator(ServiceActuator):
     """
 
     def __init__(
-        self, workload: Workload, deploy: Deploy, clusters: ClusterRegistry, clock: Clock, rng: random.Random
+        self,
+        workload: Workload,
+        deploy: Deploy,
+        clusters: ClusterRegistry,
+        clock: Clock,
+        rng: random.Random,
+        timers: Timers,
     ) -> None:
-        super().__init__(workload, clusters, clock, rng)
+        super().__init__(workload, clusters, clock, rng, timers)
         self._deploy = deploy
 
     async def _find(self, engine: Engine, workload: Workload) -> Service | None:
@@ -356,7 +364,12 @@ class StackServiceActuator(ServiceActuator):
         if found.update_state in service_status.UNDONE and not interrupted and not is_restored:
             detail = member.detail or found.update_message
             member = replace(member, health=Health.UNHEALTHY, rolled_back=True, detail=detail)
-        repairs = {INTERRUPTED: interrupted, MOVED: counts.stranded, RENEWED: self._wants_renewal(found, tasks, counts)}
+        repairs = {
+            INTERRUPTED: interrupted,
+            MOVED: counts.stranded,
+            MISCOUNTED: self._stays_miscounted(),
+            RENEWED: self._wants_renewal(found, tasks, counts),
+        }
         drift = (*_names(changed), *(repair for repair, is_needed in repairs.items() if is_needed))
         return Observed((self._identified(replace(member, drift=drift), found),))
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 
 from skep.model.engine import ENDED, EXITED_STATES, LIVE, Node, Service, Task
+from skep.model.json import value_at
 from skep.model.plan import Cause, NoteKind
 from skep.model.service_drain import is_halted
 from skep.model.spec import Restart, WorkloadSpec
@@ -228,6 +229,18 @@ def is_interrupted(service: Service, tasks: Sequence[Task], nodes: Sequence[Node
     """Whether the update failed only because a node was drained, down or removed. Swarm blames the template."""
     culprit = _culprit(service, tasks) if service.update_state in UNDONE else None
     return culprit is not None and bool(culprit.node_id) and culprit.node_id not in {n.id for n in nodes if is_open(n)}
+
+
+def is_miscounted(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> bool:
+    """Whether Swarm keeps another number of replicas than its own spec has.
+
+    It can miss the second of two quick updates, such as a repair of a scaling, and catches up only at the next one.
+    """
+    replicas = value_at(service.spec, "Mode", "Replicated", "Replicas")
+    if not isinstance(replicas, int) or spec.restart.once or service.update_state not in ("", "completed"):
+        return False
+    kept = len({t.slot for t in tasks if t.desired_state in LIVE})
+    return kept > replicas or (kept < replicas and not (spec.restart.may_complete or has_restart_limit(spec)))
 
 
 def _culprit(service: Service, tasks: Sequence[Task]) -> Task | None:
