@@ -110,6 +110,7 @@ from skep.controller.workloads.containers.adoption import Adoptions
 from skep.controller.workloads.containers.backend import ContainerBackend
 from skep.controller.workloads.containers.inventory import CLASSIC_AGE_S
 from skep.controller.workloads.ownership import OwnerProbes
+from skep.controller.workloads.swarm.actuator import Timers
 from skep.controller.workloads.swarm.backend import MarkOfLogin, ServiceBackend, no_logins
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.group_readiness import GroupReadiness
@@ -498,6 +499,7 @@ class ControlPlane:
         world, options = self._world, self._options
         name, limits = options.controller, options.limits
         groups = GroupReadiness(self._topology, self.observations, world.clock, self._group_images, world.wakeups.wake)
+        timers = Timers()
         stack_services = StackServices(
             world.clusters,
             world.secrets,
@@ -506,6 +508,7 @@ class ControlPlane:
             world.mark_of_login,
             self.client_logins,
             self.catalog,
+            timers,
         )
         services = ServiceBackend(
             self._topology,
@@ -517,6 +520,7 @@ class ControlPlane:
             limits,
             groups,
             stack_services.prepare,
+            timers,
             world.mark_of_login,
             self._owner_probes,
             self.logs.keep_canary,

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from skep.model.engine import Service
 from skep.model.errors import ConflictError, NotReadyError, SkepError
 from skep.model.json import JsonObject
-from skep.model.service_drain import nodes_left, returned
+from skep.model.service_drain import is_updating, nodes_left, returned
 from skep.planner.render.service_spec import (
     CONTROLLER_LABEL,
     FINGERPRINT_LABEL,
@@ -160,7 +160,7 @@ def taken_over(service: Service, rendered: Mapping[int, JsonObject], uid: str, f
     The content decides whether the service is current, since the key of its fingerprint may be lost. Raises
     NotReadyError during an update, because the write would overwrite the Swarm's rollback target.
     """
-    if service.update_state in ("updating", "rollback_started"):
+    if is_updating(service):
         raise NotReadyError(f"service {service.name} will be adopted when its update has finished")
     written = format_kept(service.labels, service.labels.get(FINGERPRINT_LABEL, ""))
     live = returned(service.spec, nodes_left(service.spec))

@@ -33,7 +33,7 @@ from skep.model.images import ALIAS_PREFIX, is_id
 from skep.model.json import JsonObject, object_at, value_at
 from skep.model.phrases import NAME_CONFLICT
 from skep.model.plan import Cause, NoteKind, Reason
-from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, nodes_left, returned
+from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, is_updating, leaving, nodes_left, returned
 from skep.model.service_stop import is_stopped, with_stop, without_stop
 from skep.model.service_update import LOGIN_LABEL, Login, has_completed, replaces_tasks, wants_renewal
 from skep.model.spec import Key
@@ -78,12 +78,15 @@ class Timers:
     def elapsed_s(self, key: Key, timer: str, state: object, now_s: float) -> float:
         """Seconds since `state` last changed. A false `state` resets the timer."""
         if not state:
-            self._since.get(key, {}).pop(timer, None)
+            self.reset(key, timer)
             return 0.0
         timers = self._since.setdefault(key, {})
         if timer not in timers or timers[timer][0] != state:
             timers[timer] = state, now_s
         return now_s - timers[timer][1]
+
+    def reset(self, key: Key, timer: str) -> None:
+        self._since.get(key, {}).pop(timer, None)
 
     def forget(self, key: Key) -> None:
         self._since.pop(key, None)
@@ -394,7 +397,7 @@ class ServiceActuator:
         is_of_now = found.labels.get(UID_LABEL, workload.owner.uid) == workload.owner.uid
         applied = found.labels.get(FINGERPRINT_LABEL, "") if is_of_now else ""
         undone = found.update_state in service_status.UNDONE and not interrupted
-        busy = found.update_state in ("updating", "rollback_started")
+        busy = is_updating(found)
         healthy = counted.is_through and not undone and not busy
         changed = self._changed(found, desired.fingerprint) if workload.rendered else ()
         if workload.rendered and service_spec.modes_differ(found.spec, workload.rendered[FORMAT]):

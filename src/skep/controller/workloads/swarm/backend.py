@@ -107,6 +107,7 @@ class ServiceBackend:
         limits: Limits,
         surroundings: Readiness,
         prepare_stack_service: Prepare,
+        timers: Timers,
         mark_of_login: MarkOfLogin = no_logins,
         owner_probes: OwnerProbes | None = None,
         keep_log: service_canary.KeepLog | None = None,
@@ -119,7 +120,7 @@ class ServiceBackend:
         self._topology, self._clusters, self._secrets = topology, clusters, secrets
         self._clock, self._rng, self._controller, self._limits = clock, rng, controller, limits
         self._prepare_stack_service, self._pins = prepare_stack_service, pins
-        self._timers, self._results, self._returning_drift = Timers(), LastResults(), ReturningDrift()
+        self._timers, self._results, self._returning_drift = timers, LastResults(), ReturningDrift()
         self._keep_log, self._group_images, self._memory_kills = keep_log, group_images, memory_kills
 
     async def resolve(

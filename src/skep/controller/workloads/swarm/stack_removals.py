@@ -28,6 +28,7 @@ QUIET_S = 3.0
 """Docker needs one request for each service, which takes well under a second even over SSH."""
 
 UNDECIDED = "checking whether the whole stack is being removed"
+_TIMER = "others"
 
 
 def declared_names(stack: SpecDocument) -> frozenset[str]:
@@ -94,17 +95,17 @@ class StackRemovals:
             return record, ""
         swarm = (await self._clusters.state(workload.cluster)).id
         if await service_named(engine, workload.spec.name):
-            self._timers.forget(record.key)
+            self._timers.reset(record.key, _TIMER)
             return replace(record, seen_on=swarm, vanished=0), ""
         if record.vanished == generation:
             return record, removal_hold(stack.key.name)
         if is_expected and record.seen_on == swarm:
             if not (others := await self._others(stack, workload.cluster, engine)):
-                self._timers.forget(record.key)
+                self._timers.reset(record.key, _TIMER)
                 return replace(record, seen_on="", vanished=generation), removal_hold(stack.key.name)
-            if self._timers.elapsed_s(record.key, "others", others, self._clock.monotonic_s()) < QUIET_S:
+            if self._timers.elapsed_s(record.key, _TIMER, others, self._clock.monotonic_s()) < QUIET_S:
                 return record, UNDECIDED
-        self._timers.forget(record.key)
+        self._timers.reset(record.key, _TIMER)
         return replace(record, seen_on=""), ""
 
     async def _others(self, stack: SpecDocument, cluster: str, manager: Engine) -> frozenset[str]:

@@ -202,8 +202,8 @@ class StackServices:
     mark_of_login: MarkOfLogin
     client_logins: ClientLogins
     catalog: SpecCatalog
-    timers: Timers = field(default_factory=Timers)
-    removal_timers: Timers = field(default_factory=Timers)
+    timers: Timers
+    """Shared with the backend, which drops those of a deleted service."""
 
     async def prepare(self, document: SpecDocument, record: Record, workload: Workload, desired: Desired) -> Prepared:
         """Implements services.Prepare."""
@@ -232,7 +232,7 @@ class StackServices:
         hold = "another tool has deployed the stack" if deploy.yielded else ""
         if stack and not (deploy.yielded or deploy.orphaned or document.removed):
             removals, is_expected = (
-                StackRemovals(self.catalog, self.clusters, self.clock, self.removal_timers),
+                StackRemovals(self.catalog, self.clusters, self.clock, self.timers),
                 deploy.delivered or deploy.settled,
             )
             record, hold = await removals.check(stack, workload, record, is_expected=is_expected)
