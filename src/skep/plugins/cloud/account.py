@@ -108,7 +108,7 @@ def open_accounts(given: Mapping[str, Mapping[str, str]], clock: Clock) -> "dict
     Raise NotFoundError if libcloud is missing, a provider is unsupported, or no account can log in.
     """
     if find_spec("libcloud") is None:
-        raise NotFoundError("apache-libcloud is not installed: run pip install '.[clouds]' in skep's checkout")
+        raise NotFoundError("apache-libcloud is not installed: run pip install -e '.[clouds]' in skep's checkout")
     for name in given:
         if name not in PROVIDERS:
             raise NotFoundError(f"unknown provider {name}; supported providers: {', '.join(sorted(PROVIDERS))}")
