@@ -337,13 +337,14 @@ def _volume_commands() -> tuple[Command, ...]:
     )
 
 
-def _repository_option(*flags: str) -> click.Parameter:
-    text = "Repository. [default: that of the volume's policy, or the only one]"
+def _repository_option(*flags: str, default: str) -> click.Parameter:
+    text = f"Repository. [default: {default}, or the only one]"
     return option("repository", *flags, metavar="REPOSITORY", default="", completes="repository", help=text)
 
 
 def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
-    to, source = _repository_option("--to"), _repository_option("--from", "--to")
+    to = _repository_option("--to", default="that of the volume's policy")
+    source = _repository_option("--from", "--to", default="those of the volume's policy and last backup")
     during = click.Option(
         ["--while", "during"],
         type=click.Choice(("stopped", "running")),
