@@ -306,6 +306,24 @@ async def an_image_that_a_node_lacks_is_rejected_and_tried_again(bed: Bed) -> No
     await bed.manager.remove_service(service)
 
 
+async def a_replica_that_awaits_its_restart_can_be_scaled_away(bed: Bed) -> None:
+    service, missing = name(), "sha256:" + 64 * "0"
+    await bed.manager.create_service(service_spec(bed, service, image=missing))
+
+    async def is_rejected() -> bool:
+        return any(task.state == "rejected" for task in await bed.manager.tasks({"service": [service]}))
+
+    await until(is_rejected, True, within_s=WITHIN_S)
+    live = await found(bed, service)
+    await bed.manager.update_service(live.id, live.version, service_spec(bed, service, 0, missing))
+
+    async def kept() -> int:
+        return len(await bed.manager.tasks({"service": [service], "desired-state": ["running", "ready"]}))
+
+    await until(kept, 0, within_s=WITHIN_S)
+    await bed.manager.remove_service(service)
+
+
 async def what_a_service_was_is_known_and_can_be_sent_again(bed: Bed) -> None:
     """Tasks that run are then as wanted, and stay."""
     web = name()
@@ -406,6 +424,7 @@ CHECKS: list[Check] = [
     the_live_spec_holds_what_was_sent,
     a_new_count_is_no_update_and_a_new_template_is_one_that_completes,
     an_image_that_a_node_lacks_is_rejected_and_tried_again,
+    a_replica_that_awaits_its_restart_can_be_scaled_away,
     what_a_service_was_is_known_and_can_be_sent_again,
     a_swarm_has_ids_of_its_own_for_the_networks_of_each_node,
     the_mode_of_a_service_is_not_changed_and_the_rest_is_looked_at_first,

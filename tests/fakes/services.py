@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from skep.model.doctor import PROBE_LABEL
-from skep.model.engine import Service, Task, Volume
+from skep.model.engine import LIVE, Service, Task, Volume
 from skep.model.errors import ConflictError, NotFoundError, RecreateRequiredError, SpecRefusedError
 from skep.model.images import unaliased
 from skep.model.json import JsonObject
@@ -319,9 +319,11 @@ class Orchestrator:
             wanted = [(slot, "") for slot in range(1, replicas + 1)]
         # A slot that is updated start-first holds two, and both go with it.
         taken = {slot_of(service, task) for task in service.tasks if task.wanted}
-        for task in [task for task in service.tasks if task.live and slot_of(service, task) not in wanted]:
-            if service.replicas is not None or task.template == service.template:
+        for task in [task for task in service.tasks if slot_of(service, task) not in wanted]:
+            if task.live and (service.replicas is not None or task.template == service.template):
                 self._stop(service, task)
+                task.desired = "remove"
+            elif service.replicas is not None and task.desired in LIVE:  # it has ended, and awaits its restart
                 task.desired = "remove"
         leaving = {slot_of(service, task) for task in service.tasks if self._is_leaving(task)}
         if service.starts_first:
