@@ -292,6 +292,19 @@ def test_a_command_that_there_is_not_is_told_with_what_may_be_meant(
     assert (result.code, result.err.splitlines()[-1]) == (2, f"Error: {told}")
 
 
+@pytest.mark.parametrize(
+    ("line", "told"),
+    [
+        ("apply -f web.yaml --dry-run", "`skep apply` has no --dry-run. Use `skep plan`."),
+        ("workload submit web --dry-run", "`skep workload submit` has no --dry-run. Use --pretend."),
+        ("--server unix://s status", "`skep` has no --server. Put it after the command."),
+    ],
+)
+def test_a_flag_of_other_commands_gets_advice(shell: Shell, line: str, told: str) -> None:
+    result = shell.process(*line.split())
+    assert (result.code, result.err.splitlines()[-1]) == (2, f"Error: {told}")
+
+
 def test_serve_tells_every_wrong_setting_and_starts_nothing(tmp_path: Path) -> None:
     folder = tmp_path / "state"
     environ = {"SKEP_STATE_DIR": str(folder), "SKEP_PARALLEL": "many", "SKEP_SOCKET": ""}
