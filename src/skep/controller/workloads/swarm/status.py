@@ -83,7 +83,7 @@ def _replica_trouble(tasks: Sequence[Task], wall_s: float, window_s: float) -> T
         return Trouble(None, "")
     if last.state != "running" and is_failed_pull(failed[-1].error):
         return Trouble(NoteKind.IMAGE_PULL_FAILED, failed[-1].error)
-    crashes = [task for task in failed if not is_node_fault(task.error)]
+    crashes = [task for task in failed if not (is_node_fault(task.error) or is_failed_pull(task.error))]
     exits = len(crashes) + sum(exit_code(task.error) == NODE_DIED_CODE for task in failed)
     if len(crashes) < CRASH_LOOP_ENDS and exits < FULL_HISTORY:
         return Trouble(None, failed[-1].error)
