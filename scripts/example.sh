@@ -5,6 +5,12 @@
 # Prints the keys of a JSON plan, one per line.
 plan_keys() { "$python" -c 'import json, sys; print("\n".join(one["key"] for one in json.load(sys.stdin)))'; }
 
+# Succeeds if no change in a JSON plan deletes a machine's disk.
+keeps_disks() {
+  "$python" -c 'import json, sys
+sys.exit(any(effect["disks"] for one in json.load(sys.stdin) if one["change"] != "unchanged" for effect in one["effects"]))'
+}
+
 # Applies the example if its plan has changes. Otherwise only waits for it.
 apply_example() {
   local planned status=0
@@ -12,6 +18,9 @@ apply_example() {
   case $status in
     0) await_example "$planned" ;;
     1)
+      keeps_disks <<<"$planned" ||
+        die "The server is running, but the example was not restored: that would delete machines and their disks." \
+          "To see which, run 'skep plan -f $example'. To go ahead, run 'skep apply -f $example'."
       say "Example image: $("$skep" image example -o json | "$python" -c 'import json, sys; print(json.load(sys.stdin)["image"])')"
       "$skep" apply -f "$example" --wait
       ;;

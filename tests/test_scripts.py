@@ -343,7 +343,10 @@ def test_up_refuses_words_that_it_does_not_know() -> None:
 
 
 _SKEP = """skep() { echo "$*" >>$SKEP_STATE_DIR/asked; case "$1 ${*: -1}" in
-  "plan "*) echo '[{"key": "group/workers"}, {"key": "workload/web"}]'; return $PLANNED ;;
+  "plan "*) echo '[{"key": "group/workers", "change": "'"${CHANGE-configured}"'",
+    "effects": [{"disks": '"${DISKS-false}"'}]}, {"key": "workload/web", "change": "created", "effects": []}]'
+    return $PLANNED ;;
+  "image "*) echo '{"image": "skep/web:1"}' ;;
   "wait 0") [[ $READY == now ]] ;;
   wait*) [[ $READY == soon ]] || { echo 'skep: web failed: 3/5' >&2; return 1; } ;;
 esac; }; skep=skep; example=web.yaml; source scripts/example.sh"""
@@ -383,9 +386,16 @@ def test_up_once_more_waits_until_all_is_as_wanted(
     assert asked == ["plan -f web.yaml -o json", *waited[:waits]]
 
 
-def test_up_applies_what_differs(tmp_path: Path) -> None:
-    code = f"{_SKEP}\npython() {{ echo skep/web:1; }}; python=python; apply_example"
-    run = bash(code, SKEP_STATE_DIR=str(tmp_path), PLANNED="1")
+def test_up_deletes_no_disk_to_restore_the_example(tmp_path: Path) -> None:
+    run = bash(f"{_SKEP}\napply_example", SKEP_STATE_DIR=str(tmp_path), PLANNED="1", DISKS="true")
+    assert run.returncode == 1
+    assert "skep apply -f web.yaml" in run.stderr
+    assert (tmp_path / "asked").read_text().splitlines() == ["plan -f web.yaml -o json"]
+
+
+@pytest.mark.parametrize(("change", "disks"), [("configured", "false"), ("unchanged", "true")], ids=["edit", "repair"])
+def test_up_applies_what_differs(tmp_path: Path, change: str, disks: str) -> None:
+    run = bash(f"{_SKEP}\napply_example", SKEP_STATE_DIR=str(tmp_path), PLANNED="1", CHANGE=change, DISKS=disks)
     assert (run.returncode, run.stdout) == (0, "Example image: skep/web:1\n")
     assert (tmp_path / "asked").read_text().splitlines()[-1] == "apply -f web.yaml --wait"
 
