@@ -28,7 +28,7 @@ def test_what_another_user_keeps_to_himself_may_be_held(tmp_path: Path) -> None:
     private.chmod(0)
     with (
         as_somebody_else(),
-        pytest.raises(RefusedError, match=r"by another user .*: stop that server first, or .* --controller"),
+        pytest.raises(RefusedError, match=r"by another user .*: stop that server first, or .* SKEP_CONTROLLER"),
     ):
         check_alone("lab", [str(private / "skep")])
     private.chmod(0o700)

@@ -25,7 +25,7 @@ _NODE_EFFECTS = {
     "free": "to free, the Swarm runs on",
 }
 
-UNLESS_FOUND = " (fewer if some already exist)"
+UNLESS_FOUND = " (not counting any that a new object takes over or replaces)"
 """Apply stores a new key without asking an engine for its members; plan does ask."""
 
 

@@ -151,7 +151,7 @@ def check_alone(controller: str, homes: Iterable[str]) -> None:
         if holder := holder_of(Path(home)):
             raise RefusedError(
                 f"the machines of controller {controller} on this engine are managed from {home} by {holder}: "
-                "stop that server first, or give this one another name with --controller"
+                "stop that server first, or give this one another name in SKEP_CONTROLLER"
             )
 
 

@@ -34,7 +34,7 @@ async def refuse_running_owners(engines: Sequence[Engine], controller: str, own:
         if is_kept:
             raise RefusedError(
                 f"nothing was removed, because a running server with the controller name {controller} manages workload "
-                f"{workload} on {engine.endpoint}: stop that server first, or name yours with --controller"
+                f"{workload} on {engine.endpoint}: stop that server first, or name yours in SKEP_CONTROLLER"
             )
 
 
