@@ -129,3 +129,18 @@ def test_drift_that_returns_three_times_in_an_hour_is_a_problem(in_stack: bool) 
         assert await tool.problems() == []
 
     simulated(body, limit_s=7200)()
+
+
+@both_kinds
+def test_an_added_label_outlasts_a_repair_except_in_a_stack(in_stack: bool) -> None:
+    async def body(project: Project) -> None:
+        tool = await beside_skep(project, in_stack)
+        await tool.release()
+        labelled = tool.live.spec | {"Labels": tool.live.spec["Labels"] | {"team": "shop"}}
+        project.swarm.services.update(tool.name, tool.live.version, labelled)
+        await tool.update()
+        assert ("team" in tool.live.spec["Labels"]) is not in_stack
+        await tool.update(replicas=2)
+        assert (tool.live.replicas, "team" in tool.live.spec["Labels"]) == (1, not in_stack)
+
+    simulated(body)()
