@@ -240,15 +240,16 @@ def start_empty(volume: str) -> str:
 def _absent(site: VolumeSite) -> VolumeTrouble | None:
     volume, node = site.volume, site.node
     waits = f"waits for volume {volume} on node {site.pin.node_name}" if site.pin else f"waits for volume {volume}"
+    elsewhere = f"restore a backup if there is one, or {start_empty(volume)}"
     if node is None:
         cause = f"{waits}, which has left the Swarm" if site.pin else f"{waits}, whose node has left the Swarm"
-        advice = f"If a node has the data, run `skep volume pin {volume} NODE`. Otherwise {start_empty(volume)}."
+        advice = f"If a node has the data, run `skep volume pin {volume} NODE`. Otherwise {elsewhere}."
         return waiting(cause, advice)
     if is_maintained(node):
         trouble = waiting(f"{waits}, which is being maintained", "It starts again when the node is active.")
         return replace(trouble, reason="WaitingForMaintenance")
     if node.state == "down":
-        return waiting(f"{waits}, which is down", f"Bring the node back, or {start_empty(volume)}.")
+        return waiting(f"{waits}, which is down", f"Bring the node back, {elsewhere}.")
     if node.availability != "active":
         state = "drained" if node.availability == "drain" else "paused"
         return waiting(f"{waits}, which is {state}", f"Run `skep activate {node.name}`, or {start_empty(volume)}.")
