@@ -96,8 +96,9 @@ def recover(client: Client, name: str, manager: str, confirmed: bool, why: str, 
     A Swarm accepts no changes without a majority of its managers, though its containers keep running. If the lost
     managers still have their disks, start them instead: the Swarm then recovers by itself.
 
-    This command makes one surviving manager the only manager. Its group then creates new ones. Without --yes, it only
-    shows the plan. It fails if the Swarm still has a quorum.
+    This command makes one surviving manager the only manager. Its group then replaces the lost managers that it
+    created, or waits for your own hosts. Without --yes, it only shows the plan. It fails if the Swarm still has a
+    quorum.
 
     \b
     Examples:
@@ -112,11 +113,11 @@ def recover(client: Client, name: str, manager: str, confirmed: bool, why: str, 
 def _recovery(view: View) -> list[str]:
     cluster, manager, group = plain(view["cluster"]), plain(view["manager"]), plain(view["group"])
     if view["recovered"]:
-        then = f"{group} creates new managers: skep wait {group}" if group else JOIN_BY_HAND
+        then = f"{group} {REFILLS}: skep wait {group}" if group else JOIN_BY_HAND
         return [f"The Swarm {cluster} was recovered from {manager}. {then}"]
     return [
         f"The Swarm {cluster} has lost the majority of its {view['managers']} managers. Recovery from {manager}:",
-        f"- {f'{group} creates new managers, one after the other' if group else JOIN_BY_HAND}",
+        f"- {f'{group} {REFILLS}' if group else JOIN_BY_HAND}",
         "- workers, services, networks, secrets and configs stay, and containers on workers keep running",
         f"- containers of services on {manager} are replaced",
         f"- the last changes are lost if {manager} did not receive them",
@@ -125,6 +126,7 @@ def _recovery(view: View) -> list[str]:
     ]
 
 
+REFILLS = "replaces the lost managers that it created, or waits for your own hosts"
 JOIN_BY_HAND = "other managers have to join again: docker swarm leave --force, then docker swarm join"
 """For a Swarm from the settings, which has no group that creates managers."""
 
