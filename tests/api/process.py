@@ -19,8 +19,8 @@ from skep.api.listeners.tls import Certificates, ServerFiles, TlsServer
 from skep.model.views import ApplyOptions, Caller, ChangeView
 from skep.specs.parse import SourceFile, parse
 from tests.api.front_double import WORKLOAD, FrontDouble
-from tests.api.running import DEADLINE_S
 from tests.api.tls_certificates import CLIENT, SERVER, Subject, TestAuthority
+from tests.server_thread import DEADLINE_S
 
 
 class ParsingFront(FrontDouble):

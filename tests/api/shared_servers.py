@@ -16,8 +16,9 @@ from skep.api.peers.listener import PeerServer
 from skep.model.errors import UnavailableError
 from skep.model.leadership import LeaderView
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
-from tests.api.running import DEADLINE_S, Answer
+from tests.api.running import Answer
 from tests.conditions import until
+from tests.server_thread import DEADLINE_S
 
 SECRET = bytes(range(32))
 PATIENT = Waits(DEADLINE_S * 2, DEADLINE_S * 2, DEADLINE_S * 2)

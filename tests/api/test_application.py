@@ -16,7 +16,8 @@ from skep.api.routes.metrics import MetricsSample
 from skep.api.schemas import ENCODED_AT_ONCE
 from skep.model.state import Event
 from tests.api.front_double import FrontDouble
-from tests.api.running import DEADLINE_S, Running, UnixConnection
+from tests.api.running import Running, UnixConnection
+from tests.server_thread import DEADLINE_S
 
 
 async def call(app: FastAPI, method: str, target: str, seen: Callable[[Message], None] = id) -> list[Message]:

@@ -23,8 +23,9 @@ from skep.api.routes import leader as leader_routes
 from skep.model.spec import Key
 from skep.model.state import Event
 from tests.api.front_double import WORKLOAD, FrontDouble
-from tests.api.running import DEADLINE_S, Running
+from tests.api.running import Running
 from tests.api.shared_servers import PATIENT, Server, seen, serving
+from tests.server_thread import DEADLINE_S
 
 WEB = "/v1/workloads/web"
 SCALE, EXEC = f"{WEB}/scale", f"{WEB}.3/exec"

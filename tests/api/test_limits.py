@@ -19,10 +19,11 @@ from skep.api.limits import STACK_BYTES_MAX, BodyLimit, Client, connection_fault
 from skep.api.listeners import tls
 from skep.api.listeners.server import PIPELINE_MAX
 from tests.api.front_double import FrontDouble
-from tests.api.running import DEADLINE_S, Running
+from tests.api.running import Running
 from tests.api.tls_certificates import Subject
 from tests.api.tls_running import tls_running
 from tests.api.web_running import web_running
+from tests.server_thread import DEADLINE_S
 
 SCALE = ("POST", "/v1/workloads/web/scale", b'{"count": 1}')
 ANN, EVE = Client("ann", may_change=True), Client("eve", may_change=False)

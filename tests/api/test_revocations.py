@@ -20,10 +20,11 @@ from skep.store.memory import MemoryStore
 from skep.store.replicated import ReplicatedStore
 from tests.api.front_double import FrontDouble
 from tests.api.routes.test_exec import OPTIONS, PATH, start
-from tests.api.running import DEADLINE_S, Answer
+from tests.api.running import Answer
 from tests.api.tls_certificates import DAY, Subject
 from tests.api.tls_running import tls_running
 from tests.fakes.store_driver import FakeReplicas
+from tests.server_thread import DEADLINE_S
 
 ANN = Credential("ann")
 LIST, REVOKE = "GET /v1/revocations", "POST /v1/revocations"

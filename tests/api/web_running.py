@@ -2,8 +2,7 @@
 
 import asyncio
 import socket
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -11,7 +10,8 @@ from skep.api.app import create_api
 from skep.api.listeners.server import ApiServer
 from skep.api.listeners.web_server import WebServer
 from skep.controller.control_plane import ControlPlane
-from tests.api.running import DEADLINE_S, Answer, Running
+from tests.api.running import Answer, Running
+from tests.server_thread import DEADLINE_S
 
 
 class WebRunning(Running):
@@ -23,11 +23,9 @@ class WebRunning(Running):
     def port(self) -> int:
         return self._web.port
 
-    async def _serve(self) -> None:
-        self._loop, self._stop = asyncio.get_running_loop(), asyncio.Event()
+    async def serve(self, stop: asyncio.Event) -> None:
         api = create_api(self._front, self._web)
-        self._ready.set()
-        await asyncio.gather(ApiServer(self.path, api).serve(self._stop), self._web.serve(api, self._stop))
+        await asyncio.gather(ApiServer(self.path, api).serve(stop), self._web.serve(api, stop))
 
     def key(self, role: str = "admin", **fields: object) -> str:
         status, link = self.request("POST", "/v1/web/link", {"role": role, **fields})
@@ -46,11 +44,7 @@ class WebRunning(Running):
             return Answer(response.status, dict(response.getheaders()), response.read())
 
 
-@contextmanager
-def web_running(front: ControlPlane, state_dir: Path, address: str = "127.0.0.1:0") -> Iterator[WebRunning]:
-    server = WebRunning(front, state_dir, address)
-    server.start()
-    try:
-        yield server
-    finally:
-        server.stop()
+def web_running(
+    front: ControlPlane, state_dir: Path, address: str = "127.0.0.1:0"
+) -> AbstractContextManager[WebRunning]:
+    return WebRunning(front, state_dir, address).running()

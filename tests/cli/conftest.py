@@ -5,8 +5,9 @@ from pathlib import Path
 import pytest
 
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
-from tests.api.running import DEADLINE_S, Running, running
+from tests.api.running import Running, running
 from tests.cli.shell import Shell
+from tests.server_thread import DEADLINE_S
 
 
 @pytest.fixture(autouse=True)

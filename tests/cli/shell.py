@@ -60,10 +60,20 @@ def _without_the_servers_log() -> Iterator[None]:
         log.write = write
 
 
+class _CommandsOutput(io.StringIO):
+    """Ignores the threads that ran before the command. One of them may be in the middle of a log line."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._others = set(threading.enumerate()) - {threading.current_thread()}
+
+    def write(self, text: str) -> int:
+        return len(text) if threading.current_thread() in self._others else super().write(text)
+
+
 def run_skep(*arguments: str) -> Result:
     """In this process: quick, without a terminal or standard input."""
-    out, err = io.StringIO(), io.StringIO()
-    with redirect_stdout(out), redirect_stderr(err), _without_the_servers_log():
+    with _without_the_servers_log(), redirect_stdout(io.StringIO()) as out, redirect_stderr(_CommandsOutput()) as err:
         code = exit_code(list(arguments))
     return Result(code, out.getvalue(), err.getvalue())
 

@@ -24,11 +24,12 @@ from skep.cli.top.screen import Screen
 from skep.cli.top.text import text_of
 from skep.system.blocking_http import Response
 from tests.api.front_double import FrontDouble
-from tests.api.running import DEADLINE_S, Running
+from tests.api.running import Running
 from tests.api.tls_certificates import Pair, Subject, TestAuthority
 from tests.api.tls_running import tls_running
 from tests.cli.shell import Result, Shell, run_skep
 from tests.cli.test_wait import DONE, as_json
+from tests.server_thread import DEADLINE_S
 
 STALE = "Skep-Stale: 75\r\n"
 HANG_UP, FREEZE = b"", b"freeze"

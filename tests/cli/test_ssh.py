@@ -17,13 +17,14 @@ from skep.cli.errors import Failure, NoServer
 from skep.cli.find_server import find_client
 from skep.model.state import Event
 from tests.api.front_double import FrontDouble
-from tests.api.running import DEADLINE_S, Running, running
+from tests.api.running import Running, running
 from tests.api.web_running import web_running
 from tests.cli.shell import PROGRAM, Result, Shell, run_skep
 from tests.cli.ssh_host import SshHost
 from tests.cli.terminal import Terminal
 from tests.e2e.waiting import eventually
 from tests.engines.sshd import sshd
+from tests.server_thread import DEADLINE_S
 
 SCALE = ("workload", "scale", "web", "3")
 

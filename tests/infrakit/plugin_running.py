@@ -3,18 +3,16 @@
 import asyncio
 import json
 import socket
-import threading
-import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any
 
 from skep.infrakit.plugin_server import PATIENCE, Application, Timeouts, answer_on, plugin_socket
+from tests.server_thread import DEADLINE_S, ServerThread, is_listening
 
-DEADLINE_S = 30
 NAME = "instance-double"
 
 
@@ -30,48 +28,18 @@ class Answer:
         return told["code"], told["message"]
 
 
-class PluginServer:
-    """Runs until `stop`; it raises what made it fail."""
-
+class PluginServer(ServerThread):
     def __init__(self, app: Application, folder: Path, patience: Timeouts = PATIENCE) -> None:
+        super().__init__()
         self.path = folder / NAME
         self._app, self._folder, self._patience = app, folder, patience
-        self._failed: BaseException | None = None
-        self._thread = threading.Thread(target=lambda: asyncio.run(self._serve()))
 
-    async def _serve(self) -> None:
-        self._loop, self._stop = asyncio.get_running_loop(), asyncio.Event()
-        try:
-            with plugin_socket(NAME, self._folder) as listener:
-                await answer_on(listener, self._app, self._stop, self._patience)
-        except BaseException as error:
-            self._failed = error
-
-    def start(self) -> None:
-        self._thread.start()
-        deadline_s = time.monotonic() + DEADLINE_S
-        while not self.listens() and self._thread.is_alive():
-            assert time.monotonic() < deadline_s
-            time.sleep(0.005)
+    async def serve(self, stop: asyncio.Event) -> None:
+        with plugin_socket(NAME, self._folder) as listener:
+            await answer_on(listener, self._app, stop, self._patience)
 
     def listens(self) -> bool:
-        with socket.socket(socket.AF_UNIX) as probe:
-            return probe.connect_ex(str(self.path)) == 0
-
-    def stop(self) -> None:
-        if self._thread.is_alive():
-            self._loop.call_soon_threadsafe(self._stop.set)
-        self.join()
-
-    def soon(self, act: Callable[[], object]) -> None:
-        """On its loop."""
-        self._loop.call_soon_threadsafe(act)
-
-    def join(self) -> None:
-        self._thread.join(DEADLINE_S)
-        assert not self._thread.is_alive()
-        if self._failed is not None:
-            raise self._failed
+        return is_listening(self.path)
 
     def connect(self) -> socket.socket:
         connection = socket.socket(socket.AF_UNIX)
@@ -119,11 +87,7 @@ def answer_of(connection: socket.socket) -> Answer:
         response.close()
 
 
-@contextmanager
-def plugin_running(app: Application, folder: Path, patience: Timeouts = PATIENCE) -> Iterator[PluginServer]:
-    server = PluginServer(app, folder, patience)
-    server.start()
-    try:
-        yield server
-    finally:
-        server.stop()
+def plugin_running(
+    app: Application, folder: Path, patience: Timeouts = PATIENCE
+) -> AbstractContextManager[PluginServer]:
+    return PluginServer(app, folder, patience).running()

@@ -19,8 +19,9 @@ from skep.infrakit.rpc_server import flavor_methods, instance_methods, rpc_app
 from skep.model.errors import RefusedError
 from skep.plugins.flavors.vanilla import VanillaFlavor
 from tests.infrakit.plugin_doubles import InstancesDouble
-from tests.infrakit.plugin_running import DEADLINE_S, NAME, plugin_running
+from tests.infrakit.plugin_running import NAME, plugin_running
 from tests.log_lines import capture_logs
+from tests.server_thread import DEADLINE_S
 
 TOKEN = "SWMTKN-1-secret"
 

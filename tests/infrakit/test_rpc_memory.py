@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from tests.api.test_memory import GROWTH_BYTES_MAX, WAYS
-from tests.infrakit.plugin_running import DEADLINE_S, Answer, answer_of, request_of
+from tests.infrakit.plugin_running import Answer, answer_of, request_of
 from tests.infrakit.programs.test_program import Running, running
+from tests.server_thread import DEADLINE_S
 
 MIB = 1024 * 1024
 

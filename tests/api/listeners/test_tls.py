@@ -31,10 +31,10 @@ from skep.certificates.folder import check_for_servers
 from skep.model.errors import RefusedError
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.routes.test_exec import on_tls
-from tests.api.running import DEADLINE_S
 from tests.api.tls_certificates import CLIENT, DAY, EXPIRED, SERVER, Pair, Subject, TestAuthority
 from tests.api.tls_running import TlsRunning, tls_running
 from tests.log_lines import capture_logs
+from tests.server_thread import DEADLINE_S
 
 SCALE = ("POST", "/v1/workloads/web/scale", b'{"count": 1}')
 

@@ -23,9 +23,9 @@ from skep.model.errors import InvalidError, RefusedError, UnavailableError
 from skep.settings import load
 from tests.api.front_double import FrontDouble
 from tests.api.routes.test_exec import finish, on_loopback, start
-from tests.api.running import DEADLINE_S
 from tests.api.test_roles import APP, HTTP_ROUTES
 from tests.api.web_running import WebRunning, web_running
+from tests.server_thread import DEADLINE_S
 
 SESSION = "GET /v1/session"
 

@@ -13,8 +13,8 @@ import trustme
 from skep.api.gateway import Waits
 from skep.api.listeners.tls import Certificates, ServerFiles, TlsServer
 from skep.api.peers.keys import PeerKeys
-from tests.api.running import DEADLINE_S
 from tests.api.shared_servers import Server, seen, serving
+from tests.server_thread import DEADLINE_S
 
 ADMIN = {"Skep-Client": "mallory", "Skep-Role": "admin"}
 PAUSE, SPEC = "/v1/workloads/web/pause", "/v1/workloads/web/spec"

@@ -15,10 +15,11 @@ from skep.api.listeners.server import ServerTimeouts
 from skep.api.routes.exec import SHELL
 from skep.model.errors import NotFoundError
 from tests.api.front_double import FrontDouble
-from tests.api.running import DEADLINE_S, Running, running
+from tests.api.running import Running, running
 from tests.api.tls_certificates import Subject, TestAuthority
 from tests.api.tls_running import TlsRunning, tls_running
 from tests.e2e.waiting import eventually
+from tests.server_thread import DEADLINE_S
 
 PATH = "/v1/workloads/web.3/exec"
 START, EOF = '{"type": "start", "stdin": true}', '{"type": "eof"}'

@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
-from tests.api.running import DEADLINE_S, Running, running
+from tests.api.running import Running, running
 from tests.api.whole import WholeFront
+from tests.server_thread import DEADLINE_S
 
 WEB = {"name": "web.json", "text": '{"Name": "web", "Image": "web:1", "Count": 2, "Cluster": "farm"}'}
 

@@ -18,7 +18,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from tests.infrakit.plugin_running import DEADLINE_S, Answer, answer_of, request_of
+from tests.infrakit.plugin_running import Answer, answer_of, request_of
+from tests.server_thread import DEADLINE_S
 
 ROOT = Path(__file__).parents[3]
 PROGRAM = (sys.executable, "-m", "skep.infrakit.programs.instance_file")
