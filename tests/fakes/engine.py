@@ -188,7 +188,7 @@ class FakeEngine(LocalCalls):
 
     async def tasks(self, filters: Filters) -> Sequence[Task]:
         swarm = await self._read_swarm()
-        names = {service.id: service.name for service in (*swarm.services.listed(), *swarm.services.stopping.values())}
+        names = swarm.services.names()
         return [task for task in swarm.services.tasks() if _matches(filters, _task_facts(task, names))]
 
     async def secret_ids(self) -> Mapping[str, str]:

@@ -59,6 +59,10 @@ class Orchestrator:
     def listed(self) -> list[Service]:
         return [shown_service(service) for service in self._services.values()]
 
+    def names(self) -> dict[str, str]:
+        """By ID, of each service that may have tasks."""
+        return {service.id: service.name for service in (*self._services.values(), *self.stopping.values())}
+
     def tasks(self) -> list[Task]:
         services = (*self._services.values(), *self.stopping.values())
         return [shown_task(service, task) for service in services for task in service.tasks]
