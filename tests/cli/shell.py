@@ -60,8 +60,8 @@ def _without_the_servers_log() -> Iterator[None]:
         log.write = write
 
 
-class _CommandsOutput(io.StringIO):
-    """Ignores the threads that ran before the command. One of them may be in the middle of a log line."""
+class Output(io.StringIO):
+    """A stream of a command. It ignores older threads, since one of them may be in the middle of a log line."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -73,7 +73,7 @@ class _CommandsOutput(io.StringIO):
 
 def run_skep(*arguments: str) -> Result:
     """In this process: quick, without a terminal or standard input."""
-    with _without_the_servers_log(), redirect_stdout(io.StringIO()) as out, redirect_stderr(_CommandsOutput()) as err:
+    with _without_the_servers_log(), redirect_stdout(Output()) as out, redirect_stderr(Output()) as err:
         code = exit_code(list(arguments))
     return Result(code, out.getvalue(), err.getvalue())
 

@@ -1,6 +1,5 @@
 """`skep workload logs` and its route, and the last output in `describe` and `--wait`."""
 
-import io
 import json
 import os
 import pty
@@ -25,7 +24,7 @@ from skep.model.spec import Key
 from skep.model.views import RevisionView
 from tests.api.front_double import FrontDouble
 from tests.api.running import running
-from tests.cli.shell import PROGRAM, Result, Shell
+from tests.cli.shell import PROGRAM, Output, Result, Shell
 from tests.e2e.waiting import eventually
 from tests.fakes.logs import EPOCH_NS, LoggingContainer
 
@@ -127,14 +126,10 @@ def test_a_terminal_gets_only_colours(shell: Shell, first: LoggingContainer, no_
 
 
 def test_skep_logs_names_this_command_on_stderr(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
-    class Terminal(io.StringIO):
-        def isatty(self) -> bool:
-            return True
-
     assert "run `skep workload logs web`" in shell.skep("logs", "web").err
     assert "run `skep workload logs web.1`" in shell.skep("logs", "web.1").err
     assert "run `skep workload logs NAME`" in shell.skep("logs", "web", "--tail", "2").err
-    monkeypatch.setattr(io, "StringIO", Terminal)
+    monkeypatch.setattr(Output, "isatty", lambda self: True)
     assert "run `skep workload logs NAME`" in shell.skep("logs").err
     assert shell.skep("logs", "workers").err == shell.skep("logs", "web", "-o", "json").err == ""
 
