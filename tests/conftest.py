@@ -2,8 +2,10 @@
 
 import asyncio
 import gc
+import logging
 import os
 import signal
+import warnings
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
@@ -13,6 +15,7 @@ from xdist.remote import Producer
 
 from skep.docker.engine import DockerEngine
 from skep.docker.node_image import REGISTRY_IMAGE, NodeImages
+from skep.system.logs import log
 from tests.e2e.waiting import PHASES
 from tests.engines import newer
 from tests.engines.host import HostEngine, host_engine
@@ -92,6 +95,17 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.section("end to end, seconds")
         for name, seconds in PHASES:
             terminalreporter.line(f"{seconds:7.1f}  {name}")
+
+
+@pytest.fixture(autouse=True)
+def restored_process() -> Iterator[None]:
+    """Commands that run in this process configure its log and ignore SIGHUP. The next test must not inherit that."""
+    on_hangup = signal.getsignal(signal.SIGHUP)
+    with pytest.MonkeyPatch.context() as patch:
+        for owner, name in ((log, "lowest"), (log, "write"), (logging, "lastResort"), (warnings, "showwarning")):
+            patch.setattr(owner, name, getattr(owner, name))
+        yield
+    signal.signal(signal.SIGHUP, on_hangup)
 
 
 @pytest.fixture(scope="session", name="host_engine")

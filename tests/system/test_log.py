@@ -4,20 +4,11 @@ import asyncio
 import json
 import logging
 import re
-import warnings
-
-import pytest
 
 from skep.api.listeners.server import ApiServer, ServerTimeouts
 from skep.system.logs import VALUE_MAX, configure, log
 
 TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z"
-
-
-@pytest.fixture(autouse=True)
-def restored(monkeypatch):
-    for owner, name in ((log, "lowest"), (log, "write"), (logging, "lastResort"), (warnings, "showwarning")):
-        monkeypatch.setattr(owner, name, getattr(owner, name))
 
 
 def test_console_lines_sort_and_quote_their_fields(capsys):
