@@ -166,7 +166,7 @@ async def test_the_users_own_master_serves_a_host_that_denies_skep(server: Sshd)
             assert (await ssh.run(at(server), "echo in", timeout_s=30)).stdout == "in\n"
         assert own.returncode is None
     finally:
-        own.terminate()
+        own.kill()  # OpenSSH 9.2 sleeps on if SIGTERM arrives just before its poll
         await own.wait()
 
 
