@@ -59,18 +59,20 @@ class Orchestrator:
     def listed(self) -> list[Service]:
         return [shown_service(service) for service in self._services.values()]
 
+    def _with_tasks(self) -> tuple[SimService, ...]:
+        """The services that may have tasks. A deleted one has them until they have stopped."""
+        return (*self._services.values(), *self.stopping.values())
+
     def names(self) -> dict[str, str]:
-        """By ID, of each service that may have tasks."""
-        return {service.id: service.name for service in (*self._services.values(), *self.stopping.values())}
+        """By ID."""
+        return {service.id: service.name for service in self._with_tasks()}
 
     def tasks(self) -> list[Task]:
-        services = (*self._services.values(), *self.stopping.values())
-        return [shown_task(service, task) for service in services for task in service.tasks]
+        return [shown_task(service, task) for service in self._with_tasks() for task in service.tasks]
 
     def running_on(self, node_id: str) -> list[tuple[str, Any]]:
         """The service's name and the ContainerSpec of each task that runs on the node."""
-        services = (*self._services.values(), *self.stopping.values())
-        tasks = ((one, task) for one in services for task in one.tasks if task.node_id == node_id)
+        tasks = ((one, task) for one in self._with_tasks() for task in one.tasks if task.node_id == node_id)
         return [(one.name, json.loads(task.made_of)["ContainerSpec"]) for one, task in tasks if task.state == "running"]
 
     def earlier_specs(self, name: str) -> dict[str, JsonObject]:
