@@ -74,5 +74,6 @@ class ServerThread(ABC):
 
 
 def is_listening(path: Path) -> bool:
+    """A socket file may be left from a program that has ended."""
     with socket.socket(socket.AF_UNIX) as probe:
         return probe.connect_ex(str(path)) == 0

@@ -1,7 +1,6 @@
 """InfraKit's programs, installed under their names, as processes in a home of their own."""
 
 import os
-import socket
 import subprocess
 import sys
 import tempfile
@@ -11,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from tests.e2e.waiting import eventually
+from tests.server_thread import is_listening
 
 PROGRAMS = Path(sys.executable).parent
 ROOT = Path(__file__).parents[2]
@@ -39,12 +39,7 @@ class Programs:
         log = self.stack.enter_context((self.home / f"{name}.log").open("ab"))
         program = subprocess.Popen(self.command(line), stdout=log, stderr=log, env=self.environ(), cwd=ROOT)
         self.started.append(program)
-        eventually(lambda: (program.poll(), self._answers(name)), (None, True), poll_s=0.02)
-
-    def _answers(self, name: str) -> bool:
-        """A socket file may be that of a program which is no more."""
-        with socket.socket(socket.AF_UNIX) as probe:
-            return probe.connect_ex(str(self.plugins / name)) == 0
+        eventually(lambda: (program.poll(), is_listening(self.plugins / name)), (None, True), poll_s=0.02)
 
     def run(self, line: str) -> str:
         """What a command printed; it has to succeed."""

@@ -21,7 +21,7 @@ from skep.plugins.flavors.vanilla import VanillaFlavor
 from tests.infrakit.plugin_doubles import InstancesDouble
 from tests.infrakit.plugin_running import NAME, plugin_running
 from tests.log_lines import capture_logs
-from tests.server_thread import DEADLINE_S
+from tests.server_thread import DEADLINE_S, is_listening
 
 TOKEN = "SWMTKN-1-secret"
 
@@ -48,15 +48,10 @@ def _program(home: Path) -> subprocess.Popen[str]:
 
 def _wait(program: subprocess.Popen[str], path: Path) -> None:
     deadline_s = time.monotonic() + DEADLINE_S
-    while not _listens(path):
+    while not is_listening(path):
         assert program.poll() is None, program.communicate()
         assert time.monotonic() < deadline_s
         time.sleep(0.02)
-
-
-def _listens(path: Path) -> bool:
-    with socket.socket(socket.AF_UNIX) as probe:
-        return probe.connect_ex(str(path)) == 0
 
 
 def _end(program: subprocess.Popen[str]) -> str:
@@ -86,7 +81,7 @@ def test_g16_who_holds_a_name_is_named_to_the_second_and_lives_on(tmp_path: Path
     assert second.returncode == 1
     assert f"process {first.pid} is already listening on {path}" in told
     assert len(told.splitlines()) == 1
-    assert _listens(path)
+    assert is_listening(path)
     _end(first)
 
 

@@ -19,7 +19,7 @@ import pytest
 from click.testing import CliRunner
 
 from tests.infrakit.plugin_running import Answer, answer_of, request_of
-from tests.server_thread import DEADLINE_S
+from tests.server_thread import DEADLINE_S, is_listening
 
 ROOT = Path(__file__).parents[3]
 PROGRAM = (sys.executable, "-m", "skep.infrakit.programs.instance_file")
@@ -66,7 +66,7 @@ def running(
     )
     try:
         deadline_s = time.monotonic() + DEADLINE_S
-        while not _listens(path):
+        while not is_listening(path):
             assert process.poll() is None, process.communicate()
             assert time.monotonic() < deadline_s
             time.sleep(0.02)
@@ -79,11 +79,6 @@ def running(
 def _environ(home: Path, more: Mapping[str, str] | None = None) -> dict[str, str]:
     kept = {name: value for name, value in os.environ.items() if name != "INFRAKIT_PLUGINS_DIR"}
     return {**kept, "HOME": str(home), **(more or {})}
-
-
-def _listens(path: Path) -> bool:
-    with socket.socket(socket.AF_UNIX) as probe:
-        return probe.connect_ex(str(path)) == 0
 
 
 def _run(home: Path, *arguments: str, program: tuple[str, ...] = PROGRAM) -> subprocess.CompletedProcess[str]:
