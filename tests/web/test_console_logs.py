@@ -184,3 +184,20 @@ def test_failures_and_warnings_are_shown(page: Page, site: Site, console_errors:
     assert_accessible(page)
     page.get_by_role("button", name="Dismiss").click()
     expect(warnings).to_be_hidden()
+
+
+def test_a_late_refusal_does_not_hide_a_replica_that_has_started_since(
+    page: Page, site: Site, console_errors: ConsoleErrors
+) -> None:
+    console_errors.allow("status of 404")
+    held = []
+    page.route("**/web.4/logs?*", lambda route: held.append(route), times=1)  # noqa: PLW0108 - needs a function
+    with page.expect_request("**/web.4/logs?*"):
+        site.open(page, "#/service/web?logs=web.4")
+    site.apply(WEB | workload("web", 4, "web:2"))
+    site.settle()
+    expect(page.get_by_role("region", name="Status")).to_contain_text("4 of 4")
+
+    held[0].fulfill(status=404, json={"error": "workload/web has no replica web.4", "reason": "NotFound"})
+    expect(texts(page)).to_have_text([FIRST_LINE])
+    expect(page.locator(".console-status")).to_be_empty()

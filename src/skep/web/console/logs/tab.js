@@ -29,6 +29,8 @@ export class LogsTab {
   #tail = 0;
   #lastEventId = "";
   #hasStopped = false;
+  /** Whether a service has changed since the request was sent. A refusal may then be out of date when it arrives. */
+  #hasChanged = false;
   /** @type {Map<string, number>} The time of each warning. */
   #warnings = new Map();
 
@@ -62,8 +64,10 @@ export class LogsTab {
     this.element = h("div", null, tools, this.#list.element, this.#status, this.#warningList);
     // A replica without a container has no log yet, and a deleted service may return.
     store.subscribe(({ all, services }) => {
-      if (!this.#hasStopped || this.#failed.checked) return;
-      if (this.#services().some((id) => store.services.has(id) && (all || services.has(id)))) this.#connect();
+      if (this.#failed.checked) return;
+      if (!this.#services().some((id) => store.services.has(id) && (all || services.has(id)))) return;
+      this.#hasChanged = true;
+      if (this.#hasStopped) this.#connect();
     }, signal);
   }
 
@@ -139,6 +143,7 @@ export class LogsTab {
 
   /** @param {AbortSignal} signal */
   async #read(signal) {
+    this.#hasChanged = false;
     try {
       await stream(`${this.#request}&tail=${this.#tail}`, (event) => this.#onEvent(event), signal, {
         lastEventId: this.#lastEventId,
@@ -151,6 +156,7 @@ export class LogsTab {
       this.#list.setNotes({ empty: "No output." });
       patch(this.#status, `${capitalized(error.message)}. `, retry);
       this.#stop();
+      if (this.#hasChanged) this.#connect();
     }
   }
 
