@@ -17,9 +17,9 @@ from playwright.sync_api import Browser, Page, expect
 from tests.cli.top.overviews import troubled
 from tests.e2e.log_follower import spec
 from tests.e2e.machine import docker
+from tests.e2e.operations.test_exec import serving
 from tests.e2e.skep import Skep
 from tests.e2e.specs import quickstart
-from tests.e2e.test_exec import serving
 from tests.e2e.world import World
 from tests.engines.host import host_engine
 from tests.web.browser import checked_page, chromium, visit

@@ -32,7 +32,9 @@ settings.load_profile("suite")
 gc.set_threshold(20_000)
 
 # These helpers hold whole scenarios. Without this, their failed assertions show no values.
-pytest.register_assert_rewrite("tests.e2e.classic_faults", "tests.e2e.lasting_faults", "tests.e2e.swarm_faults")
+pytest.register_assert_rewrite(
+    "tests.e2e.containers.classic_faults", "tests.e2e.lasting_faults", "tests.e2e.containers.swarm_faults"
+)
 
 BEGAN_CPU_S = pytest.StashKey[float]()
 

@@ -15,32 +15,32 @@ ONE_WORLD = tuple(
 
 LONGEST_FIRST = (
     *ONE_WORLD,
-    "tests/e2e/test_backups.py",
-    "tests/e2e/test_backup_faults.py",
-    "tests/e2e/test_state_manager_document.py",
-    "tests/e2e/test_own_hosts.py",
+    "tests/e2e/data/test_backups.py",
+    "tests/e2e/data/test_backup_faults.py",
+    "tests/e2e/containers/test_state_manager_document.py",
+    "tests/e2e/hosts/test_own_hosts.py",
     "tests/contract/test_workload.py",
-    "tests/e2e/test_maintenance.py",
-    "tests/e2e/test_data_stays.py",
-    "tests/e2e/test_infrakit_document.py",
-    "tests/e2e/test_faults.py",
+    "tests/e2e/maintenance/test_maintenance.py",
+    "tests/e2e/data/test_data_stays.py",
+    "tests/e2e/infrakit/test_infrakit_document.py",
+    "tests/e2e/containers/test_faults.py",
     "tests/plugins/test_instance_docker.py",
-    "tests/e2e/test_image.py",
-    "tests/e2e/test_stacks.py",
-    "tests/e2e/test_vagrant.py",
+    "tests/e2e/packaging/test_image.py",
+    "tests/e2e/stacks/test_stacks.py",
+    "tests/e2e/plugins/test_vagrant.py",
     "tests/contract/test_engine.py",
-    "tests/e2e/test_clusters.py",
-    "tests/e2e/test_crash.py",
+    "tests/e2e/machines/test_clusters.py",
+    "tests/e2e/recovery/test_crash.py",
     "tests/contract/test_instance_plugin.py",
-    "tests/e2e/test_cloud.py",
+    "tests/e2e/plugins/test_cloud.py",
     "tests/infrakit/programs/test_manager_swarm.py",
-    "tests/e2e/test_operations.py",
-    "tests/e2e/test_lost_state.py",
-    "tests/e2e/test_stacks_on_engine.py",
+    "tests/e2e/operations/test_operations.py",
+    "tests/e2e/recovery/test_lost_state.py",
+    "tests/e2e/stacks/test_stacks_on_engine.py",
 )
 """By the times that scripts/test prints. A long group that starts late keeps the other workers waiting."""
 
-IN_PARTS = frozenset(("tests/contract/test_workload.py", "tests/e2e/test_infrakit_document.py"))
+IN_PARTS = frozenset(("tests/contract/test_workload.py", "tests/e2e/infrakit/test_infrakit_document.py"))
 """Long files whose functions share nothing but the engine."""
 
 

@@ -1,4 +1,4 @@
-"""`skep exec` as a process, with pipes and terminals. tests/e2e/test_exec.py runs it on real engines."""
+"""`skep exec` as a process, with pipes and terminals. tests/e2e/operations/test_exec.py runs it on real engines."""
 
 import os
 import signal

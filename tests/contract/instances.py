@@ -148,7 +148,7 @@ def _file(check: Check, tmp_path: Path) -> None:
 
 
 async def _by_vagrant(check: Check, folder: Path) -> None:
-    """The program is a fake; tests/e2e/test_infrakit_document.py has the real one."""
+    """The program is a fake; tests/e2e/infrakit/test_infrakit_document.py has the real one."""
     fake, init = FakeVagrant(folder / "bin"), "echo ran"
 
     async def runs(instance: str) -> int:

@@ -31,8 +31,8 @@ from tests.fakes.classic_swarm import ClassicSwarm
 from tests.fakes.classic_swarm_ways import CLASSIC, DirectEngines, serving
 from tests.sim.container_run import farm
 from tests.sim.controller import Life, Simulation, simulation
+from tests.sim.core.test_world import swarm_of
 from tests.sim.loop import run
-from tests.sim.test_world import swarm_of
 
 NewBed = Callable[[], Bed]
 """A bed of its own for a check, on a cluster that is there."""

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from skep.model.restic import HELPER_IMAGE
+from tests.e2e.hosts.test_own_hosts import groups
 from tests.e2e.machine import ask
 from tests.e2e.skep import Skep
-from tests.e2e.test_own_hosts import groups
 from tests.engines.ssh_hosts import SshHost, SshHosts
 
 CLUSTER = "prod"

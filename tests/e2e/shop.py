@@ -15,7 +15,7 @@ from tests.e2e.conftest import MakeSkep
 from tests.e2e.machine import ask, docker
 from tests.e2e.skep import Skep
 from tests.e2e.specs import changed, document, quickstart
-from tests.e2e.test_stacks import HOST_NETWORK, WAIT, Stack
+from tests.e2e.stacks.test_stacks import HOST_NETWORK, WAIT, Stack
 from tests.e2e.waiting import eventually
 from tests.e2e.world import Seen, World
 from tests.engines import postgres, restic

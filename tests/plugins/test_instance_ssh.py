@@ -1,4 +1,4 @@
-"""The properties and scripts of instance-ssh. Real hosts are in tests/e2e/test_own_hosts.py."""
+"""The properties and scripts of instance-ssh. Real hosts are in tests/e2e/hosts/test_own_hosts.py."""
 
 import json
 import platform

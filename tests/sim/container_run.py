@@ -45,7 +45,7 @@ def farm(seed: int, engines: int, faults: Faults | None = None) -> Simulation:
 def run_seed(seed: int) -> list[str]:
     """The history of the seed's world; AssertionError with what is wrong."""
     scenario = ContainerScenario(seed)
-    name = f"seed {seed}; alone: SKEP_SIM_SEED={seed} pytest tests/sim/test_containers_sim.py\n"
+    name = f"seed {seed}; alone: SKEP_SIM_SEED={seed} pytest tests/sim/containers/test_containers_sim.py\n"
     run_kept(scenario, scenario.main, name)
     return scenario.sim.world.kernel.history
 

@@ -26,7 +26,9 @@ def run_seed(seed: int) -> list[str]:
     """The history of the seed's world."""
     scenario = Scenario(seed)
     run_kept(
-        scenario, scenario.main, f"seed {seed}; alone: SKEP_SIM_SEED={seed} pytest tests/sim/test_controller_sim.py\n"
+        scenario,
+        scenario.main,
+        f"seed {seed}; alone: SKEP_SIM_SEED={seed} pytest tests/sim/core/test_controller_sim.py\n",
     )
     return scenario.sim.world.kernel.history
 

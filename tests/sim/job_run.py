@@ -90,7 +90,9 @@ def job(name: str, count: int, image: str, attempts: int = 3, note: str = "") ->
 def run_jobs(seed: int) -> list[str]:
     """The history of the seed's world; AssertionError with what is wrong."""
     scenario = JobScenario(seed)
-    run_kept(scenario, scenario.main, f"seed {seed}; alone: SKEP_SIM_SEED={seed} pytest tests/sim/test_jobs_sim.py\n")
+    run_kept(
+        scenario, scenario.main, f"seed {seed}; alone: SKEP_SIM_SEED={seed} pytest tests/sim/jobs/test_jobs_sim.py\n"
+    )
     return scenario.sim.world.kernel.history
 
 

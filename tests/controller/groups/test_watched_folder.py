@@ -4,7 +4,7 @@ from pathlib import Path
 
 from skep.system.clock import SystemClock
 from tests.conditions import until
-from tests.sim.test_machines_alone import running
+from tests.sim.machines.test_machines_alone import running
 
 
 async def test_a_file_that_is_deleted_by_hand_is_back_at_once(tmp_path: Path) -> None:

@@ -1,0 +1,138 @@
+"""The snippets of docs/backups.md and examples/repository, on a Swarm of one node and on a plain Engine.
+
+Only the repository's address and the paths of files are replaced. The tests' images get the names that the guide has.
+"""
+
+import re
+import subprocess
+import textwrap
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from skep.model.restic import HELPER_IMAGE
+from tests.e2e.proxied import ProxiedSkep
+from tests.e2e.skep import SKEP
+from tests.e2e.specs import changed
+from tests.e2e.stacks.test_stacks import WAIT
+from tests.e2e.waiting import WITHIN_S, eventually
+from tests.engines import postgres, restic
+from tests.engines.host import host_engine
+
+pytestmark = [pytest.mark.docker, pytest.mark.slow]
+
+ROOT = Path(__file__).parents[3]
+GUIDE = (ROOT / "docs" / "backups.md").read_text()
+FIRST = "Back up, restore and move volumes"
+S3 = "s3:https://s3.example.org/backups"
+
+
+def section(heading: str) -> str:
+    [text] = re.findall(rf"^#+ {heading}\n(.*?)(?=^#|\Z)", GUIDE, re.M | re.S)
+    return str(text)
+
+
+def snippet(heading: str, language: str) -> str:
+    [text] = re.findall(rf"```{language}\n(.*?)```", section(heading), re.S)
+    return textwrap.dedent(text)
+
+
+def commands(heading: str) -> list[str]:
+    """The section's indented blocks."""
+    return re.findall(r"(?:^ {4,}\S.*\n)+", re.sub(r"```.*?```", "", section(heading), flags=re.S), re.M)
+
+
+@dataclass(frozen=True)
+class Reader:
+    """A user's shell on the host of one engine. `folder` is its home and its working directory."""
+
+    skep: ProxiedSkep
+    folder: Path
+    repository: restic.RestServer
+
+    def shell(self, script: str) -> str:
+        env = self.skep.environment | {"DOCKER_HOST": self.skep.engine.endpoint, "HOME": str(self.folder)}
+        env["PATH"] = f"{SKEP.parent}:{restic.programs()}:{env['PATH']}"
+        command = ["nsenter", "--net", f"--target={self.skep.engine.pid}", "bash", "-ec", self.local(script)]
+        done = subprocess.run(
+            command, env=env, cwd=self.folder, capture_output=True, text=True, check=False, timeout=3 * WITHIN_S
+        )
+        assert done.returncode == 0, f"{script}\n{done.stdout}{done.stderr}\n{self.skep.last_words()}"
+        return done.stdout
+
+    def local(self, text: str) -> str:
+        return text.replace(S3, f"{self.repository.url}/backups").replace("/etc/skep", str(self.folder))
+
+    def serve(self, settings: str) -> None:
+        (self.skep.state / "skep.toml").write_text(self.local(settings))
+        self.skep.start()
+
+    def sql(self, statement: str) -> list[str]:
+        """The rows, once the database answers."""
+        command = ("exec", "shop_db", "--", "psql", "-Atc")
+        eventually(lambda: self.skep.call(*command, "SELECT 1").returncode, 0)
+        return self.skep.run(*command, statement).split()
+
+
+@pytest.fixture
+def reader(tmp_path: Path) -> Iterator[Reader]:
+    with ExitStack() as stack:
+        engine = stack.enter_context(host_engine())
+        postgres.build(engine)
+        engine.docker("tag", postgres.IMAGE, "postgres:17")
+        engine.docker("tag", restic.build_restic(engine), HELPER_IMAGE)
+        skep = ProxiedSkep(engine, "", clusters={"prod": [engine.endpoint]})
+        stack.callback(skep.remove)
+        (tmp_path / "stack.yml").write_text(snippet(FIRST, "yaml"))
+        yield Reader(skep, tmp_path, stack.enter_context(restic.rest_server(engine, tmp_path / "repositories")))
+
+
+def back_up_and_restore(reader: Reader) -> None:
+    """Afterwards the database has the row 1, and the row 2 is only in a saved snapshot."""
+    deploy, rest = commands(FIRST)[1].split("\n", 1)
+    reader.shell(deploy)
+    reader.sql("INSERT INTO rows VALUES (1)")
+    reader.shell(rest)
+    reader.sql("INSERT INTO rows VALUES (2)")
+    assert reader.skep.call("volume", "restore", "shop_data").returncode == 1
+    reader.shell(*commands("Restore"))
+    assert reader.sql("SELECT id FROM rows") == ["1"]
+
+
+def test_on_a_plain_engine(reader: Reader) -> None:
+    reader.shell(commands(FIRST)[0].splitlines()[0] + "; touch backup-s3")
+    reader.serve(snippet("Plain Engines", "toml"))
+    back_up_and_restore(reader)
+
+    snapshots = reader.skep.read("volume", "history", "shop_data")["snapshots"]
+    [saved] = [one["id"] for one in snapshots if one["purpose"] == "saved"]
+    reader.skep.run("volume", "restore", "shop_data", "--at", saved[:8], "--yes", *WAIT)
+    assert reader.sql("SELECT id FROM rows") == ["1", "2"]
+
+
+def test_on_a_swarm(reader: Reader) -> None:
+    skep, engine = reader.skep, reader.skep.engine
+    engine.docker("swarm", "init", "--advertise-addr", "127.0.0.1", "--listen-addr", "127.0.0.1")
+    reader.shell("mkdir .aws; echo [default] >.aws/credentials\n" + commands(FIRST)[0])
+    reader.serve(snippet(FIRST, "toml") + snippet("The smallest repository", "toml"))
+    back_up_and_restore(reader)
+
+    reader.shell(*commands("Get the data out without skep"))
+    assert (reader.folder / "restored/shop_data/pg/PG_VERSION").stat().st_uid == 70
+
+    engine.docker("tag", restic.build_rclone(engine), "rclone/rclone:1.69")
+    (reader.folder / "examples").symlink_to(ROOT / "examples")
+    node = engine.docker("node", "ls", "--format={{.Hostname}}")
+    reader.shell(changed(*commands("The smallest repository"), "manager-1", node, 1))
+
+    (reader.folder / "dump.yml").write_text(snippet("A database that must not stop", "yaml"))
+    reader.shell("skep stack deploy -c stack.yml -c dump.yml shop --wait; skep job run shop_dump --wait")
+    running = engine.docker("ps", "-q", "--filter=name=shop_db")
+    skep.run("volume", "backup", "shop_dump", "--to", "local", *WAIT)
+    skep.run("volume", "restore", "shop_dump", "--from", "local", "--as", "shop_old", *WAIT)
+    dump = Path(engine.docker("volume", "inspect", "--format={{.Mountpoint}}", "shop_old"), "shop.sql").read_text()
+    assert "COPY public.rows (id) FROM stdin;\n1\n" in dump
+    assert engine.docker("ps", "-q", "--filter=name=shop_db") == running

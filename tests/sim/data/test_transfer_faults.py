@@ -1,0 +1,95 @@
+"""Each fault at each step of a backup, a move and a restore. `transfer_run.py` has the checks."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.model.restic import Backup, Order
+from skep.model.transfers import Step, TransferKind
+from skep.planner.backups import steps
+from skep.planner.backups.steps import order_of, steps_of
+from tests.fakes.instances import Machine
+from tests.sim.data.transfer_run import BACKUP, FAULTS, MOVE, RESTORE, Shop, check_end, recover, suffer, with_shop
+
+QUICK = {
+    (MOVE, "restore", "kill"),
+    (MOVE, "pin", "leader"),
+    (MOVE, "restore", "target is cut off"),
+    (MOVE, "backup", "source dies"),
+    (MOVE, "first-restore", "full"),
+    (BACKUP, "backup", "cut"),
+    (BACKUP, "stop", "password"),
+    (RESTORE, "restore", "target dies"),
+}
+CASES = [
+    pytest.param(kind, step, fault, marks=() if (kind, step, fault) in QUICK else pytest.mark.slow)
+    for kind in TransferKind
+    for step in steps_of(kind)
+    for fault in FAULTS
+    if kind is MOVE or fault != "source dies"  # the others have one node
+]
+
+
+async def prepared(shop: Shop, kind: TransferKind) -> tuple[Machine, Machine]:
+    """The source and the target of a transfer that takes all of its steps."""
+    source, other = await shop.open()
+    await shop.let_machines_stay_dead()
+    if kind is MOVE:
+        shop.restic.write(other.host, "shop_data", "an earlier life")
+    if kind is RESTORE:
+        await shop.do(BACKUP)
+    return source, other if kind is MOVE else source
+
+
+@pytest.mark.parametrize(("kind", "step", "fault"), CASES)
+def test_a_fault_loses_no_row_and_the_service_returns(kind: TransferKind, step: Step, fault: str) -> None:
+    async def test(shop: Shop) -> None:
+        source, target = await prepared(shop, kind)
+        await shop.start(kind, node=target.id, force=True)
+        await shop.reach(step)
+        if step in (Step.SAVE, Step.FIRST_BACKUP, Step.FIRST_RESTORE, Step.BACKUP, Step.RESTORE):
+            await shop.sim.clock.sleep(2)
+        await suffer(shop, fault, source, target)
+        if fault in ("kill", "leader"):
+            assert (await shop.result()).state == "succeeded"
+        elif fault in ("password", "cut") and kind is not RESTORE:
+            assert shop.runs_on()
+        await recover(shop)
+        await check_end(shop, source, target)
+
+    with_shop(test)()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("acts", range(2, 70, 9))
+@pytest.mark.parametrize("kind", [MOVE, RESTORE])
+def test_a_crash_beside_any_act_only_delays_a_transfer(kind: TransferKind, acts: int) -> None:
+    async def test(shop: Shop) -> None:
+        source, target = await prepared(shop, kind)
+        await shop.start(kind, node=target.id, force=True)
+        shop.life.gate.crash_in(acts, after=acts % 2 == 1)
+        await shop.sim.clock.sleep(60)
+        await shop.restart()
+        assert (await check_end(shop, source, target)).state == "succeeded"
+
+    with_shop(test)()
+
+
+def _trusting_times(*arguments) -> Order:
+    order = order_of(*arguments)
+    return replace(order, action=Backup(order.action.volume)) if isinstance(order.action, Backup) else order
+
+
+@pytest.mark.parametrize(
+    ("name", "mutant"),
+    [("order_of", _trusting_times), ("_STEPS", {**steps._STEPS, Step.WAIT: steps._begin, Step.STOP: steps._begin})],
+)
+def test_the_checks_notice_a_broken_move(monkeypatch: pytest.MonkeyPatch, name: str, mutant: object) -> None:
+    async def test(shop: Shop) -> None:
+        _, target = await shop.open()
+        await shop.start(MOVE, node=target.id)
+        await shop.result()
+
+    monkeypatch.setattr(steps, name, mutant)
+    with pytest.raises(AssertionError, match=r"rows are lost|torn copy"):
+        with_shop(test)()
