@@ -4,6 +4,7 @@ from typing import Any
 
 from skep.model.engine import Task
 from skep.model.runs import RUN_LABEL
+from skep.model.service_drain import is_updating
 from skep.model.swarm_errors import exit_code, is_unplaced
 from skep.planner.runs.copies import is_sealed, sealed
 from tests.conditions import until
@@ -64,4 +65,21 @@ async def a_sealed_job_keeps_its_exit_code_and_frees_its_secret(bed: Bed) -> Non
     await bed.manager.remove_service(job)
 
 
-CHECKS: list[Check] = [a_sealed_job_stops_and_keeps_its_task, a_sealed_job_keeps_its_exit_code_and_frees_its_secret]
+async def a_sealed_job_shows_an_update_that_is_no_release(bed: Bed) -> None:
+    job, _ = await _job(bed, "exit 0", "complete")
+    await _seal(bed, job)
+
+    async def update() -> tuple[str, bool, bool]:
+        is_stuck = any(is_unplaced(task.error) for task in await bed.manager.tasks({"service": [job]}))
+        [service] = await bed.manager.services({"name": [job]})
+        return service.update_state, is_stuck, is_updating(service)
+
+    await until(update, ("updating", True, False), within_s=WITHIN_S)
+    await bed.manager.remove_service(job)
+
+
+CHECKS: list[Check] = [
+    a_sealed_job_stops_and_keeps_its_task,
+    a_sealed_job_keeps_its_exit_code_and_frees_its_secret,
+    a_sealed_job_shows_an_update_that_is_no_release,
+]

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from skep.model.engine import Service
 from skep.model.json import JsonObject, list_at, object_at
+from skep.model.runs import RUN_LABEL
 from skep.model.volumes import pins_of
 
 OWN_LABELS = frozenset({"skep.controller", "skep.workload"})
@@ -84,8 +85,11 @@ def is_settled(service: Service) -> bool:
 
 
 def is_updating(service: Service) -> bool:
-    """Whether an update or its rollback is in progress."""
-    return service.update_state in ("updating", "rollback_started")
+    """Whether an update or its rollback is in progress.
+
+    skep's own jobs have no releases. Swarm reports a sealed one as `updating` for ever, because it fits no node.
+    """
+    return service.update_state in ("updating", "rollback_started") and RUN_LABEL not in service.labels
 
 
 def written_mounts(service: Service) -> list[JsonObject]:

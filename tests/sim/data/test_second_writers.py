@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import InvalidError, RefusedError
+from skep.model.runs import RunRequest
 from skep.model.spec import Key, Kind
 from skep.model.views import Caller
 from tests.sim.container_farm import Farm, farmed
@@ -167,3 +168,15 @@ def test_a_store_from_before_a_rename_starts_no_second_writer(take):
         assert shop.tasks() == tasks
 
     with_database(test)()
+
+
+@with_database
+async def test_a_finished_run_does_not_free_the_volume_of_a_stopped_workload(shop):
+    await shop.sim.apply(stored_in("notes"))
+    await shop.settle()
+    await shop.core.lifecycle.carry_out("stop", NOTES, (), Caller("ann"))
+    await shop.sim.clock.sleep(30)
+    await shop.core.runs.start(RunRequest("notes", "ann", command=("sh", "-c", "exit 0")))
+    await shop.sim.clock.sleep(60)
+    with pytest.raises(InvalidError, match="memos would write to volume notes"):
+        await shop.sim.apply(stored_in("memos"))

@@ -8,6 +8,7 @@ from skep.controller.repository.records import RESTORED_PATH
 from skep.model.engine import StaticCluster
 from skep.model.maintenance import Work
 from skep.model.restic import HELPER_IMAGE
+from skep.model.runs import RunRequest
 from skep.planner.maintenance.plans import NO_PROBE
 from tests.fakes.host_control import Outcome
 from tests.sim.loop import run
@@ -36,6 +37,19 @@ def test_a_scheduled_job_with_a_pinned_volume_is_an_outage_of_the_plan() -> None
         [planned] = (await fleet.start(Work("true"), nodes=(fleet.db_host,))).nodes
         assert (await fleet.result()).error == ""
         assert [(one.service, one.needs_force) for one in planned.outages] == [("db", False), ("dump", False)]
+
+    maintained(test)
+
+
+def test_a_finished_run_does_not_hold_up_a_round() -> None:
+    async def test(fleet: Fleet) -> None:
+        job = await fleet.core.runs.start(RunRequest("web", "ann", command=("sh", "-c", "exit 0")))
+        assert job is not None
+        await fleet.clock.sleep(60)
+        assert (await fleet.core.runs.get("web", job.name)).state == "succeeded"
+        assert fleet.site.swarm.services.named(job.name).update_state == "updating"
+        await fleet.start(nodes=(D,))
+        assert ((await fleet.result(600)).state, await fleet.needs_you()) == ("succeeded", [])
 
     maintained(test)
 
