@@ -15,15 +15,22 @@ from skep.controller.loop.reconciler import Actions, Reconciler
 from skep.controller.operations.nodes import Nodes
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.records import RecordRepository
-from skep.controller.repository.revisions import complete_generations, is_paused_by_user, revision_to, sized_like
+from skep.controller.repository.revisions import (
+    complete_generations,
+    is_paused_by_user,
+    revision_to,
+    sized_like,
+    with_current_policies,
+)
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import after_losses, described, key_view, with_error
 from skep.model.errors import Fault
 from skep.model.phrases import UNOBSERVED
-from skep.model.spec import Key, Kind, Spec
+from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.state import Record, Revision
 from skep.model.views import ApplyOptions, ChangeView, KeyView, PlanView
+from skep.planner.backups.rollbacks import kept_policy_notes
 from skep.ports import Clock
 from skep.specs.parse import ParsedSpec
 from skep.store.documents import SpecDocument, spec_of
@@ -107,14 +114,15 @@ class MemberKind(KindHandler):
         return Update(spec_of(document.spec), again=True)
 
     async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:
-        """The template of the revision with the present count, if it passes the checks of an apply (W48)."""
+        """The revision with the present count and backup policies, if it passes the checks of an apply (W48)."""
         checks, record = self._parts.checks, await self._observations.record(document.key)
         await checks.refuse_owned("roll back", [document.key])
         revision = revision_to(document, to, complete_generations(record))
-        spec = self._restored(spec_of(revision.spec), spec_of(document.spec))
+        target = self._restored(spec_of(revision.spec), spec_of(document.spec))
+        spec = with_current_policies(target, document)
         await checks.validate(f"generation {revision.generation}", spec)
         await checks.refuse_harm([spec])
-        return Update(spec, restores=revision.generation)
+        return Update(spec, restores=revision.generation, notes=_policy_notes(target, spec))
 
     def _restored(self, old: Spec, present: Spec) -> Spec:
         return sized_like(old, present)
@@ -128,7 +136,8 @@ class MemberKind(KindHandler):
 
     async def plan_rollback(self, document: SpecDocument, to: int | None) -> PlanView:
         update = await self.rolled_back(document, to)
-        plan = replace(await self._parts.preview.of_update(document, update.spec), restores=update.restores)
+        plan = await self._parts.preview.of_update(document, update.spec)
+        plan = replace(plan, restores=update.restores, notes=(*plan.notes, *update.notes))
         return replace(plan, notes=(*plan.notes, STILL_PAUSED)) if is_paused_by_user(document) else plan
 
     async def plan_again(self, document: SpecDocument, *, is_retry: bool) -> PlanView:
@@ -156,3 +165,9 @@ class MemberKind(KindHandler):
 
     def _now(self) -> Now:
         return Now(self._parts.clock.monotonic_s(), self._parts.clock.wall_s())
+
+
+def _policy_notes(target: Spec, restored: Spec) -> tuple[str, ...]:
+    if isinstance(target, WorkloadSpec) and isinstance(restored, WorkloadSpec):
+        return kept_policy_notes([target], [restored])
+    return ()

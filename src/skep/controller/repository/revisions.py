@@ -17,6 +17,7 @@ from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.model.spec import GroupSpec, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Condition, ConditionType, Deploy, Desired, Record, Revision
 from skep.model.views import FieldView
+from skep.planner.backups.rollbacks import with_newest_policies
 from skep.planner.explain.messages import explain_field
 from skep.specs.canonical import hidden_text, shown_text, stack_summary, to_json
 from skep.specs.hidden_values import NO_VALUES, HiddenValues, looks_secret
@@ -76,11 +77,11 @@ def has_stopped(conditions: Sequence[Condition]) -> bool:
 
 def _last_other(document: SpecDocument, complete: Collection[int]) -> Revision:
     """Find the default rollback target. Skips a template that was rolled back automatically, at any count (W47)."""
-    present, undone = spec_of(document.spec), b""
+    undone = b""
     for newer, older in pairwise(document.history):
         if older.removed or not is_readable(older.spec):
             continue
-        spec = to_json(sized_like(spec_of(older.spec), present))
+        spec = to_json(restored_spec(document, older))
         if newer.automatic:
             undone = spec
         if spec == undone:
@@ -92,6 +93,25 @@ def _last_other(document: SpecDocument, complete: Collection[int]) -> Revision:
     raise RefusedError(
         f"{document.key} has no earlier successful release to roll back to. Choose a revision with `--to`"
     )
+
+
+def restored_spec(document: SpecDocument, revision: Revision) -> Spec:
+    """Return a revision of a workload or group as a rollback stores it: with the current count and backup policies."""
+    return with_current_policies(sized_like(spec_of(revision.spec), spec_of(document.spec)), document)
+
+
+def with_current_policies(spec: Spec, document: SpecDocument) -> Spec:
+    """Give the volumes of an earlier spec their newest backup policies."""
+    if not isinstance(spec, WorkloadSpec):
+        return spec
+    texts = (document.spec, *(revision.spec for revision in document.history))
+    specs = map(spec_of, filter(is_readable, texts))
+    return with_newest_policies([spec], ([newer] for newer in specs if isinstance(newer, WorkloadSpec)))[0]
+
+
+def is_in_force(document: SpecDocument, revision: Revision) -> bool:
+    """Whether a rollback to this revision would change nothing."""
+    return revision.spec == document.spec or to_json(restored_spec(document, revision)) == document.spec
 
 
 def same_but_for_count(one: bytes, other: bytes) -> bool:
@@ -239,14 +259,14 @@ def as_settled(document: SpecDocument) -> SpecDocument:
 
 
 def settled_spec(document: SpecDocument, record: Record) -> bytes | None:
-    """Return the settled template with the current count.
+    """Return the settled template with the current count and backup policies.
 
     None if it is no longer in the history, or is a job: completed work must not run again unasked (W54).
     """
     found = revision_at(document.history, record.settled)
     if found is None or found.removed or is_job(found.spec):
         return None
-    return to_json(sized_like(spec_of(found.spec), spec_of(document.spec)))
+    return to_json(restored_spec(document, found))
 
 
 def is_job(template: bytes) -> bool:

@@ -4,7 +4,7 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 
-from skep.controller.admission.volume_checks import DataRequest, VolumeChecks
+from skep.controller.admission.volume_checks import DataRequest, VolumeChecks, with_notes
 from skep.controller.off_loop import aside
 from skep.controller.repository.revisions import fields, is_automatic
 from skep.controller.repository.specs import SpecCatalog, require_generation, with_revision
@@ -32,6 +32,7 @@ from skep.model.views import (
     ServicePlanView,
     StackPlanView,
 )
+from skep.planner.backups.rollbacks import kept_policy_notes
 from skep.planner.explain.messages import explain_field
 from skep.planner.render.stack_service import origin_of
 from skep.planner.stacks import compose_projects
@@ -113,7 +114,8 @@ class StackRequests:
             )
             raise RefusedError("\n".join([heading, *map(str, faults)]))
         deploy = replace(deploy, unchecked=bool(survey.unreachable))
-        return Rollback(spec, deploy, await self.plan(survey, ApplyOptions()), outside)
+        notes = kept_policy_notes(workloads_of(stack_of(target.spec), ""), survey.workloads)
+        return Rollback(spec, deploy, with_notes(await self.plan(survey, ApplyOptions()), {spec.key: notes}), outside)
 
     async def check_rollback(self, document: SpecDocument) -> str:
         """Why a stored rollback may not start, or "". Raises NotReadyError if the cluster is still unreachable.

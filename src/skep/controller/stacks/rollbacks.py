@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from skep.controller.repository.stack_history import stack_of
-from skep.controller.repository.stack_workloads import is_kept
+from skep.controller.repository.stack_workloads import is_kept, workloads_of
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
 from skep.controller.workloads.swarm.actuator import without_drains
@@ -17,6 +17,7 @@ from skep.model.json import object_at
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackService
 from skep.model.state import Deploy, Displaced, Record, Revision, ServiceImage
+from skep.planner.backups.rollbacks import with_newest_policies
 from skep.planner.render.service_spec import UID_LABEL, image_of
 from skep.planner.render.stack_service import body_of, desired_spec, live_image, origin_of
 from skep.planner.stacks.objects import data_of, external
@@ -67,7 +68,23 @@ def restored(document: SpecDocument, target: Revision, owned: Mapping[str, SpecD
     contents = replace(spec.contents, services=tuple(services[name] for name in sorted(services)))
     contents = _with_objects(contents, contents_of(document.history))
     deploy = Deploy(restores=target.generation, images=tuple(images.values()))
-    return replace(spec, prune=False, contents=contents), deploy
+    return _with_current_policies(replace(spec, prune=False, contents=contents), document, running), deploy
+
+
+def _with_current_policies(spec: StackSpec, document: SpecDocument, running: Mapping[str, SpecDocument]) -> StackSpec:
+    workloads = with_newest_policies(workloads_of(spec, ""), _workload_history(document, running))
+    pairs = zip(spec.contents.services, workloads, strict=True)
+    services = tuple(replace(service, options=origin_of(workload).options) for service, workload in pairs)
+    return replace(spec, contents=replace(spec.contents, services=services))
+
+
+def _workload_history(document: SpecDocument, running: Mapping[str, SpecDocument]) -> Iterator[Sequence[WorkloadSpec]]:
+    """The workloads of each revision, newest first. The orphans count with the newest: their policies are in force."""
+    newest = workloads_of(stack_of(document.spec), "")
+    declared = {origin_of(workload).service for workload in newest}
+    orphans = (spec_of(running[name].spec) for name in sorted(running.keys() - declared))
+    yield [*newest, *(orphan for orphan in orphans if isinstance(orphan, WorkloadSpec))]
+    yield from (workloads_of(stack_of(revision.spec), "") for revision in readable(document.history[1:]))
 
 
 def _displaced_since(document: SpecDocument, target: Revision) -> Iterator[Displaced]:

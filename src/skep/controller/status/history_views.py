@@ -8,7 +8,7 @@ from skep.controller.repository.revisions import (
     complete_generations,
     has_stopped,
     image_change,
-    same_but_for_count,
+    is_in_force,
     shown_spec,
 )
 from skep.controller.repository.stack_history import current_deploy, differs, since_deletion
@@ -61,7 +61,7 @@ def _is_restorable(document: SpecDocument, revision: Revision) -> bool:
     if document.removed or document.fault or document.owner or revision.removed or not is_readable(revision.spec):
         return False
     if document.key.kind is not Kind.STACK:
-        return not same_but_for_count(revision.spec, document.spec)
+        return not is_in_force(document, revision)
     deploy = current_deploy(document)
     is_other = not deploy.succeeded or differs(revision, document, deploy.images)
     return is_other and revision in since_deletion(document)

@@ -3,7 +3,7 @@
 from itertools import takewhile
 
 from skep.controller.repository.image_digests import has_tag_moved
-from skep.controller.repository.revisions import complete_generations, revision_at, revision_to, same_but_for_count
+from skep.controller.repository.revisions import complete_generations, is_in_force, revision_at, revision_to
 from skep.controller.repository.stack_history import rollback_target
 from skep.controller.status.overview.replicas import ObjectState
 from skep.controller.workloads.swarm.group_readiness import is_newer
@@ -35,7 +35,7 @@ def _newest_alike(document: SpecDocument) -> list[Revision]:
 
 
 def _has_template(revision: Revision, document: SpecDocument) -> bool:
-    return not revision.removed and is_readable(revision.spec) and same_but_for_count(revision.spec, document.spec)
+    return not revision.removed and is_readable(revision.spec) and is_in_force(document, revision)
 
 
 def restored_by_rollback(state: ObjectState) -> Revision | None:
