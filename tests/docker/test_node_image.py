@@ -143,6 +143,12 @@ def test_libraries_come_with_the_loader() -> None:
     assert any(name.startswith("ld-") for name in names)
 
 
+def test_the_loader_is_found_if_ldd_lists_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("skep.docker.node_image._output", lambda *_, **__: "\tstatically linked\n")
+    [loader] = libraries([Path("/bin/sh"), Path(__file__)])
+    assert Path(loader).name.startswith("ld-")
+
+
 def test_a_node_has_what_its_script_calls() -> None:
     paths = {entry.path.rpartition("/")[2] for entry in node_entries()}
     called = {"sh", "stat", "rm", "mount", "mkdir", "cat", "sed", "sleep", "tail", "sync", "chown", "mv", "iptables"}

@@ -5,6 +5,7 @@ import io
 import os
 import re
 import shutil
+import struct
 import subprocess
 import tarfile
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
@@ -74,7 +75,23 @@ def libraries(programs: Sequence[Path]) -> Mapping[str, Path]:
     # "\tlibc.so.6 => /lib/x86_64-linux-gnu/libc.so.6 (0x…)" and "\t/lib64/ld-linux-x86-64.so.2 (0x…)"
     words = [line.split() for line in listed.splitlines() if line.startswith("\t")]
     paths = {word for line in words for word in line if word.startswith("/")}
+    paths.update(filter(None, map(_loader, programs)))
     return {path: Path(path).resolve() for path in sorted(paths)}
+
+
+def _loader(program: Path) -> str:
+    """The loader of a 64-bit ELF program, or "". ldd omits it if the program needs no library, as in some Go builds."""
+    with program.open("rb") as file:
+        header = file.read(64)
+        if not header.startswith(b"\x7fELF\x02"):
+            return ""
+        start, size, count = struct.unpack_from("=32xQ14xHH", header)  # e_phoff, e_phentsize, e_phnum
+        file.seek(start)
+        for kind, offset, length in struct.iter_unpack("=I4xQ16xQ16x", file.read(size * count)):
+            if kind == 3:  # PT_INTERP
+                file.seek(offset)
+                return file.read(length).partition(b"\0")[0].decode()
+    return ""
 
 
 def _output(command: Sequence[str | Path], *, check: bool) -> str:
