@@ -41,6 +41,21 @@ def test_a_scheduled_job_with_a_pinned_volume_is_an_outage_of_the_plan() -> None
     maintained(test)
 
 
+@pytest.mark.parametrize(("code", "alerts"), [(0, []), (1, ["MaintenanceStopped"])])
+def test_an_outage_of_the_plan_needs_a_user_only_if_the_round_stops(code: int, alerts: list[str]) -> None:
+    async def test(fleet: Fleet) -> None:
+        await fleet.site.apply({"Name": "proxy", "Image": "web:1", "Count": 1, "Constraints": [f"node.hostname=={B}"]})
+        await fleet.sim.converged(300)
+        fleet.systems[B].outcome = Outcome(code)
+        await fleet.start(nodes=(B,), force=True)
+        await fleet.result()
+        await fleet.clock.sleep(30)
+        assert [problem.reason for problem in await fleet.needs_you()] == alerts
+        assert len(fleet.events("NeedsYou")) == len(alerts)
+
+    maintained(test)
+
+
 def test_a_finished_run_does_not_hold_up_a_round() -> None:
     async def test(fleet: Fleet) -> None:
         job = await fleet.core.runs.start(RunRequest("web", "ann", command=("sh", "-c", "exit 0")))

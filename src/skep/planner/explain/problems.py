@@ -100,6 +100,10 @@ class NodeFacts:
     is_host: bool = False
     volumes: tuple[str, ...] = ()
 
+    @property
+    def is_maintained(self) -> bool:
+        return self.drain is not None and self.drain.is_maintenance
+
 
 def node_problem(facts: NodeFacts) -> ProblemView | None:
     """Return the node's problem, if it has one. Ordinary joins and removals belong to the group's rollout."""
@@ -140,7 +144,7 @@ def _on_node(facts: NodeFacts, attention: Attention, reason: str, cause: str, ad
 
 def _machine_problem(facts: NodeFacts) -> ProblemView:
     command = f"skep group describe {facts.node.group}"
-    if facts.is_host and facts.drain and facts.drain.is_maintenance:
+    if facts.is_host and facts.is_maintained:
         waiting, command = (
             replace(facts, step=Step("skep waits for it to return")),
             f"skep maintain {facts.node.cluster}",
@@ -275,10 +279,14 @@ class Symptom:
 
 @dataclass(frozen=True, slots=True)
 class Incident:
-    """A node's problem. It outlives the node's failure until the replicas and the group have recovered."""
+    """A node's problem. It outlives the node's failure until the replicas and the group have recovered.
+
+    is_maintained: a round of maintenance has planned the node's outages, and needs the user itself if it stops.
+    """
 
     node: NodeSummary
     problem: ProblemView
+    is_maintained: bool = False
 
 
 class Causes:
@@ -301,7 +309,7 @@ class Causes:
         self._wall_s = wall_s
         before = {one.node.id: one.problem for one in earlier}
         self._incidents = {one.node.id: one for one in earlier if one.problem.reason not in _DELIBERATE} | {
-            one.node.id: Incident(one.node, aged(one.problem, before.get(one.node.id), wall_s)) for one in current
+            one.node.id: replace(one, problem=aged(one.problem, before.get(one.node.id), wall_s)) for one in current
         }
         self._own: dict[str, ProblemView] = {}
         self._explained: dict[str, list[Symptom]] = {}
@@ -389,9 +397,9 @@ class Causes:
             return _recovering(problem, self._repairs.get(incident.node.group), soonest(steps))
         stuck = next((s.problem for s in symptoms if s.problem and s.problem.reason == "Unplaceable"), None)
         if stuck and (problem.reason in _DELIBERATE or not incident.node.group):
+            problem = replace(problem, cause=f"{problem.cause}; {stuck.cause}", error=stuck.error)
             advice = "Bring this node back, or make room on another one."
-            cause = f"{problem.cause}; {stuck.cause}"
-            return replace(problem, attention=Attention.NEEDS_YOU, cause=cause, error=stuck.error, advice=advice)
+            return problem if incident.is_maintained else replace(problem, attention=Attention.NEEDS_YOU, advice=advice)
         step = soonest(steps)
         return problem if problem.next else replace(problem, next=step.text, next_at_s=step.at_s)
 

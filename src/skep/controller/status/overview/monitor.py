@@ -354,7 +354,9 @@ class Monitor:
             nodes = {id: one.node for id, one in facts.items()}
             await self._queue_services_on({id for id, _, _ in _appearance(nodes) ^ _appearance(self._nodes)})
             self._feed.stage("nodes", self._nodes.values(), nodes.values())
-            self._node_problems = [Incident(f.node, problem) for f in facts.values() if (problem := node_problem(f))]
+            self._node_problems = [
+                Incident(f.node, problem, f.is_maintained) for f in facts.values() if (problem := node_problem(f))
+            ]
             self._down = {f"node/{id}": one.volumes for id, one in facts.items() if one.node.state in DOWN}
             self._nodes, self._readings = nodes, readings
         clusters = [cluster_summary(reader, self._nodes) for reader in readers]

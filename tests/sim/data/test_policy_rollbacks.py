@@ -6,8 +6,8 @@ from skep.model.errors import RefusedError
 from skep.model.images import unaliased
 from skep.model.spec import Key
 from skep.model.views import Caller, DryRun
-from tests.sim.backed_up import BackedUp, with_repository
 from tests.sim.controller import workload
+from tests.sim.data.backed_up import BackedUp, with_repository
 from tests.sim.database import VOLUME
 from tests.sim.stack_files import SHOP
 
