@@ -4,7 +4,7 @@ from pathlib import Path
 import pytest
 
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
-from tests.api.running import Running, running
+from tests.api.running import Running, running_shared
 
 
 @pytest.fixture
@@ -14,5 +14,5 @@ def front() -> FrontDouble:
 
 @pytest.fixture
 def server(front: FrontDouble, tmp_path: Path) -> Iterator[Running]:
-    with running(front, tmp_path / "api.sock") as server:
+    with running_shared(front, tmp_path / "api.sock") as server:
         yield server

@@ -4,11 +4,14 @@ import asyncio
 import http.client
 import json
 import socket
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any
+
+from fastapi import FastAPI
 
 from skep.api.app import create_api
 from skep.api.listeners.loopback import LoopbackServer
@@ -50,7 +53,7 @@ class Running(ServerThread):
         return self._loopback.port
 
     async def serve(self, stop: asyncio.Event) -> None:
-        app = create_api(self._front)
+        app = _SHARED.app if self._front is _SHARED else create_api(self._front)
         self._loopback = LoopbackServer("127.0.0.1:0", app, self._patience)
         await asyncio.gather(ApiServer(self.path, app, self._patience).serve(stop), self._loopback.serve(stop))
 
@@ -90,3 +93,41 @@ class Running(ServerThread):
 
 def running(front: ControlPlane, path: Path, patience: ServerTimeouts | None = None) -> AbstractContextManager[Running]:
     return Running(front, path, patience).running()
+
+
+class _Forward:
+    """Stands for whichever object `find` returns at each use."""
+
+    def __init__(self, find: Callable[[], Any]) -> None:
+        self._find = find
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._find(), name)
+
+    def __call__(self) -> Any:
+        return self._find()()
+
+
+class _SharedApi:
+    """One application for many tests, because building its routes costs far more than most of them.
+
+    It is its own control plane, and passes each use on to the last `front`.
+    """
+
+    front: ControlPlane
+
+    def __getattr__(self, part: str) -> _Forward:
+        return _Forward(lambda: getattr(self.front, part))
+
+    @cached_property
+    def app(self) -> FastAPI:
+        return create_api(self)
+
+
+_SHARED = _SharedApi()
+
+
+def running_shared(front: ControlPlane, path: Path) -> AbstractContextManager[Running]:
+    """For one server at a time. Use `running` if requests will queue: that ties the routes' locks to one event loop."""
+    _SHARED.front = front
+    return running(_SHARED, path)
