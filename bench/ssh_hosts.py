@@ -18,6 +18,7 @@ from pathlib import Path
 
 from tests.e2e.skep import Skep
 from tests.engines.host import HostEngine, host_engine
+from tests.engines.host_systems import WITH_DOCKER
 from tests.engines.ssh_hosts import SshHosts, ssh_hosts
 
 from bench.lab import ROOT, SKEP, ask, run, timed, until
@@ -96,7 +97,7 @@ def is_ready(manager: Path) -> bool:
 def turn(engine: HostEngine, side: Side) -> float:
     """Seconds that one side takes on new hosts."""
     with ssh_hosts(engine) as network:
-        hosts = network.create(MANAGERS + WORKERS, docker=True)
+        hosts = network.create(MANAGERS + WORKERS, WITH_DOCKER)
         pid = engine.docker("inspect", "--format={{.State.Pid}}", hosts[0].container)
         manager = Path("/proc", pid, "root/run/docker.sock")
         with side(network) as act:

@@ -18,6 +18,7 @@ from skep.system.ssh.host_control import COMMANDS, OUTPUT_LINES, SshHostControl
 from tests.conditions import until
 from tests.e2e.waiting import WITHIN_S
 from tests.engines.host import HostEngine
+from tests.engines.host_systems import WITH_DOCKER
 from tests.engines.ssh_hosts import SshHost, ssh_hosts
 from tests.engines.sshd import closing_ssh
 from tests.fakes.host import Host
@@ -87,7 +88,7 @@ Bed = FakeBed | RealBed
 def host(host_engine: HostEngine) -> Iterator[SshHost]:
     """Its Docker is installed and never starts, so that it boots quickly."""
     with ssh_hosts(host_engine) as network:
-        (one,) = network.create(1, docker=True)
+        (one,) = network.create(1, WITH_DOCKER)
         one.run("service docker stop; chmod -x /etc/init.d/docker")
         one.return_after_reboots()
         yield one

@@ -12,6 +12,7 @@ from skep.model.restic import HELPER_IMAGE
 from tests.e2e.hosts.test_own_hosts import groups
 from tests.e2e.machine import ask
 from tests.e2e.skep import Skep
+from tests.engines.host_systems import WITH_DOCKER
 from tests.engines.ssh_hosts import SshHost, SshHosts
 
 CLUSTER = "prod"
@@ -113,7 +114,7 @@ def form(network: SshHosts, skep: Skep, managers: int, workers: int) -> Fleet:
     network.engine.docker("tag", "skep/web:1", HELPER_IMAGE)
     network.hub.publish(HELPER_IMAGE)
     network.engine.docker("rmi", HELPER_IMAGE)
-    hosts = network.create(managers + workers, docker=True)
+    hosts = network.create(managers + workers, WITH_DOCKER)
     fleet = Fleet(skep, hosts[:managers], hosts[managers:])
     for host in hosts:
         host.return_after_reboots()

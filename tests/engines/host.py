@@ -1,6 +1,7 @@
 """A Docker Engine of the tests' own: nothing of it is shared with the host's, and nothing of it is left."""
 
 import contextlib
+import ctypes
 import os
 import re
 import shutil
@@ -13,6 +14,8 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+
+from skep.docker.node_image import Entry, example_entries, libraries, write_tar
 
 READY_WITHIN_S = 90
 END_WITHIN_S = 30
@@ -50,6 +53,30 @@ class HostEngine:
         enter = ["nsenter", "--net", f"--target={self.pid}", *command]
         return subprocess.run(enter, capture_output=True, text=True, check=True, timeout=60).stdout
 
+    @contextlib.contextmanager
+    def network(self) -> Iterator[None]:
+        """Sockets and threads that the block creates are in the engine's network, and stay there."""
+        with Path("/proc/thread-self/ns/net").open() as own, Path(f"/proc/{self.pid}/ns/net").open() as engines:
+            _enter_namespace(engines.fileno())
+            try:
+                yield
+            finally:
+                _enter_namespace(own.fileno())
+
+    def import_image(self, image: str, entries: Sequence[Entry], *settings: str) -> str:
+        """Make an image of these files, with settings as in a Dockerfile. Returns its name."""
+        with tempfile.NamedTemporaryFile() as tar:
+            write_tar(entries, tar)
+            tar.flush()
+            self.docker("import", *(f"--change={setting}" for setting in settings), tar.name, image)
+        return image
+
+    def import_program(self, image: str, program: Path) -> str:
+        """Make an image with busybox, whose entrypoint is a program of this host. Returns its name."""
+        needed = [Entry(path[1:], source) for path, source in libraries([program]).items()]
+        entries = [*example_entries(), Entry(f"usr/bin/{program.name}", program), *needed]
+        return self.import_image(image, entries, f'ENTRYPOINT ["/usr/bin/{program.name}"]')
+
     def silence_name_server(self) -> None:
         """Let no look-up get an answer: those of containers, and the engine's own, which follow /etc/resolv.conf."""
         (self.folder / "silent").touch()
@@ -63,6 +90,12 @@ class HostEngine:
         """The sender's address of each look-up since the name server fell silent."""
         silent = self.folder / "silent"
         return silent.read_text().split() if silent.exists() else []
+
+
+def _enter_namespace(descriptor: int) -> None:
+    """Python 3.11 has no os.setns."""
+    if ctypes.CDLL(None, use_errno=True).setns(descriptor, 0):
+        raise OSError(ctypes.get_errno(), "setns failed")
 
 
 class EngineMissingError(AssertionError):
@@ -147,8 +180,12 @@ def _end(folder: Path, process: "subprocess.Popen[bytes]") -> None:
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
+    unmount_below(folder)
+    shutil.rmtree(folder)
+
+
+def unmount_below(folder: Path) -> None:
     for line in reversed(Path("/proc/self/mounts").read_text().splitlines()):
         mount = line.split()[1]
         if mount.startswith(f"{folder}{os.sep}"):
             subprocess.run(["umount", "-l", mount], check=False)
-    shutil.rmtree(folder)

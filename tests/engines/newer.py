@@ -4,7 +4,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-RELEASE = "trixie"
+RELEASE, PYTHON = "trixie", "3.13"
 PACKAGES = "docker.io,docker-cli,iptables,iproute2,busybox-static"
 IMAGE = f"skep/node-{RELEASE}:1"
 BUILD_WITHIN_S = 1200

@@ -1,9 +1,8 @@
-"""An image with this host's PostgreSQL, for engines that reach no registry."""
+"""Images with this host's PostgreSQL, for engines that reach no registry."""
 
-import tempfile
 from pathlib import Path
 
-from skep.docker.node_image import Entry, example_entries, libraries, write_tar
+from skep.docker.node_image import Entry, example_entries, libraries
 from tests.engines.host import EngineMissingError, HostEngine
 
 IMAGE = "skep/postgres:1"
@@ -25,33 +24,78 @@ fi
 exec postgres -k /tmp -h 0.0.0.0
 """
 
+_ENTRYPOINT = """#!/bin/sh
+set -e
+[ "$1" = postgres ] || exec "$@"
+if [ "$(id -u)" = 0 ]; then
+    chown postgres "$PGDATA"
+    chmod 700 "$PGDATA"
+    exec /usr/bin/setpriv --reuid=70 --regid=70 --clear-groups "$0" "$@"
+fi
+if [ ! -s "$PGDATA/PG_VERSION" ]; then
+    [ -z "$POSTGRES_PASSWORD_FILE" ] || POSTGRES_PASSWORD=$(cat "$POSTGRES_PASSWORD_FILE")
+    echo "${POSTGRES_PASSWORD:?a new database needs a password}" | initdb --pwfile=/dev/stdin
+    echo 'host all all all scram-sha-256' >>"$PGDATA/pg_hba.conf"
+    pg_ctl --wait --options="-c listen_addresses=''" start
+    [ -z "$POSTGRES_DB" ] || psql -d postgres -c "CREATE DATABASE $POSTGRES_DB"
+    for script in /docker-entrypoint-initdb.d/*.sql; do
+        [ ! -e "$script" ] || psql -v ON_ERROR_STOP=1 -d "${POSTGRES_DB:-postgres}" -f "$script"
+    done
+    pg_ctl --wait stop
+fi
+exec "$@" -h 0.0.0.0
+"""
+
 
 def build(engine: HostEngine) -> None:
     """Import IMAGE into the engine. Its database has the table `rows (id int)`."""
+    entries = [*_server_entries(), Entry("dump", mode=0o777), Entry("start", text=_START)]
+    variables = f"ENV PATH={search_path()} PGDATA={DATA}/pg PGHOST=/tmp TZ=GMT"
+    engine.import_image(IMAGE, entries, variables, 'ENTRYPOINT ["/start"]', "USER postgres")
+
+
+def build_like_official(engine: HostEngine, image: str) -> str:
+    """As Docker's `postgres`, it has a VOLUME, starts as root, needs a password and runs init scripts."""
+    entries = [*_server_entries(), Entry("run/postgresql", mode=0o1777), Entry("entrypoint", text=_ENTRYPOINT)]
+    variables = f"ENV PATH={search_path()} PGDATA={DATA} TZ=GMT"
+    settings = (f"VOLUME {DATA}", "EXPOSE 5432", 'ENTRYPOINT ["/entrypoint"]', 'CMD ["postgres"]')
+    engine.import_image(image, entries, variables, *settings)
+    container = engine.docker("create", "--stop-signal=SIGINT", image)  # Engine 20.10 imports no STOPSIGNAL
+    engine.docker("commit", container, image)
+    engine.docker("rm", "--volumes", container)
+    return image
+
+
+def client_entries() -> list[Entry]:
+    """A file system with busybox and psql."""
+    return [*example_entries(), *_with_libraries([_home() / "bin/psql"])]
+
+
+def search_path() -> str:
+    return f"{_home()}/bin:/usr/bin:/bin"
+
+
+def _home() -> Path:
     homes = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"))
     if not homes:
         raise EngineMissingError("PostgreSQL is missing: run scripts/setup --dev")
-    home = homes[-1].parents[1]
-    programs = [home / "bin" / name for name in ("initdb", "postgres", "psql", "pg_isready", "pg_dump")]
-    programs.append(Path("/usr/bin/flock"))
+    return homes[-1].parents[1]
+
+
+def _server_entries() -> list[Entry]:
+    home = _home()
+    programs = [home / "bin" / name for name in ("initdb", "postgres", "psql", "pg_ctl", "pg_isready", "pg_dump")]
     modules = [home / "lib" / name for name in ("plpgsql.so", "dict_snowball.so")]
     shared = [path for path in Path("/usr/share/postgresql", home.name).rglob("*") if path.is_file()]
-    entries = [
+    return [
         *(entry for entry in example_entries() if entry.path != "etc/passwd"),
-        *(Entry(str(path)[1:], path.resolve()) for path in (*programs, *modules, *shared)),
-        *(Entry(path[1:], source) for path, source in libraries(programs).items()),
+        *_with_libraries([*programs, Path("/usr/bin/flock"), Path("/usr/bin/setpriv")]),
+        *(Entry(str(path)[1:], path.resolve()) for path in (*modules, *shared)),
         Entry("etc/passwd", text="root:x:0:0::/root:/bin/sh\npostgres:x:70:70::/tmp:/bin/sh\n"),
         Entry(DATA[1:], mode=0o777),
-        Entry("dump", mode=0o777),
-        Entry("start", text=_START),
     ]
-    settings = (
-        f"ENV PATH={home}/bin:/usr/bin:/bin PGDATA={DATA}/pg PGHOST=/tmp TZ=GMT",
-        'ENTRYPOINT ["/start"]',
-        "USER postgres",
-    )
-    with tempfile.NamedTemporaryFile() as tar:
-        write_tar(entries, tar)
-        tar.flush()
-        changes = [word for setting in settings for word in ("--change", setting)]
-        engine.docker("import", *changes, tar.name, IMAGE)
+
+
+def _with_libraries(programs: list[Path]) -> list[Entry]:
+    files = {str(path): path.resolve() for path in programs} | dict(libraries(programs))
+    return [Entry(path[1:], source) for path, source in files.items()]

@@ -1,4 +1,4 @@
-"""Real receivers of alerts on loopback ports: ntfy, an SMTP server and a webhook."""
+"""Real receivers of alerts: ntfy, an SMTP server and a webhook."""
 
 import json
 import subprocess
@@ -45,6 +45,7 @@ class Request:
 class Webhook:
     """Answers with `status` and `reply`. It keeps a request waiting while `is_open` is not set."""
 
+    host: str
     port: int = 0
     status: int = 200
     reply: bytes = b"{}"
@@ -53,7 +54,7 @@ class Webhook:
 
     @property
     def url(self) -> str:
-        return f"http://127.0.0.1:{self.port}/hook/{TOKEN}"
+        return f"http://{self.host}:{self.port}/hook/{TOKEN}"
 
     def accepted(self) -> list[Any]:
         """The accepted messages, without repeats."""
@@ -61,8 +62,8 @@ class Webhook:
 
 
 @contextmanager
-def webhook() -> Iterator[Webhook]:
-    hook = Webhook()
+def webhook(host: str = "127.0.0.1") -> Iterator[Webhook]:
+    hook = Webhook(host)
     hook.is_open.set()
 
     class Handler(BaseHTTPRequestHandler):
@@ -84,7 +85,7 @@ def webhook() -> Iterator[Webhook]:
         def log_message(self, *_: object) -> None:
             pass
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    with ThreadingHTTPServer((host, 0), Handler) as server:
         hook.port = server.server_port
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         try:

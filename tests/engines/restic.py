@@ -3,13 +3,12 @@
 import os
 import shutil
 import subprocess
-import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.docker.node_image import RESTIC_IMAGE, SEARCH, Entry, example_entries, libraries, restic_entries, write_tar
+from skep.docker.node_image import RESTIC_IMAGE, SEARCH, restic_entries
 from tests.e2e.waiting import WITHIN_S, eventually
 from tests.engines.cache import cached
 from tests.engines.host import NAME_SERVER, HostEngine
@@ -34,24 +33,21 @@ def programs() -> Path:
     return cached("restic", RELEASE, _extract)
 
 
-def build_restic(engine: HostEngine) -> str:
+def build_restic(engine: HostEngine, image: str = RESTIC_IMAGE) -> str:
     """Import what `skep image restic` builds, and return its name."""
-    return _import(engine, RESTIC_IMAGE, restic_entries(f"{programs()}:{SEARCH}"), "restic")
+    return engine.import_image(image, restic_entries(f"{programs()}:{SEARCH}"), 'ENTRYPOINT ["/usr/bin/restic"]')
 
 
 def build_rclone(engine: HostEngine) -> str:
     """Import an image whose entrypoint is rclone, as in its makers' image, and return its name."""
-    rclone = programs() / "rclone"
-    needed = [Entry(path[1:], source) for path, source in libraries([rclone]).items()]
-    return _import(engine, RCLONE_IMAGE, [*example_entries(), Entry("usr/bin/rclone", rclone), *needed], "rclone")
+    return engine.import_program(RCLONE_IMAGE, programs() / "rclone")
 
 
-def _import(engine: HostEngine, image: str, entries: Sequence[Entry], program: str) -> str:
-    with tempfile.NamedTemporaryFile() as tar:
-        write_tar(entries, tar)
-        tar.flush()
-        engine.docker("import", "--change", f'ENTRYPOINT ["/usr/bin/{program}"]', tar.name, image)
-    return image
+def read(repository: Path, *arguments: str) -> str:
+    """The output of plain restic on the files of a repository that has PASSWORD."""
+    command = [programs() / "restic", "--no-cache", "--repo", repository, *arguments]
+    env = os.environ | {"RESTIC_PASSWORD": PASSWORD}
+    return subprocess.run(command, env=env, stdout=subprocess.PIPE, text=True, check=True, timeout=WITHIN_S).stdout
 
 
 @dataclass(frozen=True)
@@ -63,10 +59,7 @@ class RestServer:
     pid: int
 
     def restic(self, path: str, *arguments: str) -> str:
-        """The output of plain restic on the files of a repository that has PASSWORD."""
-        command = [programs() / "restic", "--no-cache", "--repo", self.folder / path, *arguments]
-        env = os.environ | {"RESTIC_PASSWORD": PASSWORD}
-        return subprocess.run(command, env=env, stdout=subprocess.PIPE, text=True, check=True, timeout=WITHIN_S).stdout
+        return read(self.folder / path, *arguments)
 
 
 @contextmanager
@@ -78,10 +71,10 @@ def rest_server(engine: HostEngine, folder: Path, *options: str, port: int = 800
 
 
 @contextmanager
-def rclone_serve(engine: HostEngine, port: int, *arguments: str) -> Iterator[int]:
+def rclone_serve(engine: HostEngine, port: int, *arguments: str, rclone: Path | None = None) -> Iterator[int]:
     """Listen in the engine's network, where its containers and those of its machines reach it. Yields the PID."""
     address = f"{NAME_SERVER}:{port}"
-    serve = [programs() / "rclone", "--config=", "--quiet", "serve", *arguments, "--addr", address]
+    serve = [rclone or programs() / "rclone", "--config=", "--quiet", "serve", *arguments, "--addr", address]
     with subprocess.Popen(["nsenter", "--net", f"--target={engine.pid}", *serve]) as process:
         try:
             eventually(lambda: address in engine.inside("ss", "-ltn").split(), True)

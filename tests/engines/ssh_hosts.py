@@ -1,7 +1,7 @@
 """Containers with a real sshd that stand in for people's Debian hosts, and a user who can log in to them.
 
-For trials by hand, `python -m tests.engines.ssh_hosts [--hosts N] [--docker] [COMMAND…]` starts hosts and opens that
-user's shell, or runs the command. The hosts are removed when it ends.
+For trials by hand, `python -m tests.engines.ssh_hosts [--hosts N] [--docker|--systemd] [COMMAND…]` starts hosts and
+opens that user's shell, or runs the command. The hosts are removed when it ends.
 """
 
 import argparse
@@ -23,66 +23,13 @@ from pathlib import Path
 
 from skep.docker.engine import DockerEngine
 from skep.docker.node_image import build_example_image
-from skep.plugins.docker.containers import CAPABILITIES
 from tests.e2e.waiting import WITHIN_S, eventually
 from tests.engines import hub
 from tests.engines.debian import REPOSITORY, Debian, debian
-from tests.engines.host import HostEngine, host_engine
+from tests.engines.host import HostEngine, host_engine, unmount_below
+from tests.engines.host_systems import IS_UP, PLAIN, WITH_DOCKER, WITH_SYSTEMD, System
 
-PLAIN_IMAGE, DOCKER_IMAGE = "skep/ssh-host:plain", "skep/ssh-host:docker"
-INSTALL_DOCKER = "apt-get update && apt-get install -y --no-install-recommends docker.io docker-cli"
 FIRST_ADDRESS = 11
-
-# /seed is the host's folder, which sets up an empty disk as a cloud's user data does.
-_BOOT = r"""
-mount -o remount,rw /sys
-for tree in $(awk '$3 ~ /^cgroup/ {print $2}' /proc/mounts); do mount -o remount,bind,rw "$tree"; done
-if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
-    # cgroup v2: a group with processes of its own can't hand controllers down.
-    mkdir /sys/fs/cgroup/init
-    for pid in 1 $$; do echo $pid >/sys/fs/cgroup/init/cgroup.procs; done
-    sed 's/[^ ]*/+&/g' /sys/fs/cgroup/cgroup.controllers >/sys/fs/cgroup/cgroup.subtree_control
-fi
-if [ ! -s /etc/machine-id ]; then
-    tr -d - </proc/sys/kernel/random/uuid >/etc/machine-id
-    install -m 600 /seed/ssh_host_* /etc/ssh
-    install -D -m 644 /seed/hub.pem /etc/ssl/certs/hub.pem
-    for account in root:/root admin:/home/admin guest:/home/guest; do
-        install -d -m 700 -o "${account%:*}" "${account#*:}/.ssh"
-        install -m 600 -o "${account%:*}" /seed/authorized_keys "${account#*:}/.ssh"
-    done
-    # Without an init system, packages start their services only if this program allows it.
-    ln -s /bin/true /usr/sbin/policy-rc.d
-    install /seed/reboot /usr/sbin/reboot
-fi
-# Containers share the kernel's boot ID.
-cat /proc/sys/kernel/random/uuid >/run/boot_id
-mount --bind /run/boot_id /proc/sys/kernel/random/boot_id
-echo $$ >/run/main.pid
-mkdir /run/lock
-[ ! -x /etc/init.d/docker ] || service docker start
-service ssh start
-touch /run/booted
-exec sleep infinity
-"""
-
-_REBOOT = """#!/bin/sh
-echo reboot >>/var/log/reboots
-[ ! -x /etc/init.d/docker ] || service docker stop
-kill "$(cat /run/main.pid)"
-"""
-"""The hosts' `reboot` ends their container. Only a restart policy starts it again."""
-
-_OPTIONS = (
-    "--init",
-    *(f"--cap-add={name}" for name in CAPABILITIES),
-    *(f"--security-opt={name}=unconfined" for name in ("seccomp", "apparmor", "systempaths")),
-    "--device-cgroup-rule=a *:* rwm",
-    # The host sees its own cgroup as the root, so its engine needs no setting to keep containers below it.
-    "--cgroupns=private",
-    "--volume=/var/lib/docker",
-    "--tmpfs=/run:mode=755",
-)
 
 _HOST_KEY = "ssh_host_ed25519_key"
 _SUBNETS = itertools.cycle(f"10.210.{number}" for number in range(256))
@@ -145,11 +92,11 @@ class SshHost:
         self.network.engine.docker("update", "--restart=unless-stopped", self.container)
 
     def reboots(self) -> int:
-        """How often `reboot` was called."""
+        """How often `reboot` was called on a host without systemd."""
         return len(self.run("cat /var/log/reboots 2>/dev/null || true").split())
 
     def _boot_fault(self) -> str:
-        done = self.call("ls /run/booted; [ ! -x /etc/init.d/docker ] || docker version")
+        done = self.call(IS_UP)
         if done.returncode == 0:
             return ""
         engine = self.network.engine
@@ -162,12 +109,12 @@ class SshHost:
         """Delete the host and its disk."""
         self.network.engine.docker("rm", "--force", "--volumes", self.container)
 
-    def rebuild(self, *, docker: bool = False, new_host_key: bool = False) -> None:
+    def rebuild(self, system: System = PLAIN, *, new_host_key: bool = False) -> None:
         """Come back with the same name and address, an empty disk and a new machine ID. A new key is not trusted."""
         self.remove()
         if new_host_key:
             _make_key(self._seed / _HOST_KEY)
-        self._create(self.network.image(docker=docker))
+        self._create(system)
 
     def change_host_key(self) -> None:
         """Drop all connections, and show a new key that is not trusted."""
@@ -202,13 +149,13 @@ class SshHost:
         _make_key(self._seed / _HOST_KEY)
         shutil.copy(self.network.key.with_suffix(".pub"), self._seed / "authorized_keys")
         shutil.copy(self.network.hub.ca, self._seed / "hub.pem")
-        (self._seed / "reboot").write_text(_REBOOT)
 
-    def _create(self, image: str) -> None:
+    def _create(self, system: System) -> None:
         network = self.network
         place = (f"--name={self.container}", f"--hostname={self.name}", f"--net={network.name}", f"--ip={self.address}")
         given = (f"--volume={self._seed}:/seed:ro", network.repository, f"--add-host={hub.NAME}:{network.subnet}.1")
-        network.engine.docker("create", *_OPTIONS, *place, *given, image, "sh", "-ec", _BOOT)
+        options = (*system.options, *place, *given, network.new_disk())
+        network.engine.docker("create", *options, network.image(system), "sh", "-ec", system.boot)
         self.start()
 
 
@@ -222,6 +169,7 @@ class SshHosts:
     """The first three numbers of its /24."""
     debian: Debian
     hub: hub.Hub
+    disk_size: str
     hosts: list[SshHost] = field(default_factory=list)
 
     @property
@@ -269,17 +217,17 @@ class SshHosts:
             entered, input="", capture_output=True, text=True, timeout=WITHIN_S, check=False, start_new_session=True
         )
 
-    def create(self, count: int, *, docker: bool = False) -> list[SshHost]:
+    def create(self, count: int, system: System = PLAIN) -> list[SshHost]:
         """Boot more hosts at once, and trust their keys. Names count from host1, and addresses from .11."""
         numbers = range(len(self.hosts), len(self.hosts) + count)
         new = [SshHost(self, f"host{n + 1}", f"{self.subnet}.{FIRST_ADDRESS + n}") for n in numbers]
         self.hosts += new
-        image = self.image(docker=docker)
+        self.image(system)
         for host in new:
             host._make_seed()
             host.trust()
         with ThreadPoolExecutor(count) as threads:
-            list(threads.map(lambda host: host._create(image), new))
+            list(threads.map(lambda host: host._create(system), new))
         return new
 
     def boot(self, name: str, address: str, authorized_key: str) -> SshHost:
@@ -287,33 +235,44 @@ class SshHosts:
         host = SshHost(self, name, address)
         host._make_seed()
         (host._seed / "authorized_keys").write_text(f"{authorized_key}\n")
-        host._create(self.image(docker=False))
+        host._create(PLAIN)
         return host
 
-    def image(self, *, docker: bool) -> str:
-        """The name of the hosts' image, which is made once on each engine."""
-        if not self.engine.docker("images", "--quiet", PLAIN_IMAGE):
-            self.engine.docker("import", str(self.debian.disk), PLAIN_IMAGE)
-        if docker and not self.engine.docker("images", "--quiet", DOCKER_IMAGE):
-            # No policy-rc.d exists before the first boot, so the engine does not start and leaves no identity.
+    def image(self, system: System = PLAIN) -> str:
+        """The name of the system's image, which is made once on each engine."""
+        if not self.engine.docker("images", "--quiet", PLAIN.image):
+            self.engine.docker("import", str(self.debian.disk), PLAIN.image)
+        if not self.engine.docker("images", "--quiet", system.image):
             builder = f"{self.name}-builder"
-            self.engine.docker("run", f"--name={builder}", self.repository, PLAIN_IMAGE, "sh", "-ec", INSTALL_DOCKER)
-            self.engine.docker("commit", builder, DOCKER_IMAGE)
+            self.engine.docker("run", f"--name={builder}", self.repository, PLAIN.image, "sh", "-ec", system.install)
+            self.engine.docker("commit", builder, system.image)
             self.engine.docker("rm", builder)
-        return DOCKER_IMAGE if docker else PLAIN_IMAGE
+        return system.image
+
+    def new_disk(self) -> str:
+        """The option that gives a host an empty disk for Docker."""
+        if not self.disk_size:
+            return "--volume=/var/lib/docker"
+        disk = tempfile.mkdtemp(prefix="disk-", dir=self.folder)
+        subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={self.disk_size},mode=710", "disk", disk], check=True)
+        return f"--volume={disk}:/var/lib/docker"
 
 
 @contextlib.contextmanager
-def ssh_hosts(engine: HostEngine) -> Iterator[SshHosts]:
-    """A network without hosts yet. Its registry has the examples' image. The hosts are removed at the end."""
+def ssh_hosts(engine: HostEngine, disk_size: str = "") -> Iterator[SshHosts]:
+    """A network without hosts yet. Its registry has the examples' image. The hosts are removed at the end.
+
+    With a `disk_size` such as 4g, each host keeps Docker's data in memory, and so never sees how full this machine is.
+    """
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ssh-", dir=engine.folder)))
+        stack.callback(unmount_below, folder)
         subnet = next(_SUBNETS)
         engine.docker("network", "create", f"--subnet={subnet}.0/24", folder.name)
         stack.callback(_remove_network, engine, folder.name)
         registry = stack.enter_context(hub.hub(engine, f"{subnet}.1", folder / "hub"))
         registry.publish(_example_image(engine))
-        hosts = SshHosts(engine, folder, subnet, debian(), registry)
+        hosts = SshHosts(engine, folder, subnet, debian(), registry, disk_size)
         _make_user(hosts)
         yield hosts
 
@@ -354,13 +313,14 @@ def main() -> int:
     """Start hosts, and run a shell or a command as their user."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--hosts", type=int, default=5)
-    parser.add_argument("--docker", action="store_true", help="with Docker installed")
+    parser.add_argument("--docker", dest="system", action="store_const", const=WITH_DOCKER, help="with Docker")
+    parser.add_argument("--systemd", dest="system", action="store_const", const=WITH_SYSTEMD, help="and with systemd")
     parser.add_argument("command", nargs=argparse.REMAINDER)
     options = parser.parse_args()
     for ending in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(ending, lambda number, _: sys.exit(128 + number))
     with host_engine() as engine, ssh_hosts(engine) as network:
-        for host in network.create(options.hosts, docker=options.docker):
+        for host in network.create(options.hosts, options.system or PLAIN):
             print(f"ssh admin@{host.address}    docker exec -it {host.container} bash", flush=True)
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("SKEP_", "DOCKER_"))}
         environment |= {

@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.e2e.waiting import eventually
+from tests.engines.host_systems import WITH_DOCKER
 from tests.engines.ssh_hosts import SshHost, SshHosts
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
@@ -34,11 +35,11 @@ def test_docker_installs_with_its_settings_and_survives_a_reboot(ssh_hosts: SshH
 
 
 def test_a_rebuilt_host_is_empty_and_a_new_key_is_refused(ssh_hosts: SshHosts) -> None:
-    (host,) = ssh_hosts.create(1, docker=True)
+    (host,) = ssh_hosts.create(1, WITH_DOCKER)
     host.load_image("skep/web:1")
     identity = host.run("cat /etc/machine-id")
 
-    host.rebuild(docker=True)
+    host.rebuild(WITH_DOCKER)
     assert (login(host), host.docker("images", "--quiet")) == (0, "")
     assert host.run("cat /etc/machine-id") != identity
 

@@ -14,14 +14,13 @@ from pathlib import Path
 
 from tests.e2e.waiting import eventually
 from tests.engines.host import EngineMissingError, host_engine
-from tests.engines.newer import BUILD_WITHIN_S
+from tests.engines.newer import BUILD_WITHIN_S, PYTHON
 from tests.engines.ports import reserved_port
 
 ROOT = Path(__file__).parents[2]
 WITHIN_S = 1800.0
 """For any step. With a free core the longest takes about three minutes."""
 
-PYTHON = "3.13"
 PACKAGES = (
     "linux-image-cloud-amd64,systemd-sysv,dbus,libpam-systemd,udev,apparmor,openssh-server,"
     "docker.io,docker-cli,iptables,iproute2,busybox-static,python3,python3-venv"
@@ -125,7 +124,7 @@ class VirtualMachine:
 def virtual_machine() -> Iterator[VirtualMachine]:
     """A booted machine with a new disk."""
     if missing := [name for name in ("qemu-system-x86_64", "mmdebstrap", "mke2fs") if shutil.which(name) is None]:
-        raise EngineMissingError(f"the virtual machine needs {', '.join(missing)}: scripts/test --long installs them")
+        raise EngineMissingError(f"the virtual machine needs {', '.join(missing)}: scripts/test vm installs them")
     with tempfile.TemporaryDirectory(prefix="skep-vm-") as name, reserved_port() as port:
         folder = Path(name)
         _build(folder)

@@ -10,6 +10,7 @@ from tests.e2e.failover_servers import Route, leader_of, others, running_servers
 from tests.e2e.releases.test_rollout import traffic
 from tests.e2e.skep import Skep
 from tests.e2e.waiting import eventually, phase
+from tests.engines.host_systems import WITH_DOCKER
 from tests.engines.ssh_hosts import SshHost, SshHosts
 
 pytestmark = pytest.mark.docker
@@ -97,7 +98,7 @@ def test_a_plan_reports_the_faults_of_all_hosts(ssh_hosts: SshHosts, ssh_skep: S
 
 @pytest.mark.slow
 def test_hosts_are_added_promoted_and_removed_under_requests(ssh_hosts: SshHosts, ssh_skep: Skep) -> None:
-    skep, hosts = ssh_skep, ssh_hosts.create(5, docker=True)
+    skep, hosts = ssh_skep, ssh_hosts.create(5, WITH_DOCKER)
     a, b, c, d, e = hosts
     for host in hosts:
         (folder := skep.state / "hosts" / host.name).mkdir(parents=True)
@@ -121,7 +122,7 @@ def test_hosts_are_added_promoted_and_removed_under_requests(ssh_hosts: SshHosts
 
 @pytest.mark.slow
 def test_hosts_that_are_off_rebuilt_or_have_a_new_key(ssh_hosts: SshHosts, ssh_skep: Skep) -> None:
-    skep, (a, b, c, d) = ssh_skep, ssh_hosts.create(4, docker=True)
+    skep, (a, b, c, d) = ssh_skep, ssh_hosts.create(4, WITH_DOCKER)
     skep.apply(groups([a, b, c], [d]))
     swarm = a.docker("info", "--format", "{{.Swarm.Cluster.ID}}")
 
@@ -164,7 +165,7 @@ def test_a_server_that_is_killed_during_the_set_up_finishes_it(ssh_hosts: SshHos
 
 @pytest.mark.slow
 def test_slow_logins_make_no_host_flap(ssh_hosts: SshHosts, ssh_skep: Skep) -> None:
-    skep, hosts = ssh_skep, ssh_hosts.create(3, docker=True)
+    skep, hosts = ssh_skep, ssh_hosts.create(3, WITH_DOCKER)
     for host in hosts:
         host.slow_logins(10)
     skep.apply(groups(hosts, []))
@@ -177,7 +178,7 @@ def test_slow_logins_make_no_host_flap(ssh_hosts: SshHosts, ssh_skep: Skep) -> N
 
 
 def test_a_swarm_made_by_hand_is_taken_over_and_given_back(ssh_hosts: SshHosts) -> None:
-    manager, worker = hosts = ssh_hosts.create(2, docker=True)
+    manager, worker = hosts = ssh_hosts.create(2, WITH_DOCKER)
     manager.docker("swarm", "init", "--advertise-addr", manager.address)
     worker.docker("swarm", "join", "--token", manager.docker("swarm", "join-token", "-q", "worker"), manager.address)
     manager.docker("node", "update", "--label-add", "disk=ssd", worker.name)
@@ -208,7 +209,7 @@ def test_a_swarm_made_by_hand_is_taken_over_and_given_back(ssh_hosts: SshHosts) 
 
 @pytest.mark.slow
 def test_another_server_continues_a_group_of_hosts(ssh_hosts: SshHosts, tmp_path: Path) -> None:
-    (manager,), (first, second) = ssh_hosts.create(1, docker=True), ssh_hosts.create(2)
+    (manager,), (first, second) = ssh_hosts.create(1, WITH_DOCKER), ssh_hosts.create(2)
     manager.docker("swarm", "init", "--advertise-addr", manager.address)
     (key := tmp_path / "store.key").touch(mode=0o600)
     key.write_bytes(bytes(range(32)))

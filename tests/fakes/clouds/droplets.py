@@ -111,7 +111,7 @@ class Droplets(DigitalOcean):
 def droplets(network: SshHosts, vpc_range: str, firewall: Firewall) -> Iterator[Droplets]:
     """An account without droplets, and its plugin in the home of the network's user."""
     cloud, api = Droplets(network, vpc_range, firewall), str(network.folder / "api.sock")
-    network.image(docker=False)
+    network.image()
     with contextlib.ExitStack() as stack:
         network.engine.docker("network", "create", "--internal", f"--subnet={vpc_range}", cloud.vpc_name)
         stack.callback(network.engine.docker, "network", "rm", cloud.vpc_name)
