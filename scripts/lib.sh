@@ -54,10 +54,11 @@ stop_aside() { [[ -z ${aside_pid-} ]] || kill -- "-$aside_pid" 2>/dev/null || tr
 python_version() { "$1" -c 'import sys; print("%d.%d" % sys.version_info[:2])' 2>/dev/null || true; }
 
 # Prints the path of Python 3.11 or newer. An existing .venv keeps its Python, because a server may be running on it.
-# FIRST_PYTHON names another one to try before those on the PATH.
+# The distribution's comes next: most users run it, and it needs a third less CPU time than a default build such as
+# pyenv's. FIRST_PYTHON names another one.
 find_python() {
   local name
-  for name in "$venv/bin/python" ${FIRST_PYTHON:+"$FIRST_PYTHON"} python3 python3.{14..11} /usr/bin/python3; do
+  for name in "$venv/bin/python" "${FIRST_PYTHON:-/usr/bin/python3}" python3 python3.{14..11}; do
     "$name" -c 'import os, sys; sys.version_info < (3, 11) and sys.exit(1); print(os.path.realpath(sys.executable))' \
       2>/dev/null && return
   done
@@ -180,30 +181,32 @@ docker_client_package() {
   fi
 }
 
+# For scripts/test without a part.
 missing_test_packages() {
   missing_engine_packages
   missing_image_packages
+  has curl || echo curl
+  has git || echo git
+  has shellcheck || echo shellcheck
+  has sshd || echo openssh-server
+  has etcd || echo etcd-server
+}
+
+# For the checks, and for all parts of the tests but the virtual machine.
+missing_dev_packages() {
+  missing_test_packages
   has mmdebstrap || echo mmdebstrap
   has vagrant || echo vagrant
-  has shellcheck || echo shellcheck
   has chromium || printf '%s\n' chromium fonts-inter fonts-dejavu-core
   has pk12util || echo libnss3-tools
   has npm || echo npm
-  has curl || echo curl
-  has git || echo git
+  has docker-registry || echo docker-registry
+  compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || echo postgresql
 }
 
 missing_vm_packages() {
   has qemu-system-x86_64 || echo qemu-system-x86
   has mke2fs || echo e2fsprogs
-}
-
-# Prints the missing servers. The tests start their own, so install them with without_services.
-missing_test_servers() {
-  has sshd || echo openssh-server
-  has etcd || echo etcd-server
-  has docker-registry || echo docker-registry
-  compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || echo postgresql
 }
 
 # without_services COMMAND…: runs the command with a policy-rc.d that keeps new services from starting.

@@ -1,7 +1,7 @@
-"""Summarise JUnit reports: test_report.py REPORT.xml… prints the times of the files, the slowest tests, skipped tests,
-counts, and whether a real Terraform or OpenTofu was tested.
+"""Summarise the JUnit reports in a folder: test_report.py FOLDER prints the times of the files, the slowest tests, the
+tests that did not pass, counts, and whether a real Terraform or OpenTofu was tested.
 
-Each report is named after what ran. Exits 1 when a test failed or was skipped, or when a report holds no test.
+Each report is named after its stage. Exits 1 if a test failed or was skipped, or if none ran.
 """
 
 import re
@@ -11,7 +11,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 from pathlib import Path
 
-SLOWEST = 15
+SLOWEST = 5
 LISTED_S = 5.0
 """Files that take less time share one line."""
 BAD = ("failure", "error", "skipped")
@@ -78,15 +78,18 @@ def report(runs: dict[str, list[Case]]) -> tuple[list[str], bool]:
         counts = {kind: sum(case.outcome == kind for case in run) for kind in ("passed", *BAD)}
         told = ", ".join(f"{count} {kind}" for kind, count in counts.items() if count or kind == "passed")
         lines.append(f"{name}: {told} in {sum(case.seconds for case in run):.0f} s of tests")
-    real = sorted({found[1] for case in cases if (found := REAL.search(case.name))})
-    lines.append(f"Terraform or OpenTofu: {' and '.join(real) or 'none was found: only the fake'} ran.")
-    lines.append(f"Interpreters that ran: {', '.join(sorted({name.split()[0] for name in runs}))}.")
-    return lines, not bad and bool(runs) and all(runs.values())
+    if any(case.file.endswith(".test_terraform") for case in cases):
+        real = sorted({found[1] for case in cases if (found := REAL.search(case.name))})
+        lines.append(f"Terraform or OpenTofu: {' and '.join(real) or 'only the fake'} ran.")
+    return lines, not bad
 
 
 def main() -> int:
-    """Print the report of the files named on the command line."""
-    runs = {path.stem: read(path) for path in map(Path, sys.argv[1:])}
+    """Print the report of the folder named on the command line."""
+    runs = {path.stem: cases for path in sorted(Path(sys.argv[1]).glob("*.xml")) if (cases := read(path))}
+    if not runs:
+        print("No test ran.")
+        return 1
     lines, well = report(runs)
     print("\n".join(lines))
     return 0 if well else 1

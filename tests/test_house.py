@@ -8,6 +8,8 @@ import pytest
 
 from tests import house
 
+pytestmark = pytest.mark.slow  # scripts/check runs them
+
 ROOT = Path(__file__).parent.parent
 
 

@@ -121,7 +121,7 @@ def find_python(folder: Path, preferred: str = "", **programs: str) -> subproces
         program = folder / name.replace("_", ".")
         program.write_text(f"#!/bin/sh\n{script}\n")
         program.chmod(0o755)
-    return bash(f"venv={folder}/.venv PATH={folder} find_python", FIRST_PYTHON=preferred)
+    return bash(f"venv={folder}/.venv PATH={folder} find_python", FIRST_PYTHON=preferred or f"{folder}/missing")
 
 
 def python_of(minor: int) -> str:
@@ -147,6 +147,11 @@ def test_the_first_python_is_preferred_if_it_is_new_enough(tmp_path: Path, minor
     assert run.stdout == f"/opt/3.{found}\n"
 
 
+def test_the_distributions_python_comes_before_those_on_the_path(tmp_path: Path) -> None:
+    tried = bash(f"venv={tmp_path}; /usr/bin/python3() {{ echo own; }}; find_python", FIRST_PYTHON="")
+    assert tried.stdout == "own\n"
+
+
 def test_an_existing_venv_keeps_its_python(tmp_path: Path) -> None:
     run = bash(f"venv={tmp_path}; mkdir $venv/bin; ln -s {sys.executable} $venv/bin/python; PATH= find_python")
     assert run.stdout == f"{Path(sys.executable).resolve()}\n"
@@ -169,20 +174,18 @@ def test_a_process_is_stopped_by_its_pid_file(tmp_path: Path) -> None:
     assert (run.returncode, run.stdout) == (0, "")
 
 
+FOR_TESTS = "need docker.io client iptables iproute2 busybox-static curl git shellcheck openssh-server etcd-server"
+FOR_PARTS = "mmdebstrap vagrant chromium fonts-inter fonts-dejavu-core libnss3-tools npm docker-registry postgresql"
+
+
 @pytest.mark.parametrize(
-    ("present", "needed"),
-    [
-        ("true", ""),
-        (
-            "false",
-            "need docker.io client iptables iproute2 busybox-static mmdebstrap vagrant shellcheck "
-            "chromium fonts-inter fonts-dejavu-core libnss3-tools npm curl git",
-        ),
-    ],
+    ("level", "present", "needed"),
+    [("dev", "true", ""), ("test", "false", FOR_TESTS), ("dev", "false", f"{FOR_TESTS} {FOR_PARTS}")],
 )
-def test_only_packages_that_are_missing_are_installed(present: str, needed: str) -> None:
-    stubs = f"has() {{ {present}; }}; busybox_is_static() {{ {present}; }}; docker_client_package() {{ echo client; }}"
-    run = bash(f"{stubs}; need_packages() {{ echo need $*; }}; need_missing missing_test_packages")
+def test_only_packages_that_are_missing_are_installed(level: str, present: str, needed: str) -> None:
+    stubs = "".join(f"{name}() {{ {present}; }}; " for name in ("has", "busybox_is_static", "compgen"))
+    stubs += "docker_client_package() { echo client; }; need_packages() { echo need $*; }"
+    run = bash(f"{stubs}; need_missing missing_{level}_packages")
     assert run.stdout.strip() == needed
 
 
@@ -204,7 +207,7 @@ def _report(folder: Path, cases: str) -> subprocess.CompletedProcess[str]:
     file = folder / "python3.11.xml"
     file.write_text(f"<testsuites><testsuite>{cases}</testsuite></testsuites>")
     return subprocess.run(
-        [sys.executable, SCRIPTS / "test_report.py", file], capture_output=True, text=True, check=False
+        [sys.executable, SCRIPTS / "test_report.py", folder], capture_output=True, text=True, check=False
     )
 
 
@@ -215,7 +218,6 @@ def test_a_report_without_faults_is_well(tmp_path: Path) -> None:
     run = _report(tmp_path, GOOD)
     assert run.returncode == 0
     assert "python3.11: 1 passed in 2 s of tests" in run.stdout
-    assert "Interpreters that ran: python3.11." in run.stdout
 
 
 def test_a_report_sums_wall_and_cpu_time_for_each_file(tmp_path: Path) -> None:
@@ -230,12 +232,12 @@ def test_a_report_sums_wall_and_cpu_time_for_each_file(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("names", "told"),
     [
-        (["test_a[fake]"], "none was found: only the fake ran."),
+        (["test_a[fake]"], "only the fake ran."),
         (["test_a[fake]", "test_a[real-terraform]", "test_b-terraform-real-tofu"], "terraform and tofu ran."),
     ],
 )
 def test_a_report_tells_whether_terraform_ran(tmp_path: Path, names: list[str], told: str) -> None:
-    cases = "".join(f'<testcase classname="tests.a" name="{name}" time="1"/>' for name in names)
+    cases = "".join(f'<testcase classname="tests.test_terraform" name="{name}" time="1"/>' for name in names)
     assert f"Terraform or OpenTofu: {told}" in _report(tmp_path, cases).stdout
 
 
@@ -489,18 +491,24 @@ def checkout_for_ci(folder: Path, **scripts: str) -> Path:
     shutil.copytree(ROOT / ".ci", folder / ".ci")
     shutil.copy(SCRIPTS / "lib.sh", folder / "scripts")
     for name, command in ({"setup": "true", "check": "true", "test": "true"} | scripts).items():
-        (folder / "scripts" / name).write_text(f"#!/bin/sh\necho {name} ran\n{command}\n")
+        (folder / "scripts" / name).write_text(f"#!/bin/sh\necho {name} $*\n{command}\n")
         (folder / "scripts" / name).chmod(0o755)
     return folder / ".ci" / "run"
 
 
 @pytest.mark.parametrize(
     ("scripts", "code"),
-    [({}, 0), ({"check": "false"}, 1), ({"test": "false"}, 1), ({"test": "sleep 600 >/dev/null 2>&1 &"}, 1)],
+    [
+        ({}, 0),
+        ({"check": "false"}, 1),
+        ({"test": '[ "$1" ]'}, 1),
+        ({"test": '[ ! "$1" ]'}, 1),
+        ({"test": "sleep 600 >/dev/null 2>&1 &"}, 1),
+    ],
 )
 def test_ci_fails_if_a_part_fails_or_leaves_a_process(tmp_path: Path, scripts: dict[str, str], code: int) -> None:
     run = subprocess.run([checkout_for_ci(tmp_path, **scripts)], capture_output=True, text=True, check=False)
-    assert (run.returncode, run.stdout.splitlines()[:3]) == (code, ["setup ran", "test ran", "check ran"])
+    assert (run.returncode, run.stdout.splitlines()[:4]) == (code, ["setup --dev", "test", "test --ci", "check"])
     assert ("left behind" in run.stderr) == ("sleep" in str(scripts))
 
 

@@ -5,7 +5,9 @@ import subprocess
 import sys
 from collections import defaultdict
 
-from tests.workers import IN_PARTS, LONGEST_FIRST, ONE_WORLD, TESTS, group, rank
+import pytest
+
+from tests.workers import IN_PARTS, LONGEST_FIRST, ONE_WORLD, TESTS, group
 
 ROOT = TESTS.parent
 TWO_FILES = "tests/controller/test_engine_loss.py", "tests/planner/explain/test_forecast.py"
@@ -17,9 +19,12 @@ def test_files_of_one_world_are_one_group_and_functions_of_some_are_groups() -> 
     assert group("tests/cli/test_wait.py::test_it[a::b]") == "tests/cli/test_wait.py"
 
 
-def test_the_longest_are_first_in_their_order() -> None:
-    assert [rank(f"{name}::test_it") for name in LONGEST_FIRST] == list(range(len(LONGEST_FIRST)))
-    assert rank("tests/cli/test_wait.py::test_it") == len(LONGEST_FIRST)
+@pytest.mark.slow
+def test_the_longest_files_with_docker_are_collected_first() -> None:
+    files = [f"tests/e2e/data/test_{name}.py" for name in ("volume_commands", "data_stays", "backups")]
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-p", "no:cacheprovider", *files]
+    listed = subprocess.check_output(command, cwd=ROOT, text=True, timeout=120)
+    assert list(dict.fromkeys(re.findall(r"^(.+?)::", listed, re.MULTILINE))) == files[::-1]
 
 
 def test_all_files_that_are_named_are_there() -> None:
@@ -27,15 +32,16 @@ def test_all_files_that_are_named_are_there() -> None:
 
 
 def test_tests_that_get_only_spare_cpu_time_use_no_real_clock_or_server() -> None:
-    (folders,) = re.findall(r"^timeless=\((.*)\)$", (ROOT / "scripts" / "test").read_text(), re.MULTILINE)
-    files = [file for folder in folders.split() for file in (ROOT / folder).rglob("*.py")]
+    (folders,) = re.findall(r"^timeless='\^tests/\((.*?)\)", (ROOT / "scripts" / "test").read_text(), re.MULTILINE)
+    files = [file for folder in folders.split("|") for file in (TESTS / folder).rglob("*.py")]
     real = re.compile(
-        r"SystemClock|asyncio\.run\(|time\.sleep|^from tests\.(e2e|engines|api\.\w*running)", re.MULTILINE
+        r"SystemClock|mark\.docker|asyncio\.run\(|time\.sleep|^from tests\.(e2e|engines|api\.\w*running)", re.MULTILINE
     )
     assert files
     assert [file for file in files if real.search(file.read_text())] == []
 
 
+@pytest.mark.slow
 def test_a_worker_runs_a_whole_group() -> None:
     """With the very pytest and xdist that are installed."""
     options = ("-v", "-n", "2", "--dist", "loadscope", "--no-loadscope-reorder", "-p", "no:cacheprovider")

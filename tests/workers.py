@@ -6,12 +6,21 @@ from xdist.scheduler import LoadScopeScheduling
 
 TESTS = Path(__file__).parent
 
-ONE_WORLD = tuple(
-    f"tests/e2e/test_{name}.py"
-    for names in ("quickstart alerts doctor drift front_door healing", "logs neighbours releases schedules web rollout")
-    for name in names.split()
+ONE_WORLD = (
+    "tests/e2e/machines/test_quickstart.py",
+    "tests/e2e/operations/test_alerts.py",
+    "tests/e2e/maintenance/test_doctor.py",
+    "tests/e2e/releases/test_drift.py",
+    "tests/e2e/api/test_front_door.py",
+    "tests/e2e/machines/test_healing.py",
+    "tests/e2e/operations/test_logs.py",
+    "tests/e2e/machines/test_neighbours.py",
+    "tests/e2e/releases/test_releases.py",
+    "tests/e2e/jobs/test_schedules.py",
+    "tests/e2e/web/test_web.py",
+    "tests/e2e/releases/test_rollout.py",
 )
-"""They use the quickstart's cluster, which is made once. The rollouts come last, so that no test has to undo them."""
+"""They use the quickstart's cluster, which is made once in each part. The rollouts come last, so none is undone."""
 
 LONGEST_FIRST = (
     *ONE_WORLD,

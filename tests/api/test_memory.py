@@ -120,6 +120,7 @@ def test_no_path_keeps_them(server: Process, path: bytes) -> None:
     assert _alive(server)
 
 
+@pytest.mark.slow
 def test_a_long_target_is_refused(server: Process) -> None:
     assert _post(server, b"GET /", _plain()) == (431, REASONS[431])
     assert _alive(server)

@@ -61,6 +61,7 @@ def over_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsRunning]:
         yield server
 
 
+@pytest.mark.slow
 @finite.parametrize()
 @settings(max_examples=10, suppress_health_check=list(HealthCheck))
 def test_answers_are_as_the_document_tells(case: schemathesis.Case, whole: Running) -> None:

@@ -39,6 +39,7 @@ def test_viewers_get_every_get_route_except_those_for_admins() -> None:
     assert set(VIEWER_ROUTES) <= gets
 
 
+@pytest.mark.ci
 def test_every_route_enforces_its_role(tmp_path: Path) -> None:
     """The unknown query parameter stops an allowed request before it changes anything or starts a stream."""
     with tls_running(FrontDouble(), tmp_path) as server:

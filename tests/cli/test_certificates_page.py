@@ -74,6 +74,7 @@ def test_every_block_is_run_somewhere() -> None:
     assert PAGE.count("```") == 2 * len(BLOCKS)
 
 
+@pytest.mark.slow
 def test_the_commands_work_as_printed(home: Path) -> None:
     shown = run(home, "\n".join(script for where, script in BLOCKS if not where))
     for words in (
@@ -88,6 +89,7 @@ def test_the_commands_work_as_printed(home: Path) -> None:
     assert run(home, f"{NAMES}\nskep certs ls --check 30").count("  valid  ") == 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", ["ca.pem", "ca-key.pem", "node-1/cert.pem", "node-1/key.pem"])
 def test_modes_are_as_printed(home: Path, file: str) -> None:
     run(home, BLOCKS[0][1])
@@ -96,6 +98,7 @@ def test_modes_are_as_printed(home: Path, file: str) -> None:
     assert row.endswith(f"| {mode:04o} |")
 
 
+@pytest.mark.slow
 async def test_skep_takes_them_as_printed_and_renewed_ones_without_a_restart(home: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])
@@ -119,6 +122,7 @@ async def test_skep_takes_them_as_printed_and_renewed_ones_without_a_restart(hom
         assert await answer() == "[]"
 
 
+@pytest.mark.slow
 async def test_while_both_cas_are_trusted_nobody_is_refused_with_old_or_with_new_files(home: Path) -> None:
     """`early` got none of the new files, `late` nothing but the ca.pem with both."""
     with socket.create_server(("127.0.0.1", 0)) as free:

@@ -193,6 +193,7 @@ def test_what_has_expired_or_is_of_no_use_is_told_too(folder: Path) -> None:
     assert skep(folder, "ls", "--check", "0").err.splitlines() == lines[:1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", [["renew"], ["client", "eve"], ["client", "ann", "--force"], ["ca", "--force"]])
 def test_on_a_full_disk_all_stays_as_it_was(folder: Path, words: list[str]) -> None:
     skep(folder, "ca")

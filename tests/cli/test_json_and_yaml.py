@@ -36,6 +36,7 @@ VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(value=VALUES, ascii_only=st.booleans())
 def test_json_is_printed_as_the_standard_library_prints_it(value: Any, ascii_only: bool) -> None:
     usual = json.dumps(value, indent=2, ensure_ascii=ascii_only)

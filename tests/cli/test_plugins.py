@@ -88,6 +88,7 @@ def test_a_program_with_a_verb_is_started(folder: Path, tmp_path: Path) -> None:
     assert (result.code, result.err) == (0, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "told"),
     [

@@ -27,6 +27,7 @@ from tests.cli.shell import PROGRAM, Shell
 SERVER_CODE = r"skep\.(api|controller|docker|planner|plugins|server|store|model\.views|specs\.compose)\b"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["status", "workload describe web", "apply -f -", "stack ls --help"])
 def test_an_ordinary_command_loads_no_server_code(shell: Shell, line: str) -> None:
     environ = {"PYTHONVERBOSE": "1"}
@@ -114,6 +115,7 @@ def test_a_reader_that_goes_away_is_no_error(shell: Shell, front: FrontDouble) -
     assert run.stdout.decode().splitlines()[-1] == "141"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("unbuffered", ["", "1"])
 @pytest.mark.parametrize(
     ("redirection", "reason"), [(">&-", "Bad file descriptor"), (">/dev/full", "No space left on device")]
@@ -185,6 +187,7 @@ def test_a_terminal_gets_colours_and_lines_that_fit(shell: Shell) -> None:
     assert all(len(line) <= 60 for line in plain.splitlines()[2:])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "environ"),
     [(("status",), {"NO_COLOR": "1"}), (("status", "--no-color"), {}), (("status",), {"TERM": "dumb"})],
@@ -210,6 +213,7 @@ def test_what_an_encoding_lacks_is_shown_in_another_way(shell: Shell, front: Fro
     assert "cr\\xe9\\xe9" in result.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["ascii", "latin-1", "utf-16", "UTF-8", "utf8"])
 def test_documents_are_right_in_every_encoding(shell: Shell, front: FrontDouble, encoding: str) -> None:
     """JSON is UTF-8 (RFC 8259), or ASCII, which is UTF-8 too."""
@@ -305,6 +309,7 @@ def test_a_flag_of_other_commands_gets_advice(shell: Shell, line: str, told: str
     assert (result.code, result.err.splitlines()[-1]) == (2, f"Error: {told}")
 
 
+@pytest.mark.slow
 def test_serve_tells_every_wrong_setting_and_starts_nothing(tmp_path: Path) -> None:
     folder = tmp_path / "state"
     environ = {"SKEP_STATE_DIR": str(folder), "SKEP_PARALLEL": "many", "SKEP_SOCKET": ""}

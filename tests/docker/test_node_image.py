@@ -94,6 +94,7 @@ async def test_the_floating_tag_is_not_used_even_if_the_engine_has_it() -> None:
     assert await NodeImages(engine, 5).ensure() == "docker:28-dind"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_silent", [False, True])
 async def test_without_a_registry_it_is_built_once_and_waits_for_no_pull(is_silent: bool) -> None:
     engine = EngineOf(is_silent=is_silent)

@@ -72,6 +72,7 @@ def test_g12_no_more_are_made_at_once_than_may_be() -> None:
     simulated(body, Options(burst=3))
 
 
+@pytest.mark.slow
 def test_g12_what_fails_is_tried_ever_more_rarely() -> None:
     """G12: it was tried at each poll for ever. Fails when failures don't back off (`backoff.create_delay_s`)."""
 
@@ -101,6 +102,7 @@ def test_g13_the_worst_go_first() -> None:
     simulated(body)
 
 
+@pytest.mark.slow
 def test_g14_nothing_is_destroyed_for_an_update_that_can_not_fill_what_is_missing() -> None:
     """G14: a group of three with one loss and failing provisions fell to one.
 

@@ -181,6 +181,7 @@ def test_a_machine_whose_answer_was_lost_is_made_once(error: SkepError, allocati
     simulated(body)
 
 
+@pytest.mark.slow
 def test_a_commit_of_the_same_spec_tries_again_what_failed() -> None:
     """infrakit-compat.md 3.6: recommitting resumes. Without a failure nothing is new."""
 

@@ -77,6 +77,7 @@ def test_any_json_as_a_body(server: PluginServer, value: object) -> None:
     _checked(server.post(json.dumps(value).encode()))
 
 
+@pytest.mark.slow
 @given(st.sampled_from(METHODS) | st.text(max_size=12), PARAMS, IDS)
 @settings(max_examples=400)
 def test_any_parameters_to_any_method(server: PluginServer, method: str, params: object, id: bytes) -> None:

@@ -117,6 +117,7 @@ def _call_with(params: bytes) -> bytes:
     return b'{"jsonrpc":"2.0","method":"Instance.Provision","id":1,"params":' + params + b"}"
 
 
+@pytest.mark.slow
 def test_as_many_small_things_as_there_may_be_take_little(plugin: Running) -> None:
     before = _forget_peak(plugin)
     many = b'{"Spec":{"Attachments":[' + b"{}," * 199_990 + b"{}]}}"

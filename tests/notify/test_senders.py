@@ -131,6 +131,7 @@ def test_every_part_of_a_url_is_hidden(url: str, text: str, shown: str) -> None:
 # --- Apprise
 
 
+@pytest.mark.slow
 async def test_ntfy_shows_title_and_text_with_and_without_apprise() -> None:
     sent = message(HOSTILE)
     (query,) = re.findall(r"https://ntfy\.sh/TOPIC(\?[^`\"]+)", PAGE.read_text())
@@ -142,6 +143,7 @@ async def test_ntfy_shows_title_and_text_with_and_without_apprise() -> None:
     assert shown == [(title_of(sent), text_of(sent), set())] * 2
 
 
+@pytest.mark.slow
 async def test_a_message_that_is_too_large_for_ntfy_arrives_without_its_lists() -> None:
     sent = message(*[replace(NODE_DOWN, error="é" * TEXT_MAX)] * KEPT_MAX)
     with ntfy_server() as ntfy:

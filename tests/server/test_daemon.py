@@ -23,6 +23,8 @@ from skep.settings import load
 from tests.engines.certificates import Authority
 from tests.other_user import as_somebody_else
 
+pytestmark = pytest.mark.slow
+
 SKEP = Path(sys.executable).parent / "skep"
 WITHIN_S = 30
 

@@ -13,6 +13,7 @@ from tests.engines.receivers import TOKEN, webhook
 from tests.server.test_daemon import environment, served
 
 
+@pytest.mark.slow
 def test_a_receiver_is_tested_and_its_token_appears_nowhere() -> None:
     with webhook() as hook, tempfile.TemporaryDirectory() as folder:
         (Path(folder) / "skep.toml").write_text(
@@ -39,6 +40,7 @@ def test_a_receiver_is_tested_and_its_token_appears_nowhere() -> None:
     assert TOKEN not in "".join(shown)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["serve", "config check"])
 def test_a_missing_apprise_is_an_error_at_the_start(tmp_path: Path, command: str) -> None:
     (tmp_path / "skep.toml").write_text(f'[notify.ops]\nurl = "json://127.0.0.1/{TOKEN}"\n')

@@ -22,6 +22,8 @@ from tests.engines.etcd import etcd_cluster
 from tests.engines.ports import reserved_port
 from tests.server.test_daemon import SKEP, environment
 
+pytestmark = pytest.mark.slow
+
 SERVE = (SKEP, "serve", "--cluster", "lab=tcp://127.0.0.1:1")
 
 

@@ -8,7 +8,7 @@ from skep.model.volumes import pins_of, volumes_on
 from tests.fakes.engine import FakeEngine
 from tests.fakes.swarm import SimNode
 from tests.sim.controller import managers, workers
-from tests.sim.loop import run
+from tests.sim.loop import as_test
 from tests.sim.stack_project import Project
 
 VOLUME = "shop_data"
@@ -80,4 +80,4 @@ def with_database(
         finally:
             await project.life.kill()
 
-    return lambda: run(main, limit_s)
+    return as_test(main, limit_s)

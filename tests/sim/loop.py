@@ -132,3 +132,12 @@ def _dump() -> str:
         place = f"{frames[0].f_code.co_filename}:{frames[0].f_lineno}" if frames else "not started"
         lines.append(f"\n  {task.get_name()} {task.get_coro().__qualname__} at {place}")
     return "".join(lines)
+
+
+def as_test(main: Callable[[], Awaitable[None]], max_virtual_s: float = 3600.0) -> Callable[[], None]:
+    """A test that calls `run`. It is no lambda, because pytest cannot mark those."""
+
+    def test() -> None:
+        run(main, max_virtual_s)
+
+    return test

@@ -17,7 +17,7 @@ from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from tests.fakes.swarm import SimSwarm
 from tests.sim.controller import managers, simulation, workers
-from tests.sim.loop import run
+from tests.sim.loop import as_test
 from tests.sim.stack_files import request
 
 SECRET = b"correct-horse-battery"
@@ -141,4 +141,4 @@ def simulated(test: Callable[[Project], Awaitable[None]], seed: int = 1, limit_s
         finally:
             await project.life.kill()
 
-    return lambda: run(main, limit_s)
+    return as_test(main, limit_s)

@@ -273,6 +273,7 @@ def test_a_copy_refuses_wrong_locations(state: Path, shared: Shared, tmp_path: P
     assert (read_store(source), read_store(other), shared.replicas.log) == (STATE, {"spec/group/g": b"g"}, [])
 
 
+@pytest.mark.slow
 def test_state_moves_through_a_real_etcd_and_back(state: Path) -> None:
     large = STATE | {f"spec/workload/w{number}": bytes([number]) * 10_000 for number in range(200)}
     sqlite_with(state / "skep.db", large)

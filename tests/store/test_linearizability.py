@@ -66,7 +66,7 @@ def simulate(seed: int, kind: Callable[[FakeStoreDriver], ReplicatedStore] = Rep
     return loop.run(lambda: run_round([kind(faulty()) for _ in range(3)], "key", rng))
 
 
-@pytest.mark.parametrize("first", batches(2000, 100, quick=100))
+@pytest.mark.parametrize("first", batches(2000, 100, in_ci=100))
 def test_a_store_with_a_faulty_driver_is_linearizable(first: int) -> None:
     outcomes = sum(map(simulate, range(first, first + 100)), Counter())
     assert min(outcomes[outcome] for outcome in ("ok", "conflict", "stale", "unknown")) > 20

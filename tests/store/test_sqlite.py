@@ -36,6 +36,7 @@ async def store(path: Path) -> AsyncIterator[SqliteStore]:
     await store.close()
 
 
+@pytest.mark.slow
 async def test_what_was_acknowledged_survives_kill_9_at_any_moment(path: Path) -> None:
     seed = random.SystemRandom().randrange(2**32)
     moments = random.Random(seed)

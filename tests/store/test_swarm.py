@@ -213,6 +213,7 @@ async def history(store: SharedStore, acknowledged: dict[str, bytes]) -> None:
         await asyncio.sleep(1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("last", ["dropped", "unanswered", "delayed"])
 @virtual
 async def test_a_crash_at_any_write_loses_nothing_and_leaves_nothing(last: str) -> None:
@@ -409,7 +410,7 @@ async def test_removing_the_head_empties_the_store(swarm: StoreSwarm) -> None:
 # --- Linearizability
 
 
-@pytest.mark.parametrize("first", batches(1000, 25, quick=25))
+@pytest.mark.parametrize("first", batches(1000, 25, in_ci=25))
 def test_the_store_is_linearizable_while_calls_fail(first: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("skep.store.swarm.RECENT_WEIGHT", 4)  # most writes get a segment
 

@@ -15,6 +15,8 @@ from tests.upgrades.recorded import RECORDED, RELEASES, Object, digest, observed
 from tests.upgrades.stored import lost, unread
 from tests.upgrades.upgraded import STORES, WITHIN_S, Upgraded, upgraded
 
+pytestmark = pytest.mark.ci
+
 VIEW = ("generation", "observedGeneration", "converged", "desired", "current", "ready", "outdated", "completed")
 REVISION = ("generation", "who", "whenSeconds", "why", "removed", "spec", "result", "image", "restorable")
 """Fields of the API that hold facts. The others are messages, which a release may reword."""

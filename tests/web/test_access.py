@@ -24,6 +24,8 @@ from tests.cli.shell import Shell, exit_code
 from tests.web.browser import FLAGS, TIMEOUT_S, ConsoleErrors, visit
 from tests.web.site import Site
 
+pytestmark = pytest.mark.slow
+
 OVERVIEW = "main.screen-overview"
 
 TRY_REQUESTS = """async ([origin, key]) => {

@@ -13,6 +13,8 @@ from tests.web.browser import ConsoleErrors
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import WEB, Site
 
+pytestmark = pytest.mark.slow
+
 
 def button(parent: Page | Locator, name: str) -> Locator:
     return parent.get_by_role("button", name=name, exact=True)
@@ -153,7 +155,6 @@ def test_a_machine_is_drained_and_activated(page: Page, site: Site) -> None:
     expect(page.locator("h1")).to_have_text(f"{node.name} ready")
 
 
-@pytest.mark.slow
 def test_removing_machines_needs_the_name_and_a_cascade_needs_consent(page: Page, site: Site) -> None:
     site.open(page, "#/group/workers")
     dialog = plan_of(page, "Scale…")

@@ -2,11 +2,14 @@
 
 import re
 
+import pytest
 from playwright.sync_api import FilePayload, Locator, Page, expect
 
 from tests.web.browser import ConsoleErrors
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import WEB, Site
+
+pytestmark = pytest.mark.slow
 
 STACK = """\
 services:

@@ -5,6 +5,8 @@ from playwright.sync_api import Browser
 
 from tests.web.browser import accessibility_violations, checked_page
 
+pytestmark = pytest.mark.slow
+
 FAULTY_PAGE = """<meta http-equiv="Content-Security-Policy" content="style-src 'none'">
 <script>console.error("logged"); Promise.reject(new Error("rejected")); throw new Error("thrown")</script>
 <button style="color: red"></button>"""

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from skep.model.spec import Key, Kind
@@ -11,6 +12,8 @@ from tests.sim import stack_files
 from tests.web.browser import ConsoleErrors
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import SHOP, Site
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_tag_and_a_count_change_until_the_next_deploy(page: Page, site: Site, console_errors: ConsoleErrors) -> None:

@@ -13,6 +13,8 @@ from tests.web.browser import PHONE, ConsoleErrors, assert_accessible
 from tests.web.engines import FIRST_LINE
 from tests.web.site import WEB, Site
 
+pytestmark = pytest.mark.slow
+
 SET_HIDDEN = """hidden => {
     Object.defineProperty(document, "hidden", {value: hidden, configurable: true});
     document.dispatchEvent(new Event("visibilitychange"));
@@ -99,7 +101,6 @@ def test_each_screen_offers_its_replicas_with_one_stream(page: Page, site: Site)
         await_streams(site, 1)
 
 
-@pytest.mark.slow
 def test_the_log_stands_still_for_a_reader_and_survives_a_flood(page: Page, site: Site) -> None:
     site.log("shop_db.1", *numbered(0, 400))
     site.open(page, "#/service/shop_db?logs=")

@@ -4,6 +4,7 @@ import re
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
 from skep.model.overview import ReplicaState
@@ -14,6 +15,8 @@ from tests.web.browser import ConsoleErrors, checked_page, visit
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.scripted import scripted_site
 from tests.web.site import UNPLACEABLE, Site
+
+pytestmark = pytest.mark.slow
 
 
 def region(page: Page, name: str) -> Locator:

@@ -17,6 +17,8 @@ from tests.web.looks import assert_usable_in_all_looks
 from tests.web.scripted import ScriptedSite, in_stacks, scripted_site
 from tests.web.site import UNPLACEABLE, Site
 
+pytestmark = pytest.mark.ci
+
 Open = Callable[..., tuple[Page, ScriptedSite]]
 
 SMALL = in_stacks(troubled(workers=5, more_services=4, replicas_each=3), 2)

@@ -24,6 +24,8 @@ from tests.cli.top.overviews import NOW_S, healthy, node, service
 from tests.web.browser import checked_page, visit
 from tests.web.scripted import scripted_site
 
+pytestmark = pytest.mark.slow
+
 STEPS, CHANGES_IN_STEP = 6, 12
 
 CONTENT = """async () => {
@@ -113,7 +115,6 @@ def find(page: Page, text: str) -> None:
     page.fill("#find", text)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("workers", "search"), [(4, ""), (21, ""), (26, ""), (21, "wkr-1")])
 def test_random_changes_give_the_same_page_as_a_reload(
     browser: Browser, tmp_path: Path, workers: int, search: str

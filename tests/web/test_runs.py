@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from skep.api.access import Role
@@ -11,6 +12,8 @@ from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import Site
 from tests.web.test_actions import confirm, plan_of
 from tests.web.test_details import region
+
+pytestmark = pytest.mark.slow
 
 REPORT = workload("report", 0) | {
     "Command": ["sh", "-c", "exit 2"],

@@ -25,6 +25,8 @@ from tests.web.browser import TIMEOUT_S, visit
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.test_access import page_with_certificate
 
+pytestmark = pytest.mark.slow
+
 
 @dataclass
 class Servers:

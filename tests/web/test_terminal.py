@@ -10,6 +10,8 @@ from tests.web.browser import PHONE, ConsoleErrors, assert_accessible
 from tests.web.engines import RecordingProcess
 from tests.web.site import Site
 
+pytestmark = pytest.mark.slow
+
 KEYS = {
     "Escape": "\x1b",
     "/": "/",
@@ -151,7 +153,6 @@ def test_keys_and_the_clipboard_reach_the_program(page: Page, site: Site) -> Non
     shell.expect_input("")
 
 
-@pytest.mark.slow
 def test_the_terminal_scrolls_and_fits_a_phone_in_both_themes(page: Page, site: Site) -> None:
     shell = open_shell(page, site)
     rows, columns = shell.process.size

@@ -20,6 +20,8 @@ from tests.cli.terminal import DOWN, ESC, LEFT, PAGE_DOWN, UP, Terminal
 from tests.web.browser import checked_page
 from tests.web.site import Site
 
+pytestmark = pytest.mark.slow
+
 EMULATE = """async ([rows, columns, outputs]) => {
     const {Emulator} = await import("/web/console/terminal/emulator.js");
     return JSON.stringify(outputs.map((bytes) => {

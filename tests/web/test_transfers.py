@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from skep.api.access import Role
@@ -14,6 +15,8 @@ from tests.web.site import Site
 from tests.web.test_actions import button, confirm, plan_of
 from tests.web.test_details import region
 from tests.web.test_volumes import DATA
+
+pytestmark = pytest.mark.slow
 
 SCREEN = "#/volume/managers/shop_data"
 FOR_EVER_S = 3600.0

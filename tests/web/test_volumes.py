@@ -1,11 +1,14 @@
 """The volumes of a service and of a stack in a real browser."""
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from skep.model.volume_views import VolumeRequest
 from tests.sim import stack_files
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import Site
+
+pytestmark = pytest.mark.slow
 
 DATA = {"Type": "volume", "Source": "shop_data", "Target": "/data"}
 

@@ -211,6 +211,7 @@ def test_links_and_tunnels_are_allowed(web: WebRunning) -> None:
         assert web.fetch(SESSION, web.key(), Host=host, Origin=f"http://{host}").status == 200
 
 
+@pytest.mark.slow
 def test_a_websocket_requires_an_admin_key_and_the_same_origin(web: WebRunning) -> None:
     own = f"http://127.0.0.1:{web.port}"
     for key, origin, status in (("x", own, 401), (web.key("viewer"), own, 403), (web.key(), "http://127.0.0.1:1", 403)):

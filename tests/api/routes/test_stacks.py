@@ -42,6 +42,7 @@ def _plan(api: Running, text: str, *files: dict[str, str], **fields: Any) -> tup
     return api.request("POST", "/v1/stacks/other/plan", body)
 
 
+@pytest.mark.slow
 def test_plan_changes_nothing_and_deploy_stores_the_stack(api: Running) -> None:
     assert api.request("POST", "/v1/stacks/shop/plan", BODY)[1]["plan"]["stack"]["totals"]["created"] == 1
     assert api.request("GET", "/v1/stacks") == (200, [])

@@ -202,7 +202,7 @@ async def copied(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 # --- the document -----------------------------------------------------------------------------------------------------
 
 OnSite = Callable[[TlsEngines, Path], AbstractContextManager[Site]]
-SITES: tuple[OnSite, ...] = (on_an_engine, on_several_engines, on_a_classic_swarm, on_a_swarm)
+SITES = (on_an_engine, on_several_engines, on_a_classic_swarm, pytest.param(on_a_swarm, marks=pytest.mark.ci))
 
 
 @pytest.mark.parametrize("on_site", SITES, ids=lambda one: one.__name__)

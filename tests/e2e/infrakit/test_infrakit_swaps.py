@@ -5,6 +5,8 @@ import signal
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from tests.e2e.infrakit_programs import ENDED_S, Programs, programs
 from tests.e2e.waiting import eventually
 
@@ -44,6 +46,7 @@ def _made_by_infrakit(folder: Path, id: str) -> None:
     (folder / id).write_text(json.dumps({"ID": id, "LogicalID": None, "Tags": tags, "Spec": spec}, indent=2))
 
 
+@pytest.mark.slow
 def test_machines_that_infrakit_made_are_taken_over_and_none_is_rolled(tmp_path: Path) -> None:
     """infrakit-compat.md 3.3 and 9: the hash is the same, so there is nothing to do but what is missing."""
     for id in IDS:
@@ -58,6 +61,7 @@ def test_machines_that_infrakit_made_are_taken_over_and_none_is_rolled(tmp_path:
         user.stop()
 
 
+@pytest.mark.slow
 def test_killed_programs_are_replaced_and_nothing_of_a_group_is_lost(tmp_path: Path) -> None:
     """infrakit-compat.md 3.10: G11 and G16, and what a swap of a running program is made of."""
     instance_file = f"infrakit-instance-file --dir {tmp_path}"

@@ -5,8 +5,12 @@ The nine checks are those of InfraKit's own acceptance script (infrakit-compat.m
 
 from pathlib import Path
 
+import pytest
+
 from tests.e2e.infrakit_programs import Programs, programs
 from tests.e2e.waiting import eventually
+
+pytestmark = pytest.mark.ci
 
 PLAN = "Performing a rolling update on 5 instances, then adding 5 instances to increase the group size to 10"
 IN_GROUP = "infrakit group describe cattle -q"

@@ -17,6 +17,7 @@ from skep import __version__
 from skep.docker.engine import DockerEngine
 from skep.docker.node_image import build_example_image
 from tests.e2e.waiting import WITHIN_S, eventually
+from tests.engines import conda
 from tests.engines.certificates import Authority
 from tests.engines.host import HostEngine
 from tests.engines.sshd import sshd
@@ -26,8 +27,8 @@ pytestmark = pytest.mark.docker
 ROOT = Path(__file__).parents[3]
 UID = 4321
 BUILD_WITHIN_S = 600
-SIZE_BYTES_MAX = 185_000_000
-"""With this host's Python as the base. The locked dependencies take most of it, and ssh takes 4.5 MB."""
+ADDED_BYTES_MAX = 100_000_000
+"""What skep and its locked dependencies may add to the base, whose size depends on this host's Python."""
 MANAGER = "skep/swarm-cluster-state-manager"
 LOCKED = ("--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges")
 
@@ -95,8 +96,10 @@ def test_it_reaches_an_engine_with_the_ssh_files_of_its_user(images: HostEngine,
 
 
 @pytest.mark.parametrize("image", ["skep/skep", MANAGER])
-def test_it_is_small(images: HostEngine, image: str) -> None:
-    assert int(images.docker("image", "inspect", "-f", "{{.Size}}", image)) < SIZE_BYTES_MAX
+def test_it_adds_little_to_its_base(images: HostEngine, image: str) -> None:
+    size, base = map(int, images.docker("image", "inspect", "-f", "{{.Size}}", image, "skep/base:host").split())
+    print(size, base)
+    assert size - base < ADDED_BYTES_MAX
 
 
 @pytest.mark.slow
@@ -144,21 +147,10 @@ def words_of_the_compose_file() -> list[str]:
     return shlex.split(read["services"][SERVICE]["command"])
 
 
-def compose() -> list[list[str]]:
-    """How Compose 2 or newer is called here, if at all: nothing here installs it. Version 1 writes no v."""
-    ways = [["docker", "compose"], ["docker-compose"]]
-    return [way for way in ways if shutil.which(way[0]) and " version v" in asked([*way, "version"])]
-
-
-def asked(command: list[str]) -> str:
-    """What it prints, of whatever use that is."""
-    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False).stdout
-
-
-def test_compose_reads_its_file_as_these_tests_do_where_it_is_installed() -> None:
-    for way in compose():
-        service = json.loads(asked([*way, "-f", str(COMPOSE_FILE), "config", "--format", "json"]))["services"][SERVICE]
-        assert (service["command"], service["read_only"]) == (words_of_the_compose_file(), True)
+def test_compose_reads_its_file_as_these_tests_do() -> None:
+    command = [conda.program("docker-compose"), "-f", COMPOSE_FILE, "config", "--format", "json"]
+    service = json.loads(subprocess.check_output(command, timeout=60))["services"][SERVICE]
+    assert (service["command"], service["read_only"]) == (words_of_the_compose_file(), True)
 
 
 def flags_of_the_compose_file() -> list[str]:

@@ -162,6 +162,6 @@ def rebuild_data_host(site: Site) -> None:
     """skep joins it by itself. Then the receiver hears that all is well."""
     site.data_host.rebuild(WITH_SYSTEMD)
     nodes = "docker node ls --format '{{.Status}} {{if .ManagerStatus}}manager{{end}}'"
-    eventually(lambda: site.skep_host.call(nodes).stdout.splitlines(), ["Ready manager"] * 3, poll_s=1)
+    eventually(lambda: site.skep_host.call(nodes).stdout, "Ready manager\n" * 3, poll_s=1)
     site.skep("doctor", CLUSTER)
     eventually(lambda: open_problems(site), {})

@@ -9,7 +9,7 @@ import pytest
 from tests.e2e.waiting import phase
 from tests.engines.virtual_machine import NODE_IMAGE, WITHIN_S, VirtualMachine, virtual_machine
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow, pytest.mark.alone]
+pytestmark = [pytest.mark.docker, pytest.mark.slow, pytest.mark.alone, pytest.mark.timeout(WITHIN_S)]
 
 SWARM = """
 ID: managers

@@ -34,6 +34,7 @@ print(*(flag for program in programs for one in program.params for flag in one.o
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program", sorted(name for name in SCRIPTS if name.startswith("infrakit-")))
 def test_every_program_and_every_flag_of_it_is_described(program: str) -> None:
     code = TOLD.format(module=SCRIPTS[program].partition(":")[0])

@@ -58,6 +58,7 @@ def prepared(programs: Bench, name: str, properties: object, logical_id: str | N
     return ask(programs, name, "Flavor.Prepare", params)["result"]["Spec"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flavor", PROGRAMS)
 async def test_each_says_what_it_is_and_leaves_without_a_trace(programs: Bench, flavor: str) -> None:
     """infrakit-compat.md 1.1, 2.3."""
@@ -133,6 +134,7 @@ def test_swarm_without_its_engine_says_so_and_goes_on(programs: Bench) -> None:
     assert ask(programs, "flavor-swarm", "Flavor.Validate", asked)["error"]["message"] == "Unrecognized node Type"
 
 
+@pytest.mark.slow
 async def test_swarm_verifies_its_engine_unless_told_not_to(programs: Bench, tmp_path: Path) -> None:
     """infrakit-compat.md 1.1, 4.1: InfraKit's verified nothing, and spoke plain TCP where no CA was given."""
     authority = Authority(tmp_path / "ca")
@@ -156,6 +158,7 @@ async def test_swarm_verifies_its_engine_unless_told_not_to(programs: Bench, tmp
         assert "its Swarm is inactive" in await told("d", "--tlsverify=false")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flags", "says"),
     [

@@ -15,6 +15,8 @@ from skep.model.machine import CommittedGroup
 from tests.conditions import until
 from tests.infrakit.programs.running import Bench, bench
 
+pytestmark = pytest.mark.slow
+
 POLL = ("--poll-interval", "300ms")
 
 

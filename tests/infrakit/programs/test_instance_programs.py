@@ -41,6 +41,7 @@ async def plugins(programs: Bench) -> AsyncIterator[PluginFolder]:
     await folder.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program", PROGRAMS)
 async def test_terraform_makes_describes_and_removes_a_machine(
     programs: Bench, plugins: PluginFolder, program: str
@@ -58,6 +59,7 @@ async def test_terraform_makes_describes_and_removes_a_machine(
     assert await programs.stop("tf") == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program", PROGRAMS)
 async def test_terraform_finishes_what_a_plugin_that_was_killed_had_begun(
     programs: Bench, plugins: PluginFolder, program: str
@@ -106,6 +108,7 @@ def async_exists(path: Path) -> Callable[[], Awaitable[bool]]:
     return read
 
 
+@pytest.mark.slow
 async def test_a_group_of_logical_ids_never_doubles(programs: Bench, plugins: PluginFolder) -> None:
     """infrakit-compat.md 5.3: with InfraKit's, two wanted became nine within 8 s."""
     made = terraform_bench("fake", programs.home)
@@ -174,6 +177,7 @@ async def test_a_cloud_that_is_away_is_told_without_its_key(programs: Bench, plu
     assert "no-such-secret" not in programs.log("cloud")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("module", ["instance_terraform", "instance_cloud", "instance_docker"])
 def test_each_says_its_version_and_its_flags(programs: Bench, module: str) -> None:
     assert programs.run(module, "version").stdout.startswith("Version: ")

@@ -78,6 +78,7 @@ def hosts() -> Iterator[Hosts]:
             made.end()
 
 
+@pytest.mark.slow
 async def test_groups_outlive_their_host_and_the_destroyed_stay_gone(hosts: Hosts) -> None:
     """M1 to M4, over real sockets and files, with hosts that die without a word."""
     alpha, bravo = hosts.manager("alpha"), hosts.manager("bravo")

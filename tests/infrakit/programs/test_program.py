@@ -109,6 +109,7 @@ def test_the_folder_of_plugins_may_be_another(tmp_path: Path) -> None:
         assert program.call("Plugin.Implements", {}).status == 200
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may become somebody else")
 @pytest.mark.parametrize(
     ("line", "instead"),
@@ -134,6 +135,7 @@ def test_a_user_without_a_home_is_told_what_to_set(line: str, instead: str) -> N
     assert "Traceback" not in ended.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may become somebody else")
 @pytest.mark.parametrize(
     "line",
@@ -261,6 +263,7 @@ def test_help_has_the_defaults(tmp_path: Path) -> None:
     assert "4 info" in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("level", "told"), [("-3", False), ("3", False), ("4", True), ("9", True)])
 def test_the_log_has_gos_levels(tmp_path: Path, level: str, told: bool) -> None:
     """0 panic, 1 fatal, 2 error, 3 warn, 4 info, 5 debug; what lies outside becomes the nearest."""

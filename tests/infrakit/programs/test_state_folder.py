@@ -50,6 +50,7 @@ def test_state_that_cannot_move_is_used_in_place(tmp_path: Path, usual: Path, mo
     assert state_folder(usual, tmp_path / "first") == usual
 
 
+@pytest.mark.slow
 def test_two_sets_of_plugins_run_in_one_home() -> None:
     with tempfile.TemporaryDirectory() as home, bench(Path(home)) as first, bench(Path(home)) as second:
         second.plugins = Path(home, "q")

@@ -126,6 +126,7 @@ def files(authority: Authority) -> TlsFiles:
 # --- without an engine -----------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dash", ["-", "--"])
 def test_flags_take_one_dash_or_two_and_objects_are_taken_before_an_engine_answers(files: TlsFiles, dash: str) -> None:
     with managing(files, NOWHERE, dash) as manager:
@@ -144,6 +145,7 @@ def test_nobody_gets_in_without_a_certificate(files: TlsFiles) -> None:
         assert manager.said().count("no client certificate was sent") == 1
 
 
+@pytest.mark.slow
 def test_renewed_files_are_looked_at_when_it_is_told_to(authority: Authority) -> None:
     """Without a connection, which would look as well."""
     old, new = authority.issue("old", "127.0.0.1"), authority.issue("new", "127.0.0.1")
@@ -155,6 +157,7 @@ def test_renewed_files_are_looked_at_when_it_is_told_to(authority: Authority) ->
         assert manager.status() == []
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="there is no openssl")
 def test_the_documents_bundle_is_taken(files: TlsFiles) -> None:
     with managing(files, NOWHERE) as manager:
@@ -165,6 +168,7 @@ def test_the_documents_bundle_is_taken(files: TlsFiles) -> None:
         assert json.loads(manager.curl("/status", identity=identity).stdout) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "told"),
     [
@@ -203,6 +207,7 @@ def test_what_it_can_not_start_with_is_told_in_a_line_each(
 SERVE = (sys.executable, "-c", "from skep.cli.main import main; main()", "serve")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "words",
     [
@@ -252,6 +257,7 @@ def test_a_flag_that_there_is_not_is_told_as_it_was_written(words: list[str], to
     assert (read.exit_code, read.output.splitlines()[-1]) == (2, f"Error: {told}")
 
 
+@pytest.mark.slow
 def test_a_second_one_is_told_the_variable_for_another_state_directory(files: TlsFiles) -> None:
     """It has no flag for it."""
     flags = (
@@ -266,6 +272,7 @@ def test_a_second_one_is_told_the_variable_for_another_state_directory(files: Tl
     assert "choose another state directory with SKEP_STATE_DIR" in second.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("word", ["-h", "-help", "--help"])
 def test_help_has_the_documents_defaults(tmp_path: Path, word: str) -> None:
     told = " ".join(ended(tmp_path, word).stdout.split())

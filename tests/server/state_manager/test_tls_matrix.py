@@ -80,6 +80,7 @@ def attempt(lab: Lab, who: str) -> str:
     return by_curl(lab, None, "http" if who == "plain HTTP" else "https")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="there is no openssl")
 @pytest.mark.parametrize(
     ("who", "becomes", "reason"),

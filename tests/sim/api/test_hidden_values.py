@@ -280,6 +280,7 @@ CASES = [
 ]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("files", "cluster", "failing", "error"),
     CASES,

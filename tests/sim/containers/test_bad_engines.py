@@ -24,6 +24,7 @@ def mend(host: AloneHost) -> None:
     host.behaviours = {**host.behaviours, "web:1": Behaviour()}
 
 
+@pytest.mark.ci
 @AILS
 @SEEDS
 def test_w34_what_fails_on_one_engine_runs_on_the_others(ails: Behaviour, seed: int) -> None:
@@ -39,6 +40,7 @@ def test_w34_what_fails_on_one_engine_runs_on_the_others(ails: Behaviour, seed: 
     farmed(body, engines=3, seed=seed)
 
 
+@pytest.mark.ci
 @AILS
 @SEEDS
 def test_w34_a_restart_of_skep_forgets_it_not(ails: Behaviour, seed: int) -> None:
@@ -63,6 +65,7 @@ def test_w34_a_restart_of_skep_forgets_it_not(ails: Behaviour, seed: int) -> Non
     run(main, HOUR_S)
 
 
+@pytest.mark.ci
 @AILS
 @SEEDS
 def test_w34_after_five_minutes_it_is_asked_again(ails: Behaviour, seed: int) -> None:
@@ -85,6 +88,7 @@ def test_w34_after_five_minutes_it_is_asked_again(ails: Behaviour, seed: int) ->
     farmed(body, engines=3, seed=seed)
 
 
+@pytest.mark.ci
 @SEEDS
 def test_w34_what_fails_everywhere_is_tried_everywhere_and_as_often_as_ever(seed: int) -> None:
     """W30, W33: once in each of its retry periods, wherever that is."""

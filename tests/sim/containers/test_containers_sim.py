@@ -28,6 +28,7 @@ def swept(side: int, before: Document | None, after: Document | None) -> int:
     return act - 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("side", [1, -1], ids=["before", "after"])
 def test_f3_a_controller_that_dies_at_any_act_of_a_scale_from_0_to_10_leaves_exactly_10(side: int) -> None:
     assert swept(side, None, workload("web", 10)) > 30
@@ -53,7 +54,7 @@ def test_w42_a_controller_that_dies_at_any_act_while_it_changes_them_is_safe_and
 # --- seeds ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=20))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=20))
 def test_containers_are_right_while_everything_fails_and_arrive_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         run_seed(seed)

@@ -8,6 +8,7 @@ from tests.sim.container_farm import Farm, farmed
 COUNT = 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("image", "refuses", "fewest", "most"),
     [

@@ -24,7 +24,7 @@ from tests.sim.seeds import each
 
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 SEEDS = [int(_ONE)] if _ONE else range(1, 7)
-seeds = pytest.mark.parametrize("seed", SEEDS if _ONE else each(SEEDS, quick=3))
+seeds = pytest.mark.parametrize("seed", SEEDS if _ONE else each(SEEDS, in_ci=3))
 
 CURVE_S = (10, 20, 40, 80, 160, *[300] * 20)
 """W30, W32."""
@@ -80,6 +80,7 @@ def batches(farm: Farm, since_s: float) -> list[int]:
     return list(Counter(sum(at_s <= b for at_s in made) for b in farm.attempts("create") if b >= since_s).values())
 
 
+@pytest.mark.slow
 def test_f2_however_many_are_killed_at_once_no_engine_is_flooded() -> None:
     """W8, W9: each is made once, and never more are under way than the engines take, twice over."""
 
@@ -132,6 +133,7 @@ def blind(farm: Farm) -> list[str]:
     return found
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("engines", [1, pytest.param(3, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("error", [RejectedError, UnavailableError], ids=["refused", "failed"])
 def test_f5_when_every_creation_fails_one_is_tried_at_a_time_and_ever_more_seldom(

@@ -64,6 +64,7 @@ def test_f10_a_large_cluster_also_replaces_what_a_lost_engine_ran() -> None:
     farmed(body, engines=FEW_ENGINES + 1, seed=1)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("image", ["web:2", "web:slow"])
 @pytest.mark.parametrize("before_s", [200.0, 5.0], ids=["rolled meanwhile", "in the middle of a roll"])
 @seeds

@@ -34,7 +34,7 @@ NOTES = {
 }
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=50))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=50))
 def test_containers_are_safe_while_the_world_fails_and_arrive_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         try:
@@ -44,6 +44,7 @@ def test_containers_are_safe_while_the_world_fails_and_arrive_when_it_stops(firs
             pytest.fail(f"seed {seed}: {error}\nalone: {alone}")
 
 
+@pytest.mark.slow
 def test_the_simulation_sees_all_that_can_happen_to_numbered_members() -> None:
     """What never comes up is not tested, however many seeds pass."""
     seen: set[ActionKind | Reason | NoteKind] = set()
@@ -119,6 +120,7 @@ def test_all_that_are_killed_at_once_come_back_in_growing_batches() -> None:
     assert sorted(c.slot for c in simulation.engines.containers.values()) == sorted([*map(str, range(1, 21))] * 2)
 
 
+@pytest.mark.slow
 def test_a_crash_loop_is_restarted_on_the_curve_of_kubernetes() -> None:
     """F7: at 0, 10, 30, 70, 150, 310 s, then every 300 s: 16 in the first hour. `unit` 0.5 is its middle."""
     simulation = calm(web(1))

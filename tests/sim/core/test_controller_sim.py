@@ -15,12 +15,13 @@ BATCH = 20
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=20))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=20))
 def test_the_controller_is_safe_while_everything_fails_and_arrives_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         run_seed(seed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("side", [1, -1], ids=["before", "after"])
 def test_a_controller_that_dies_at_any_of_its_acts_leaves_nothing_too_much_or_too_little(side: int) -> None:
     """semantics.md F3: swept over every act of a cluster that comes up from nothing."""

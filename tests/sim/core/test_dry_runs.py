@@ -73,6 +73,7 @@ def effects(plan: PlanView) -> dict[str, int]:
     return {one.effect: one.count for one in plan.effects}
 
 
+@pytest.mark.slow
 @scenario
 async def test_each_command_does_what_its_plan_says(p: Project) -> None:
     assert effects(await planned_and_done(p, WEB, DryRun("scale", count=5))) == {"create": 2, "keep": 3}

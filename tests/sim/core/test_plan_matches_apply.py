@@ -82,6 +82,7 @@ FIELDS: list[tuple[dict[str, Any], str]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("fields", "told"), FIELDS, ids=[str(fields) for fields, _ in FIELDS])
 def test_a_service_tells_which_containers_are_replaced(fields: dict[str, Any], told: str) -> None:
     async def body(sim: Simulation) -> None:

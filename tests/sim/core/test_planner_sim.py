@@ -30,7 +30,7 @@ OF_HOSTS = {NoteKind.HOST_DOWN}
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=200))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=200))
 def test_the_planner_is_safe_while_the_world_fails_and_arrives_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         try:
@@ -39,6 +39,7 @@ def test_the_planner_is_safe_while_the_world_fails_and_arrives_when_it_stops(fir
             pytest.fail(f"seed {seed}: {error}\nalone: SKEP_SIM_SEED={seed} pytest tests/sim/core/test_planner_sim.py")
 
 
+@pytest.mark.slow
 def test_the_simulation_sees_every_kind_of_action_reason_and_note() -> None:
     """What never comes up is not tested, however many seeds pass."""
     seen: set[ActionKind | Reason | NoteKind] = set()

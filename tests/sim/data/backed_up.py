@@ -7,7 +7,7 @@ from typing import Any
 from skep.model.transfers import Transfer, TransferKind, TransferRequest, TransferState
 from tests.fakes.restic import REPOSITORY
 from tests.sim.database import VOLUME, Database
-from tests.sim.loop import run
+from tests.sim.loop import as_test
 
 CLUSTER = "managers"
 
@@ -60,4 +60,4 @@ def with_repository(test: Callable[[BackedUp], Awaitable[None]], seed: int = 1) 
             await shop.life.kill()
         assert shop.sim.world.violations == []
 
-    return lambda: run(main, 86_400)
+    return as_test(main, 86_400)

@@ -80,6 +80,7 @@ async def test_new_policies_are_refused_and_stored_ones_are_not(shop: BackedUp):
     assert "offsite" in (await shop.problems(360))["BackupFailed"].error
 
 
+@pytest.mark.slow
 @with_repository
 async def test_good_backups_are_retained_and_checked_and_wake_nobody(shop: BackedUp):
     shop.db["volumes"] += ["log:/log"]
@@ -109,7 +110,7 @@ async def test_an_idle_policy_calls_no_engine(shop: BackedUp):
     assert calls == {"get"}
 
 
-@pytest.mark.parametrize("seed", batches(8, 1, quick=1))
+@pytest.mark.parametrize("seed", batches(8, 1, in_ci=1))
 def test_each_due_time_has_one_backup_across_crashes(seed: int):
     async def test(shop: BackedUp):
         shop.set_policy(schedule="@every 5m", **{"while": "running"})
@@ -176,6 +177,7 @@ def test_a_damaged_repository_needs_you_across_a_restart():
     with_repository(test)()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_backup", [True, False])
 def test_the_problem_of_a_lost_node_names_the_last_backup(has_backup: bool):
     async def test(shop: BackedUp):
@@ -193,6 +195,7 @@ def database(**backup: object) -> dict[str, object]:
     return workload("db", 1) | {"Mounts": [{"Source": "data", "Target": "/d", "Backup": {"To": "offsite", **backup}}]}
 
 
+@pytest.mark.slow
 def test_a_failed_backup_is_one_alert_and_a_dead_node_names_the_last_good_one():
     async def body(site: Site):
         sim, restic = site.sim, site.sim.world.restic

@@ -111,6 +111,7 @@ def test_a_scale_in_takes_the_machine_without_data(seed):
     with_database(test, seed)()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failure", ["hangs", "will not start", "has left the Swarm", "was removed from the Swarm"])
 def test_a_failed_machine_with_data_gets_a_replacement_beside_it(failure):
     async def test(shop):
@@ -135,6 +136,7 @@ def test_a_failed_machine_with_data_gets_a_replacement_beside_it(failure):
     with_database(test)()
 
 
+@pytest.mark.slow
 @with_database
 async def test_the_replacement_goes_when_the_machine_recovers(shop):
     home = await deployed(shop)
@@ -152,6 +154,7 @@ async def test_a_machine_that_no_longer_exists_is_replaced_at_once(shop):
     assert (len(shop.workers), len(shop.swarm.nodes), shop.copies()) == (2, 3, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trouble", ["", "no label", "no quorum", "joined again", "no node"])
 def test_data_is_kept_right_after_the_state_was_lost(trouble):
     async def test(shop):
@@ -182,6 +185,7 @@ def test_data_is_kept_right_after_the_state_was_lost(trouble):
     with_database(test)()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after_s", [0, 0.2, 0.5, 1, 2])
 def test_a_volume_that_is_pinned_during_a_removal_stops_it(after_s):
     async def test(shop):
@@ -254,7 +258,7 @@ def test_a_host_with_data_stays_in_the_swarm_when_it_is_no_longer_listed():
     on_hosts(body)
 
 
-@pytest.mark.parametrize("first", [int(ONE_SEED)] if ONE_SEED else batches(60, 5, quick=5))
+@pytest.mark.parametrize("first", [int(ONE_SEED)] if ONE_SEED else batches(60, 5, in_ci=5))
 def test_no_fault_and_no_change_of_a_group_loses_data(first):
     for seed in [first] if ONE_SEED else range(first, first + 5):
         run_seed(seed)

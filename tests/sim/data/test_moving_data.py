@@ -65,6 +65,7 @@ def rows(shop: BackedUp) -> tuple[object, ...]:
     return content.rows
 
 
+@pytest.mark.slow
 @with_repository
 async def test_a_drain_moves_every_volume_first_or_names_every_fault(shop: BackedUp):
     home, other = await deployed(shop, "one", "two")
@@ -107,7 +108,7 @@ async def test_nothing_moves_if_the_drain_itself_would_be_refused(shop: BackedUp
     assert ((await ended(shop, home)).availability, shop.runs_on()) == ("drained", [other])
 
 
-@pytest.mark.parametrize("seed", batches(6, 1, quick=1))
+@pytest.mark.parametrize("seed", batches(6, 1, in_ci=1))
 def test_a_drain_moves_its_volume_once_across_crashes(seed: int):
     async def test(shop: BackedUp):
         home, other = await deployed(shop)
@@ -220,6 +221,7 @@ def test_a_held_host_names_a_listed_one_and_leaves_after_the_move():
     on_hosts(body)
 
 
+@pytest.mark.slow
 @with_repository
 async def test_a_drain_passes_over_a_volume_that_has_left_meanwhile(shop: BackedUp):
     home, other = await deployed(shop, "one")

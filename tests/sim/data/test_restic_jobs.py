@@ -10,7 +10,7 @@ from skep.model.restic import HELPER_IMAGE, Backup, Cause, Done, Init, Restore
 from tests.contract.restic_beds import SimBed, sim_bed
 from tests.contract.test_restic import cause, new_volume, saved
 from tests.fakes.restic import Content
-from tests.sim.loop import run
+from tests.sim.loop import as_test, run
 
 Check = Callable[[SimBed], Awaitable[None]]
 
@@ -26,7 +26,7 @@ def on_a_worker(check: Check) -> Callable[[], None]:
         bed.host, bed.node = worker, worker.node_id
         await check(bed)
 
-    return lambda: run(main)
+    return as_test(main)
 
 
 def content(bed: SimBed, volume: str) -> Content:

@@ -35,6 +35,7 @@ async def starts_after_the_stop(shop: Database, name: str, old: str) -> None:
     assert shop.runs_on(name)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after_s", [0, 5])
 @pytest.mark.parametrize("crashes", [False, True])
 def test_a_workload_waits_for_a_deleted_one_to_stop(after_s, crashes):
@@ -105,6 +106,7 @@ async def fail_a_deploy(shop: Database, **options: bool) -> str:
     return conditions["Progressing"]
 
 
+@pytest.mark.slow
 @with_database
 async def test_an_automatic_rollback_starts_no_second_writer(shop):
     await shop.deploy()
@@ -127,6 +129,7 @@ async def test_an_automatic_rollback_undoes_a_rename(shop):
     assert shop.runs_on() == shop.copies()
 
 
+@pytest.mark.slow
 @with_database
 async def test_a_rollback_starts_no_twin_of_a_service_that_it_keeps(shop):
     await shop.deploy()
@@ -149,6 +152,7 @@ async def test_a_volume_is_not_free_while_the_release_that_drops_it_may_be_undon
         await shop.core.commands.rollback(NOTES, 1, Caller("ann"))
 
 
+@pytest.mark.slow
 @either_copy
 def test_a_store_from_before_a_rename_starts_no_second_writer(take):
     async def test(shop):

@@ -41,6 +41,7 @@ async def prepared(shop: Shop, kind: TransferKind) -> tuple[Machine, Machine]:
     return source, other if kind is MOVE else source
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("kind", "step", "fault"), CASES)
 def test_a_fault_loses_no_row_and_the_service_returns(kind: TransferKind, step: Step, fault: str) -> None:
     async def test(shop: Shop) -> None:

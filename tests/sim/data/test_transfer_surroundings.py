@@ -61,6 +61,7 @@ async def rebuilt(shop: Shop) -> Machine:
     return source
 
 
+@pytest.mark.slow
 @with_shop
 async def test_the_pin_does_not_follow_a_rebuilt_machine_onto_an_unfinished_restore(shop):
     source = await rebuilt(shop)
@@ -120,6 +121,7 @@ async def test_a_plan_says_if_a_volume_without_a_backup_is_incomplete_on_the_tar
 # --- Deploys and other commands
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["volume", "constraint"])
 def test_a_move_gives_way_to_a_deploy_that_ties_the_service_to_its_node(change):
     async def test(shop):
@@ -230,6 +232,7 @@ async def test_a_restore_takes_the_last_backup_also_if_that_went_to_another_repo
     assert await chosen(repository="offsite") == ("offsite", first.snapshot)
 
 
+@pytest.mark.slow
 @with_shop
 async def test_each_volume_of_a_service_is_restored_from_its_own_repository(shop):
     add_log(shop)

@@ -262,6 +262,7 @@ async def test_a_move_takes_every_row_along_and_leaves_an_old_copy(shop):
     assert (shop.copies(), (await view(shop)).old_copies) == ([target.id], ())
 
 
+@pytest.mark.slow
 @with_shop
 async def test_a_move_back_saves_the_old_copy_and_an_old_copy_is_never_used_by_itself(shop):
     source, target = await shop.open()
@@ -360,6 +361,7 @@ async def test_a_cancelled_move_returns_and_marks_the_half_copy(shop):
     assert ((await shop.result()).state, shop.restic.repository.tagged("skep.replaced")) == ("succeeded", [])
 
 
+@pytest.mark.slow
 @with_shop
 async def test_a_move_fails_unless_the_service_is_seen_running(shop):
     _, target = await shop.open()
@@ -411,6 +413,7 @@ async def test_a_transfer_in_a_restored_store_is_not_resumed(shop):
 # --- Restores
 
 
+@pytest.mark.slow
 @with_shop
 async def test_a_restore_needs_consent_and_keeps_what_it_overwrites(shop):
     source, _ = await shop.open()
@@ -468,6 +471,7 @@ async def test_a_cancelled_restore_returns_to_the_earlier_data(shop):
     assert (shop.content(source).rows, shop.runs_on(), (await view(shop)).damage) == (tuple(shop.rows), [source.id], "")
 
 
+@pytest.mark.slow
 @with_shop
 async def test_no_service_starts_on_a_half_restored_copy(shop):
     source, _ = await shop.open()
@@ -506,6 +510,7 @@ async def test_the_volume_of_a_dead_node_is_restored_elsewhere_and_its_stale_cop
     assert [one.node for one in (await view(shop)).old_copies] == [source.id]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_deployed", [False, True])
 def test_a_rebuilt_cluster_finds_its_backups(is_deployed):
     async def first(shop):

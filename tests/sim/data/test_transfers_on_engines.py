@@ -10,7 +10,7 @@ from skep.model.volume_views import VolumeRequest
 from tests.fakes.restic import REPOSITORY, Content, writers
 from tests.sim.container_farm import Farm
 from tests.sim.container_run import farm as simulated_farm
-from tests.sim.loop import run
+from tests.sim.loop import as_test
 
 BACKUP = TransferRequest(TransferKind.BACKUP, "notes", "ann")
 RESTORE = replace(BACKUP, kind=TransferKind.RESTORE, force=True)
@@ -23,7 +23,7 @@ def on_engines(test, engines: int = 1):
         await test(site)
         assert site.sim.world.violations == []
 
-    return lambda: run(main)
+    return as_test(main)
 
 
 async def deploy(site: Farm):

@@ -170,6 +170,7 @@ async def test_a_new_reader_that_could_never_run_beside_the_data_is_refused(shop
     assert f"volume {VOLUME} is on node {shop.runs_on()[0]}, which does not meet" in await refusal(shop)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("service", "expected"),
     [

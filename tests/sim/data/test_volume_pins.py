@@ -102,6 +102,7 @@ async def test_the_service_waits_for_a_drained_node(shop):
     assert shop.runs_on() == shop.copies() == [node.host.name]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keeps_disk", [True, False])
 def test_the_label_follows_a_machine_that_joins_again_only_with_the_volume(keeps_disk):
     async def test(shop):
@@ -174,6 +175,7 @@ async def test_adoption_labels_the_node_and_the_next_release_adds_the_constraint
     assert await shop.problems() == {}
 
 
+@pytest.mark.slow
 @with_database
 async def test_swarms_rollback_of_the_first_pinned_release_stays_with_the_data(shop):
     shop.db["deploy"]["update_config"] = {"failure_action": "rollback"}
@@ -226,6 +228,7 @@ async def test_unrelated_volumes_are_spread(shop):
     assert shop.runs_on() != shop.runs_on("shop_second")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("service", "volume"),
     [
@@ -313,6 +316,7 @@ async def test_a_node_that_does_not_respond_is_not_taken_for_empty(shop):
     assert shop.runs_on() == shop.copies() == [node.host.name]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("index", [0, 1])
 def test_machines_that_are_not_listed_yet_are_not_taken_for_empty(index):
     async def test(shop):
@@ -363,6 +367,7 @@ async def test_no_node_is_chosen_until_one_fits(shop):
     assert shop.runs_on() == shop.labelled() == [shop.workers[-1].host.name]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_failed", [False, True])
 def test_an_upgrade_changes_nothing_and_the_next_deploy_sets_the_label(has_failed):
     async def test(shop):
@@ -444,6 +449,7 @@ def notes(count=1, **fields):
     return workload("notes", count) | {"Mounts": [{"Type": "volume", "Source": "notes", "Target": "/data"}], **fields}
 
 
+@pytest.mark.slow
 @with_database
 async def test_a_workload_keeps_its_pin_through_releases_scales_and_an_undo(shop):
     await shop.sim.apply(notes())

@@ -19,7 +19,7 @@ from tests.fakes.host import Host
 from tests.fakes.instances import Machine
 from tests.fakes.restic import REPOSITORY, Content, writers
 from tests.sim.database import VOLUME, Database
-from tests.sim.loop import run
+from tests.sim.loop import as_test
 
 BACKUP, RESTORE, MOVE = TransferKind.BACKUP, TransferKind.RESTORE, TransferKind.MOVE
 
@@ -138,7 +138,7 @@ def with_shop(test: Callable[[Shop], Awaitable[None]], seed: int = 1, *, overvie
             client.cancel()
             await shop.life.kill()
 
-    return lambda: run(main, 4 * 3600)
+    return as_test(main, 4 * 3600)
 
 
 # --- Faults

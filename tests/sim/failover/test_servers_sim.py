@@ -17,7 +17,7 @@ BATCH = 20
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=40))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=40))
 def test_servers_stay_safe_through_hand_overs_and_then_converge(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         run_seed(seed)

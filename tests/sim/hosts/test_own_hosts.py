@@ -212,6 +212,7 @@ def test_a_new_host_joins_before_the_old_one_leaves(gone: str) -> None:
     on_hosts(body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dead", [A, E])
 def test_a_silent_host_needs_the_user_and_is_never_replaced(dead: str) -> None:
     async def body(site: Site) -> None:
@@ -271,6 +272,7 @@ def test_a_rebuilt_host_joins_again_after_its_old_node_is_gone(rebuilt: str) -> 
     on_hosts(body)
 
 
+@pytest.mark.slow
 def test_rebuilt_managers_never_found_a_second_swarm() -> None:
     async def body(site: Site) -> None:
         await five(site)
@@ -284,6 +286,7 @@ def test_rebuilt_managers_never_found_a_second_swarm() -> None:
     on_hosts(body)
 
 
+@pytest.mark.slow
 def test_a_manager_in_a_swarm_of_its_own_takes_no_host_along() -> None:
     async def body(site: Site) -> None:
         await settle(site, managers(A), workers(D, E))
@@ -424,6 +427,7 @@ def test_after_a_lost_state_an_empty_first_manager_joins_the_adopted_swarm() -> 
 # --- Crashes and faults
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("side", [pytest.param(1, marks=pytest.mark.slow), -1], ids=["before", "after"])
 @pytest.mark.parametrize("story", ["set-up", "change"])
 def test_a_controller_that_dies_at_any_act_finishes_afterwards(story: str, side: int) -> None:
@@ -454,6 +458,7 @@ def test_a_controller_that_dies_at_any_act_finishes_afterwards(story: str, side:
     assert act > 20
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", range(10))
 def test_lost_and_refused_calls_only_delay_a_change(seed: int) -> None:
     async def main() -> None:

@@ -159,6 +159,7 @@ def test_a_managers_group_without_hosts_is_refused() -> None:
     on_hosts(body)
 
 
+@pytest.mark.slow
 def test_dissolving_after_a_deletion_that_hangs_lets_all_hosts_leave() -> None:
     async def body(site: Site) -> None:
         await five(site)
@@ -336,6 +337,7 @@ def test_a_restored_backup_does_not_promote_a_host_that_was_demoted_since() -> N
     run(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "since",
     [

@@ -50,6 +50,7 @@ class OneShot:
 both_kinds = pytest.mark.parametrize("in_stack", [False, True], ids=["workload", "stack"])
 
 
+@pytest.mark.slow
 @both_kinds
 def test_new_logins_and_repaired_labels_run_nothing(in_stack: bool) -> None:
     async def body(project: Project) -> None:
@@ -146,6 +147,7 @@ async def test_a_change_during_an_update_is_no_failure_of_that_update(project: P
     assert not [event.message for event in await project.core.status.events(0, 0) if "still differs" in event.message]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("resolve_image", ["always", "changed"])
 def test_a_deploy_after_docker_removed_the_stack_says_whether_the_one_shot_runs(resolve_image: str) -> None:
     async def body(project: Project) -> None:
@@ -183,6 +185,7 @@ async def test_the_plan_says_that_a_new_constraint_may_run_a_one_shot_again(proj
     assert (await job.count(), notes) == (2, ["the job may run again"])
 
 
+@pytest.mark.slow
 @either_copy
 @pytest.mark.parametrize("resolve_image", ["always", "never"])
 def test_a_restore_does_not_rerun_a_one_shot_that_was_pruned_since(take: Copy, resolve_image: str) -> None:

@@ -41,11 +41,13 @@ def test_f3_a_controller_that_dies_at_any_act_of_a_job_runs_each_part_of_it_once
     assert all(runs_of(made, "web0") == [1] * 5 for made in runs), runs
 
 
+@pytest.mark.slow
 def test_f3_more_of_a_job_that_has_completed_makes_only_the_new_ones() -> None:
     runs = swept(1, job("web0", 3, QUICK), job("web0", 6, QUICK))
     assert all(runs_of(made, "web0") == [1] * 6 for made in runs), runs
 
 
+@pytest.mark.slow
 def test_f3_another_template_of_a_job_is_run_once_too() -> None:
     runs = swept(1, job("web0", 3, QUICK), job("web0", 3, QUICK, note="another"))
     assert all(runs_of(made, "web0") == [1] * 6 for made in runs), runs
@@ -73,7 +75,7 @@ def test_w49_w54_a_job_that_is_paused_in_its_second_run_neither_repeats_the_firs
     farmed(body, engines=2)
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=10))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=10))
 def test_jobs_are_right_while_everything_fails_and_complete_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         run_jobs(seed)

@@ -135,6 +135,7 @@ async def test_a_run_is_stopped_at_its_deadline_and_its_task_stays(shop):
     assert [task.state for task in started(shop, run)] == ["shutdown"]
 
 
+@pytest.mark.slow
 @with_database
 async def test_a_run_fails_when_its_node_is_down_and_starts_nowhere_else(shop):
     await with_job(shop, "serve")
@@ -412,7 +413,7 @@ def crashing_at(act: int) -> Callable[[Database], Awaitable[None]]:
     return test
 
 
-@pytest.mark.parametrize("act", each(range(1, 9), quick=4))
+@pytest.mark.parametrize("act", each(range(1, 9), in_ci=4))
 def test_a_crash_after_any_step_neither_doubles_nor_loses_a_run(act: int) -> None:
     with_database(crashing_at(act))()
 

@@ -174,6 +174,7 @@ def test_plan_and_apply_of_a_workload_show_its_next_run() -> None:
     on_site(body)
 
 
+@pytest.mark.slow
 def test_a_thousand_idle_schedules_cause_no_engine_call(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(site: Site) -> None:
         await site.sim.apply(*(job(f"{n % 60} {n % 24} 1 7 *", f"job{n}") for n in range(1000)))
@@ -290,7 +291,7 @@ MONTH = (
 )
 
 
-@pytest.mark.parametrize("seed", each(range(20), quick=1))
+@pytest.mark.parametrize("seed", each(range(20), in_ci=1))
 def test_each_due_time_of_a_month_runs_once_or_is_recorded(seed: int) -> None:
     """Each fault strikes in the middle of a due time's work. The month includes a change of the clocks."""
 
@@ -312,7 +313,7 @@ def test_each_due_time_of_a_month_runs_once_or_is_recorded(seed: int) -> None:
     on_site(body, seed)
 
 
-@pytest.mark.parametrize("seed", each(range(40), quick=2))
+@pytest.mark.parametrize("seed", each(range(40), in_ci=2))
 def test_each_due_time_runs_once_or_is_recorded_while_leaders_change(seed: int) -> None:
     """Under the real election, leaders crash or freeze at a write or a call, and the store loses responses."""
 

@@ -41,6 +41,7 @@ async def condition(sim: Simulation, name: str, reason: str) -> Condition:
     return next(one for one in (await view_of(sim, name)).conditions if one.reason == reason)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("managers", "has_addresses", "template"),
     [
@@ -72,6 +73,7 @@ def test_a_swarm_forms_and_every_node_is_reached(managers: list[str], has_addres
     run(main)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", range(5))
 def test_a_swarm_forms_despite_faults_and_restarts(seed: int) -> None:
     async def main() -> None:
@@ -128,6 +130,7 @@ def test_managers_without_a_way_in_are_refused(plugin: str, managers: list[str],
     run(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("template", ["", "tcp://{address}:2376"])
 def test_an_unreachable_first_manager_is_kept_until_it_answers(template: str) -> None:
     async def main() -> None:
@@ -146,6 +149,7 @@ def test_an_unreachable_first_manager_is_kept_until_it_answers(template: str) ->
     run(main)
 
 
+@pytest.mark.slow
 def test_a_swarm_that_skep_loses_sight_of_keeps_its_machines() -> None:
     async def main() -> None:
         sim, cloud = in_a_cloud()
@@ -162,6 +166,7 @@ def test_a_swarm_that_skep_loses_sight_of_keeps_its_machines() -> None:
     run(main)
 
 
+@pytest.mark.slow
 def test_machines_with_the_key_of_a_lost_state_are_kept() -> None:
     async def main() -> None:
         sim, cloud = in_a_cloud()
@@ -181,6 +186,7 @@ def test_machines_with_the_key_of_a_lost_state_are_kept() -> None:
     run(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("broken", ["managers", "workers"])
 def test_a_failed_init_is_shown_without_secrets_and_its_machine_is_replaced(broken: str) -> None:
     async def main() -> None:

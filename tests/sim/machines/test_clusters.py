@@ -222,6 +222,7 @@ def test_clusters_are_shown_with_their_engines() -> None:
     run(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["swarm", "engine"])
 @pytest.mark.parametrize("way", ["settings", "free"])
 def test_a_removal_is_not_over_while_its_cluster_has_left_the_settings(kind: str, way: str) -> None:

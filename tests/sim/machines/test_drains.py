@@ -90,6 +90,7 @@ def never_more(world: World, **allowed: int) -> Observer:
     return observe
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("killed_after_s", [None, 3.0, 9.0, 20.0, 31.0, 47.0])
 @pytest.mark.parametrize("seed", [1, 2])
 def test_n15_managers_and_workers_changed_together_leave_one_by_one(seed: int, killed_after_s: float | None) -> None:
@@ -121,6 +122,7 @@ def test_n15_managers_and_workers_changed_together_leave_one_by_one(seed: int, k
     run(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("updating", "failed", "least"),
     [({"MaxSurge": 0, "MaxUnavailable": 1}, False, 8), ({"MaxSurge": 0, "MaxUnavailable": 1}, True, 8), ({}, True, 9)],
@@ -188,6 +190,7 @@ def on_a_swarm(body: Callable[[Simulation], Awaitable[None]], *managed: object, 
     run(main)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("documents", [BOTH, BOTH[::-1]], ids=["groups first", "groups last"])
 @pytest.mark.parametrize("seed", [3, 4, 7])
 def test_an_update_waits_for_machines_that_come_and_go_for_a_newer_spec(seed: int, documents: Sequence[object]) -> None:

@@ -48,6 +48,7 @@ async def joined(sim: Simulation, swarm: SimSwarm, known: set[str]) -> Machine:
     raise AssertionError("nobody joined\n" + "\n".join(sim.world.kernel.history[-40:]))
 
 
+@pytest.mark.ci
 @seeds
 @pytest.mark.parametrize("count", [3, 5])
 @pytest.mark.parametrize("leader", [False, True], ids=["follower", "leader"])
@@ -111,6 +112,7 @@ def test_a_machine_that_stops_while_managers_hang_is_started(after_s: float) -> 
     with_managers(3, 1, body)
 
 
+@pytest.mark.ci
 @seeds
 @pytest.mark.parametrize("left", [1, 2])
 @pytest.mark.parametrize("disks", [False, True], ids=["gone", "back"])

@@ -13,6 +13,7 @@ def elsewhere(document: dict[str, object]) -> dict[str, object]:
     return document | {"Cluster": "nowhere"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after_s", [0.0, 1.0, 5.0, 60.0])
 @pytest.mark.parametrize(
     "documents",

@@ -28,6 +28,7 @@ def services(swarm: SimSwarm) -> int:
     return len(swarm.services._services)
 
 
+@pytest.mark.slow
 def test_a_server_that_starts_while_only_a_stray_manager_responds_waits() -> None:
     async def main() -> None:
         sim, swarm = two_endpoints()

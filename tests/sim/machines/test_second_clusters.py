@@ -46,6 +46,7 @@ def on_one(body: Callable[[Simulation], Awaitable[None]], size: int = 1) -> None
     run(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("origin", ["group", "settings"])
 @pytest.mark.parametrize("size", [1, 2])
 def test_workers_that_name_no_cluster_stay_in_theirs_and_nobody_replaces_them(origin: str, size: int) -> None:
@@ -90,6 +91,7 @@ async def forget_where_they_are(sim: Simulation) -> None:
     await sim.store.put(record_path(WORKERS), value, version=stored.version)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("origin", ["group", "settings"])
 def test_workers_of_whom_nobody_knows_where_they_are_are_left_alone_until_it_is_told(origin: str) -> None:
     async def body(sim: Simulation) -> None:
@@ -138,6 +140,7 @@ async def workers_of_the_settings(sim: Simulation, count: int = 2) -> StaticClus
     return prod
 
 
+@pytest.mark.slow
 def test_workers_whose_cluster_has_left_the_settings_are_left_alone_and_told_what_to_do() -> None:
     async def main() -> None:
         sim = simulation(seed=1)
@@ -162,6 +165,7 @@ def test_workers_whose_cluster_has_left_the_settings_are_left_alone_and_told_wha
     run(main)
 
 
+@pytest.mark.slow
 def test_workers_stay_when_they_are_freed_and_applied_again_to_a_cluster_that_has_another_name() -> None:
     async def main() -> None:
         sim = simulation(seed=1)
@@ -182,6 +186,7 @@ def test_workers_stay_when_they_are_freed_and_applied_again_to_a_cluster_that_ha
     run(main)
 
 
+@pytest.mark.slow
 def test_workers_of_a_silent_swarm_of_the_settings_do_not_count_as_those_that_have_not_joined() -> None:
     """Also where a controller that has just begun never heard that Swarm."""
 

@@ -30,6 +30,7 @@ async def chosen(sim: Simulation) -> str:
     return (await sim.core._world.clusters.state("managers")).bootstrap
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("crash", [False, True])
 def test_a_founder_that_can_t_be_made_gives_way_when_its_logical_id_is_replaced(crash: bool) -> None:
     async def main() -> None:

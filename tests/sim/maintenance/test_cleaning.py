@@ -345,6 +345,7 @@ def test_without_its_image_no_job_is_created_and_only_the_setting_complains(auto
     on_site(body, automatic=automatic)
 
 
+@pytest.mark.slow
 def test_a_node_whose_job_fails_is_tried_less_and_less() -> None:
     async def body(site: Site) -> None:
         for host in site.hosts:

@@ -30,6 +30,7 @@ def notes(round) -> dict[str, str]:
 # --- Whole rounds
 
 
+@slow
 def test_a_round_takes_one_node_at_a_time_alarms_nobody_and_ends_balanced() -> None:
     async def test(fleet: Fleet) -> None:
         ids = fleet.site.node_ids()
@@ -97,6 +98,7 @@ def test_a_swarm_without_groups_is_reached_through_its_settings() -> None:
 # --- Plans
 
 
+@slow
 def test_a_plan_names_all_obstacles_and_changes_nothing() -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.site.apply({**WEB, "Name": "proxy", "Count": 1, "Constraints": [f"node.hostname=={A}"]})
@@ -156,6 +158,7 @@ def test_the_machines_of_a_group_are_never_rebooted() -> None:
 # --- Failures
 
 
+@slow
 def test_a_failed_command_stops_the_round_delays_nothing_and_runs_again_on_resume() -> None:
     async def test(fleet: Fleet) -> None:
         fleet.systems[C].outcome = Outcome(100, "E: hunter2hunter2 is locked")
@@ -496,6 +499,7 @@ async def next_due(fleet: Fleet) -> None:
     await fleet.clock.sleep(70)
 
 
+@slow
 def test_scheduled_rounds_take_the_managers_first_and_skip_the_database() -> None:
     async def test(fleet: Fleet) -> None:
         before = fleet.sim.world.acts.copy()

@@ -8,10 +8,12 @@ from skep.model.maintenance import Step
 from skep.planner.maintenance import checks, steps
 from tests.sim.maintenance.maintained import Fleet, maintained
 from tests.sim.own_hosts import A, B, C
+from tests.sim.seeds import each
 
 QUICK = {(Step.RUN, "kill"), (Step.REBOOT, "leader"), (Step.MOVE, "kill")}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("step", "fault"),
     [
@@ -52,8 +54,7 @@ def test_a_crash_beside_any_act_only_delays_a_round(acts: int) -> None:
     maintained(test)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(1, 9))
+@pytest.mark.parametrize("seed", each(range(1, 9), in_ci=2))
 def test_lost_and_refused_calls_and_crashes_only_delay_a_whole_round(seed: int) -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start()

@@ -140,6 +140,7 @@ def test_a_silent_receiver_delays_nothing() -> None:
     simulated(body, OPS, OTHER)
 
 
+@pytest.mark.slow
 def test_a_crash_at_any_write_loses_nothing_and_repeats_only_under_the_same_id() -> None:
     repeats = []
 
@@ -173,6 +174,7 @@ def test_a_server_that_keeps_crashing_still_alerts() -> None:
     simulated(body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trouble", ["node", "workload"])
 def test_a_new_server_that_cannot_look_resolves_nothing(trouble: str) -> None:
     async def body(site: Site) -> None:
@@ -282,6 +284,7 @@ def test_a_failing_heartbeat_is_a_problem_that_a_test_ends() -> None:
     simulated(body, OPS, ALIVE)
 
 
+@pytest.mark.slow
 def test_deploys_are_told_once_when_they_have_ended_even_across_a_crash() -> None:
     async def body(site: Site) -> None:
         async with site.sim.running() as core:

@@ -126,6 +126,7 @@ CRASHES = pytest.mark.parametrize(
 # --- Restart
 
 
+@pytest.mark.slow
 @CRASHES
 @pytest.mark.parametrize("key", [WEB, "workload/shop_web"])
 def test_a_restart_replaces_each_replica_once_and_one_at_a_time(key: str, crash_after_s: float | None) -> None:
@@ -176,6 +177,7 @@ async def test_a_restart_waits_for_no_pause_and_joins_no_release(project: Projec
         await ask(project, "restart", WEB)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["pause", "rollback", ""])
 def test_a_restart_that_fails_ends_its_wait_and_is_not_repeated(action: str) -> None:
     async def body(project: Project) -> None:
@@ -264,6 +266,7 @@ async def test_a_deleted_workload_takes_its_stop_with_it(project: Project) -> No
     assert len(running(project)) == 2
 
 
+@pytest.mark.slow
 @CRASHES
 def test_a_stack_stops_and_starts_in_order_and_reruns_no_job(crash_after_s: float | None) -> None:
     async def body(project: Project) -> None:
@@ -297,6 +300,7 @@ async def test_a_started_global_service_is_not_ready_before_it_has_tasks(project
     assert "waits for the services that it depends on" in (await line_of(project, Goal("workload/shop_web", 1))).text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["replicated", "global"])
 @pytest.mark.parametrize("command", ["exit 0", "exit 1", "sleep"])
 def test_only_an_unfinished_job_runs_after_a_start(mode: str, command: str) -> None:
@@ -371,7 +375,7 @@ async def test_the_stop_of_a_stack_reaches_the_services_that_a_crash_kept_from_i
     assert running(project) == set()
 
 
-@pytest.mark.parametrize("seed", each(range(20), quick=1))
+@pytest.mark.parametrize("seed", each(range(20), in_ci=1))
 def test_any_order_of_commands_and_crashes_ends_as_the_last_one_asks(seed: int) -> None:
     async def body(project: Project) -> None:
         rng = Random(seed)
@@ -422,6 +426,7 @@ async def test_a_stop_is_on_purpose_and_neither_it_nor_the_start_needs_anybody(s
     assert not {"NeedsYou", "UnderWay"} & {event.reason for event in shop.core.event_log.since(0)}
 
 
+@pytest.mark.slow
 @with_database
 async def test_a_stop_silences_a_failed_deploy(shop: Database) -> None:
     shop.file["services"]["web"] = {"image": "web:1", "depends_on": {"db": {"condition": "service_healthy"}}}

@@ -36,6 +36,7 @@ def test_a_start_brings_back_the_same_containers_with_their_anonymous_volumes() 
     farmed(body, engines=2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("crash_at", [*range(-9, 0), *range(1, 10)])
 def test_a_crash_at_any_step_loses_no_container_and_repeats_no_restart(crash_at: int) -> None:
     async def main() -> None:

@@ -370,6 +370,7 @@ def test_under_faults_changes_add_up_and_unready_objects_are_covered(seed: int) 
     simulated(body, "empty", seed)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", [2, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (3, 4, 5))])
 @pytest.mark.parametrize("kind", [Scenario, ContainerScenario, JobScenario])
 def test_the_fault_scenarios_pass_with_the_overview(kind: type[Scenario | ContainerScenario], seed: int) -> None:

@@ -42,6 +42,7 @@ async def lost(sim: Simulation, specs: Documents) -> object:
     return there(sim)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("gap_s", [0.0, LONG_S])
 @pytest.mark.parametrize("is_reversed", [False, True])
 @pytest.mark.parametrize("count", [1, 3])
@@ -88,6 +89,7 @@ def test_a_service_is_taken_over_as_it_runs(count: int, registry: dict[str, str]
     run(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [5, 3])
 def test_a_service_that_another_running_skep_keeps_is_left_alone(count: int) -> None:
     """Of two with one name on one Swarm, the second says why it does nothing, and asks once."""
@@ -131,6 +133,7 @@ def test_a_job_that_has_completed_is_not_run_again() -> None:
     run(main)
 
 
+@pytest.mark.slow
 def test_workers_of_a_swarm_of_the_settings_run_on() -> None:
     """Also while none of its managers answers."""
 
@@ -163,6 +166,7 @@ def test_a_plan_tells_that_what_is_there_runs_on() -> None:
     run(main)
 
 
+@pytest.mark.slow
 def test_workers_wait_for_managers_that_are_applied_later() -> None:
     """A single one is no brake on its replacement."""
 
@@ -180,6 +184,7 @@ def test_workers_wait_for_managers_that_are_applied_later() -> None:
     run(main, 10_000.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("how", "who", "count"), [one for one in DOWN if one != ("vanish", "managers", 1)])
 def test_a_machine_that_is_down_meanwhile_is_started_or_replaced(how: str, who: str, count: int) -> None:
     """No second Swarm is formed for it."""

@@ -93,6 +93,7 @@ def test_two_of_one_name_leave_each_other_alone() -> None:
     run(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("side", [1, -1], ids=["before", "after"])
 def test_a_crash_while_all_is_taken_over_changes_nothing(side: int) -> None:
     """At each act of the new controller, on a Swarm and on engines."""

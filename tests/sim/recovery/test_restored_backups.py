@@ -41,6 +41,7 @@ Copy = Callable[[Simulation], Awaitable[MemoryStore]]
 either_copy = pytest.mark.parametrize("take", [backup, snapshot])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "after",
     [
@@ -105,6 +106,7 @@ def test_a_swarm_that_was_formed_anew_is_found() -> None:
     run(main, 10_000.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_confirmed", [False, True])
 @either_copy
 def test_retry_goes_back_to_what_the_backup_says(is_confirmed: bool, take: Copy) -> None:
@@ -175,6 +177,7 @@ def test_what_came_after_it_runs_on(after: tuple[dict[str, object], ...], take: 
     run(main, 20_000.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("image", "effect"), [("web:1", "replace"), ("web:2", "keep")], ids=["older", "newer"])
 @either_copy
 def test_applying_either_file_ends_the_hold_as_planned(image, effect, take):
@@ -198,6 +201,7 @@ def test_applying_either_file_ends_the_hold_as_planned(image, effect, take):
     run(main, 10_000.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_recreated", [False, True])
 def test_a_snapshot_destroys_no_machine_of_a_group_that_has_grown(is_recreated: bool) -> None:
     async def main() -> None:
@@ -221,6 +225,7 @@ def test_a_snapshot_destroys_no_machine_of_a_group_that_has_grown(is_recreated: 
     run(main, 10_000.0)
 
 
+@pytest.mark.slow
 def test_an_update_that_a_snapshot_has_in_flight_is_not_resumed() -> None:
     async def main() -> None:
         sim = simulation(1)

@@ -70,6 +70,7 @@ def test_w44_w50_it_is_complete_when_the_last_one_counts_and_nobody_asks_meanwhi
     farmed(body)
 
 
+@pytest.mark.slow
 def test_w44_what_ends_before_it_is_ready_ends_in_a_row_and_replaces_nothing() -> None:
     """A window of a second forgives nobody who was never ready."""
 
@@ -198,7 +199,7 @@ def rolled_badly(seed: int) -> None:
     assert not done.world.violations, f"seed {seed}: {done.world.violations[0]}\n{done.tail()}"
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=12))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=12))
 def test_f11_an_image_that_never_serves_takes_nothing_from_anybody_and_is_told_in_time(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         rolled_badly(seed)

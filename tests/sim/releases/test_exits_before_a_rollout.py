@@ -170,7 +170,7 @@ def turned_back(seed: int) -> None:
     assert not done.world.violations, f"seed {seed}: {done.world.violations[0]}\n{done.tail()}"
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=8))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=8))
 def test_w47_no_old_end_fails_a_roll_whenever_skep_dies(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         turned_back(seed)

@@ -39,6 +39,7 @@ async def is_told(sim: Simulation) -> bool:
     return stated(await sim.views(), ConditionType.PROGRESSING) == (False, "RevisionFailed")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pause_s", [1.0, 30.0])
 @pytest.mark.parametrize("release", RELEASES.values(), ids=RELEASES)
 def test_five_tries_take_away_no_more_than_one_may(release: Mapping[str, object], pause_s: float) -> None:
@@ -76,6 +77,7 @@ def test_five_tries_take_away_no_more_than_one_may(release: Mapping[str, object]
     run(main, HOUR_S)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "spec",
     [

@@ -2,6 +2,8 @@
 
 from collections.abc import Awaitable, Callable
 
+import pytest
+
 from skep.model.spec import Key
 from skep.model.state import ConditionType
 from skep.model.views import Caller, KeyView
@@ -61,6 +63,7 @@ def _paused(body: Callable[[Simulation], Awaitable[None]]) -> None:
     simulated(whole)
 
 
+@pytest.mark.slow
 def test_in_the_middle_of_a_roll_nobody_is_replaced_any_more() -> None:
     async def body(sim: Simulation) -> None:
         before = sorted(machine.id for machine in sim.world.group("workers"))
@@ -84,6 +87,7 @@ def test_what_is_lost_and_what_is_added_is_as_it_was_before_the_roll() -> None:
     _paused(body)
 
 
+@pytest.mark.slow
 def test_a_controller_that_comes_after_it_keeps_it_so() -> None:
     async def body(sim: Simulation) -> None:
         assert sim.core is not None

@@ -44,6 +44,7 @@ def services(sim: Simulation) -> list[str]:
     return [service.name for service in swarm.services.listed()]
 
 
+@pytest.mark.slow
 @each_bad_release
 @pytest.mark.parametrize(
     ("old", "new"), [(GOOD, GLOBAL), (GLOBAL, GOOD), (STRICT, STRICT)], ids=["to global", "to replicated", "strict"]
@@ -82,6 +83,7 @@ def test_another_mode_that_fits_no_node_stops_no_replica() -> None:
     starting_from(GOOD, body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("then", ["wait", "revert", "release", "delete"])
 def test_no_canary_is_left_after_skep_was_killed(then: str) -> None:
     async def first(sim: Simulation) -> None:
@@ -102,6 +104,7 @@ def test_no_canary_is_left_after_skep_was_killed(then: str) -> None:
     starting_from(STRICT, first, second)
 
 
+@pytest.mark.slow
 @each_bad_release
 @pytest.mark.parametrize("pause_s", [1.5, 30])
 def test_another_mode_without_a_canary_is_undone(release: Spec, pause_s: float) -> None:
@@ -120,6 +123,7 @@ def test_another_mode_without_a_canary_is_undone(release: Spec, pause_s: float) 
     starting_from({**GOOD, **data}, body)
 
 
+@pytest.mark.slow
 @each_bad_release
 @pytest.mark.parametrize("attempts", [1, 3])
 def test_a_failed_release_from_zero_replicas_is_undone(release: Spec, attempts: int) -> None:
@@ -244,6 +248,7 @@ def test_a_canary_that_never_starts_fails_the_release() -> None:
     starting_from(STRICT, body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", ["spec", "retry", "resolve"])
 def test_pause_during_the_canary_withholds_the_release(release: str) -> None:
     async def body(sim: Simulation) -> None:

@@ -18,6 +18,7 @@ from tests.sim.loop import run
 from tests.sim.stack_files import request, service, shop
 
 
+@pytest.mark.slow
 def test_a_repair_that_repairs_nothing_backs_off_and_names_the_field(monkeypatch: pytest.MonkeyPatch) -> None:
     dropped = set[str]()
 
@@ -50,6 +51,7 @@ def test_a_repair_that_repairs_nothing_backs_off_and_names_the_field(monkeypatch
     run(main)
 
 
+@pytest.mark.slow
 def test_what_the_swarm_refuses_is_tried_once_until_people_ask_again(monkeypatch: pytest.MonkeyPatch) -> None:
     tries = list[object]()
 

@@ -335,13 +335,14 @@ def rolled_back(seed: int) -> None:
     assert not done.world.violations, f"seed {seed}: {done.world.violations[0]}\n{done.tail()}"
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=12))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=12))
 @pytest.mark.slow
 def test_f11_a_bad_roll_goes_back_or_stands_still_whenever_skep_dies(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         rolled_back(seed)
 
 
+@pytest.mark.slow
 def test_f3_the_way_back_is_begun_once_at_whichever_call_skep_dies() -> None:
     """Before and after every call that changes anything: there is one new revision, and no more."""
 

@@ -98,6 +98,7 @@ def test_w47_a_roll_that_begins_when_old_ones_are_dead_replaces_them_too(dead: i
     farmed(body, engines=2)
 
 
+@pytest.mark.slow
 def test_w47_a_settled_workload_that_is_scaled_never_goes_back_nor_does_what_was_never_there() -> None:
     """Also while all of it is down."""
 
@@ -175,7 +176,7 @@ def asked_again(seed: int) -> None:
     assert not done.world.violations, f"seed {seed}: {done.world.violations[0]}\n{done.tail()}"
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=8))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=8))
 def test_w47_a_bad_roll_is_undone_whatever_is_asked_in_its_midst_and_whenever_skep_dies(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         asked_again(seed)

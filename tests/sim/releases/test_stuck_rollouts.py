@@ -309,7 +309,7 @@ def harmed(seed: int) -> None:
     assert not [line for line in logs if line["level"] == "error"], f"seed {seed}"
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=6))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=6))
 @pytest.mark.slow
 def test_a_roll_that_never_gets_well_takes_nothing_whatever_befalls_the_old_ones_and_skep(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):

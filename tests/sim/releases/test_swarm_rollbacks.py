@@ -77,6 +77,7 @@ def test_w47_what_a_swarm_has_rolled_back_becomes_a_revision_with_the_count_of_t
     run(main, HOUR_S)
 
 
+@pytest.mark.slow
 def test_w47_where_a_swarm_waits_for_ever_the_deadline_brings_the_old_one_back() -> None:
     """No node fits the new one: Swarm itself says nothing, and nothing fails."""
 

@@ -21,6 +21,7 @@ def volumes(farm: Farm) -> list[dict[str, str]]:
     return sorted(found, key=str)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("setting", ["", START_FIRST, "deploy: {replicas: 3}", "ports: ['80:80']"])
 def test_replacements_take_over_anonymous_volumes(setting: str) -> None:
     async def body(farm: Farm) -> None:

@@ -112,6 +112,7 @@ def test_left_fields_change_only_with_a_release_that_changes_them(in_stack: bool
     simulated(body)()
 
 
+@pytest.mark.slow
 @both_kinds
 def test_drift_that_returns_three_times_in_an_hour_is_a_problem(in_stack: bool) -> None:
     async def body(project: Project) -> None:

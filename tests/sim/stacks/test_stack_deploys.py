@@ -114,7 +114,10 @@ def play(steps: Scenario, seed: int = 1, *, overview: bool = True) -> None:
 
 
 def scenario(steps: Scenario) -> Callable[[], None]:
-    return lambda: play(steps)
+    def test() -> None:
+        play(steps)
+
+    return test
 
 
 @scenario
@@ -242,6 +245,7 @@ def remove_with_docker(it: Shop, name: str) -> None:
     manager.host.emit("service", "remove", name, name=f"shop_{name}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pause_s", [0, 0.05, 2])
 @pytest.mark.parametrize("answer", ["deploy", "rm"])
 def test_a_stack_that_docker_removed_waits_for_the_user(pause_s: float, answer: str) -> None:
@@ -377,6 +381,7 @@ async def test_a_deletion_removes_an_unmanaged_service_that_it_first_missed(it: 
     assert (it.images(), it.swarm.objects.all, await it.core.catalog.get(SHOP)) == ({}, {}, None)
 
 
+@pytest.mark.slow
 @scenario
 async def test_a_failed_rollback_is_not_rolled_back(it: Shop) -> None:
     await it.deploy(service("web"), rollback_on_failure=True)
@@ -459,6 +464,7 @@ async def test_a_stack_can_be_deployed_again_while_it_is_being_deleted(it: Shop)
         await it.core.commands.rollback(SHOP, None, Caller("ann"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("during_deploy", [False, True])
 @either_copy
 def test_a_restored_backup_changes_nothing_until_the_next_deploy(during_deploy: bool, take: Copy) -> None:
@@ -509,6 +515,7 @@ async def assert_rolled_back_once(it: Shop) -> None:
     assert [revision.automatic for revision in await it.core.status.history(SHOP)] == [True, False, False]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("act", acts(130, 4, 45, 65))
 def test_a_failed_deploy_is_rolled_back_once_despite_a_crash(act: int) -> None:
     async def steps(it: Shop) -> None:

@@ -31,6 +31,7 @@ async def test_the_history_shows_what_each_deploy_did(p: Project) -> None:
     ]
 
 
+@pytest.mark.slow
 @simulated
 async def test_the_history_marks_failed_and_incomplete_deploys(p: Project) -> None:
     await p.deploy()
@@ -160,6 +161,7 @@ async def test_a_failed_deploy_restores_a_service_that_another_tool_added(p: Pro
     assert (await history(p))[1] == ("succeeded", "cache created")
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_plan_counts_the_deploy_of_another_tool_in_a_full_history(p: Project) -> None:
     for number in range(Options().history - 1):

@@ -24,6 +24,7 @@ def stack(name: str, network: str, secret: str) -> list[SourceFile]:
     return list(request(StackSpec(name, read_stack(["stack.yml"], name, host).contents)))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_formed", [True, False])
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_the_user_of_a_network_waits_for_its_maker(is_formed: bool, seed: int) -> None:

@@ -69,6 +69,7 @@ async def test_a_template_driver_rotates_a_config_but_a_label_does_not(p: Projec
     assert changes(await p.deploy())["shop_site"] == "rotated"
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_version_stays_for_kept_revisions_and_previous_specs(p: Project) -> None:
     await p.deploy()
@@ -245,6 +246,7 @@ async def test_collection_waits_for_a_deploy_in_flight(p: Project) -> None:
     assert len(p.names("config")) == 2
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.slow) for n in range(2, 30))])
 def test_the_last_deploy_wins_despite_faults_and_crashes(seed: int) -> None:
     async def scenario(p: Project) -> None:

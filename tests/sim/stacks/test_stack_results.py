@@ -62,6 +62,7 @@ async def results(it: Shop, key: Key) -> list[str]:
     return [one.result for one in reversed(await it.core.status.history(key))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("replicas", "restart_s"), [(2, 5.0), (3, 0.0)])
 def test_a_slow_crash_loop_fails_the_deploy_and_is_rolled_back(replicas: int, restart_s: float) -> None:
     async def steps(it: Shop) -> None:

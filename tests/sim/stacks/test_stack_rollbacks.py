@@ -101,6 +101,7 @@ def test_a_rollback_names_the_jobs_that_it_runs_again_unless_they_are_kept(rollb
     simulated(body)()
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_rollback_neither_retries_nor_removes_a_kept_job_that_failed(p: Project) -> None:
     await p.deploy()
@@ -127,6 +128,7 @@ async def test_a_migration_that_fails_after_the_deploy_shows_in_the_history(p: P
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_port_taken", [False, True])
 def test_a_rollback_during_an_outage_is_checked_when_the_cluster_responds(is_port_taken: bool) -> None:
     async def body(p: Project) -> None:

@@ -153,6 +153,7 @@ def test_manual_scaling_is_undone_with_one_update() -> None:
     on_a_swarm(body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("adopt", [False, True])
 @pytest.mark.parametrize(("action", "image"), [("pause", "missing:1"), ("rollback", "web:1")])
 def test_a_failed_release_follows_the_files_update_config(action: str, image: str, adopt: bool) -> None:

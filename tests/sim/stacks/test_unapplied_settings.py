@@ -1,5 +1,7 @@
 """Networks and volumes whose settings have changed in the file, although Docker cannot change them."""
 
+import pytest
+
 from skep.model.engine import Volume
 from skep.model.views import KeyView, StackPlanView
 from tests.sim.container_farm import Farm, farmed
@@ -51,6 +53,7 @@ def test_a_network_differs_until_the_file_has_its_settings_again() -> None:
     simulated(body)()
 
 
+@pytest.mark.slow
 def test_the_copy_on_a_worker_is_reported_after_its_revision_has_left_the_history() -> None:
     async def body(project: Project) -> None:
         project.db["volumes"], project.file["volumes"] = ["data:/data"], {"data": {"driver_opts": {"device": "old"}}}

@@ -1,0 +1,71 @@
+"""The parts of the suite, for scripts/test. `python -m tests.parts [PART]` prints all parts, or the paths of one.
+
+A part has the folders of its name in tests/sim and tests/e2e, and the paths that are listed here.
+"""
+
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+TESTS = Path(__file__).parent
+
+
+@dataclass(frozen=True)
+class Part:
+    """`patterns` are globs below tests/, with spaces between them."""
+
+    name: str
+    subject: str
+    patterns: str = ""
+
+    def paths(self) -> list[Path]:
+        patterns = (f"sim/{self.name}", f"e2e/{self.name}", *self.patterns.split())
+        return [path for pattern in patterns for path in sorted(TESTS.glob(pattern))]
+
+
+PARTS = (
+    Part("core", "The planner, the reconcile loop and specs", "model planner specs controller system"),
+    Part("api", "The API, the command line, the server and access", "api cli server settings certificates"),
+    Part("docker", "The client of Engines, and its fakes", "docker contract/test_engine*.py contract/test_logs.py"),
+    Part("workloads", "The contract of workloads on each backend", "contract/test_workload.py"),
+    Part(
+        "containers",
+        "Plain Engines, and the state manager",
+        "contract/test_container_body.py engines/test_proxy.py server/state_manager",
+    ),
+    Part("machines", "Groups of machines, clusters and the quorum"),
+    Part(
+        "plugins",
+        "Instance plugins and flavors",
+        "plugins contract/test_clouds.py contract/test_flavor*.py contract/test_*instance*.py",
+    ),
+    Part("infrakit", "InfraKit's protocol, programs and documents", "infrakit"),
+    Part("hosts", "People's own hosts, over SSH", "engines/test_ssh_hosts.py contract/test_host_control.py"),
+    Part("releases", "Rollouts, rollbacks, images and drift"),
+    Part("stacks", "Stack files and their deploys", "specs/compose planner/stacks"),
+    Part("jobs", "Runs and schedules", "planner/runs"),
+    Part("data", "Pins, backups, restores and moves", "planner/backups contract/test_restic.py"),
+    Part("operations", "Logs, shells, drains, problems and alerts", "planner/alerts notify"),
+    Part("maintenance", "Patch rounds, checkups and disks", "planner/maintenance planner/doctor planner/disks"),
+    Part("recovery", "Crashes of skep, and lost or restored state"),
+    Part("failover", "Stores, and several servers", "store contract/test_store.py"),
+    Part("upgrades", "The recordings of released versions", "upgrades"),
+    Part("web", "The web page, in Chromium", "web"),
+    Part("packaging", "The scripts, the wheel and the images", "test_*.py"),
+    Part("site", "All features together, on hosts with systemd"),
+    Part("vm", "A virtual machine: cgroup v2 and the routing mesh"),
+    Part("pythons", "The cheap tests on the other supported Pythons"),
+)
+"""`pythons` has no tests of its own."""
+
+
+def main(names: list[str]) -> None:
+    for part in PARTS:
+        if not names:
+            print(part.name, part.subject)
+        elif part.name in names:
+            print(*(path.relative_to(TESTS.parent) for path in part.paths()), sep="\n")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

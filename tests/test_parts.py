@@ -1,0 +1,135 @@
+"""Every test belongs to a part, and scripts/test runs tiers and parts as its usage says."""
+
+import os
+import shutil
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from tests.parts import PARTS, TESTS
+
+ROOT = TESTS.parent
+
+
+def test_every_test_file_belongs_to_a_part() -> None:
+    paths = {path for part in PARTS for path in part.paths()}
+    files = [*TESTS.rglob("test_*.py"), *TESTS.rglob("*_test.py")]
+    assert Path(__file__) in files
+    assert [file for file in files if not paths & {file, *file.parents}] == []
+
+
+def test_every_part_and_pattern_has_files() -> None:
+    assert [part.name for part in PARTS if not part.paths()] == ["pythons"]
+    assert [pattern for part in PARTS for pattern in part.patterns.split() if not any(TESTS.glob(pattern))] == []
+
+
+def test_the_guide_says_when_to_run_each_part() -> None:
+    guide = (ROOT / "docs" / "testing.md").read_text()
+    assert [part.name for part in PARTS if f"`{part.name}`" not in guide] == []
+
+
+TOY_PARTS = """
+import sys
+print({"first": "tests/first\\ntests/sim", "second": "tests/second"}[sys.argv[1]] if sys.argv[1:] else "first\\nsecond")
+"""
+
+TOY_TEST = """
+import os, time, pytest
+pytestmark = [getattr(pytest.mark, mark) for mark in {marks}]
+def test_it():
+    with open("ran", "a") as ran:
+        print("{name}", file=ran)
+    exec(os.environ.get("{name}", ""))
+"""
+
+TOY_MARKS = {
+    "first/cheap": [],
+    "first/costly": ["slow"],
+    "first/swarm": ["docker", "smoke"],
+    "first/site": ["docker", "alone", "ci"],
+    "sim/seed": ["ci"],
+    "second/real": ["docker"],
+}
+
+
+@dataclass(frozen=True)
+class Checkout:
+    """The real scripts/test, with two parts of toy tests."""
+
+    folder: Path
+
+    def call(self, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
+        """A variable with the name of a test holds code for that test."""
+        (self.folder / "ran").write_text("")
+        env = {"PATH": os.environ["PATH"], "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", **variables}
+        command = [self.folder / "scripts" / "test", *arguments]
+        return subprocess.run(command, env=env, capture_output=True, text=True, timeout=600, check=False)
+
+    def run(self, *arguments: str, **variables: str) -> tuple[int, str]:
+        """The exit code, and the tests that ran."""
+        done = self.call(*arguments, **variables)
+        print(done.stdout, done.stderr)
+        return done.returncode, " ".join(sorted((self.folder / "ran").read_text().split()))
+
+
+@pytest.fixture
+def checkout(tmp_path: Path) -> Checkout:
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    (tmp_path / "scripts" / "setup").write_text('#!/bin/sh\necho "$1" >level\n')
+    (tmp_path / ".venv").symlink_to(sys.prefix)
+    (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = -p xdist -p timeout --disable-warnings\n")
+    for path, marks in TOY_MARKS.items():
+        folder, name = path.split("/")
+        (tmp_path / "tests" / folder).mkdir(parents=True, exist_ok=True)
+        (tmp_path / "tests" / folder / f"test_{name}.py").write_text(TOY_TEST.format(name=name, marks=marks))
+    (tmp_path / "tests" / "parts.py").write_text(TOY_PARTS)
+    (tmp_path / "tests" / "test_nothing.py").touch()
+    return Checkout(tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("arguments", "level", "ran"),
+    [("", "--test", "cheap swarm"), ("--ci", "--dev", "seed site"), ("first", "--dev", "cheap costly seed site swarm")],
+)
+def test_each_tier_runs_its_tests_once(checkout: Checkout, arguments: str, level: str, ran: str) -> None:
+    assert checkout.run(*arguments.split()) == (0, ran)
+    assert (checkout.folder / "level").read_text() == f"{level}\n"
+
+
+@pytest.mark.slow
+def test_a_long_run_goes_on_after_a_failure_and_resumes(checkout: Checkout) -> None:
+    assert checkout.run("--long", costly="1/0", seed="1/0") == (1, "cheap costly real seed site swarm")
+    assert [line.endswith(" -") for line in checkout.call("--list").stdout.splitlines()[1:]] == [True, False]
+    assert checkout.run("--long", "--last-failed") == (0, "costly seed")
+    assert checkout.run("--long", "--resume") == (0, "cheap costly seed site swarm")
+    assert checkout.run("--long", "--resume") == (0, "")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("code", ["pytest.skip()", "os._exit(0)"])
+def test_a_skip_or_a_crash_ends_an_earlier_pass(checkout: Checkout, code: str) -> None:
+    assert checkout.run("second") == (0, "real")
+    assert checkout.run("second", real=code) == (1, "real")
+    assert checkout.run("second", "--resume") == (0, "real")
+
+
+@pytest.mark.slow
+def test_a_file_that_cannot_be_collected_fails_its_part(checkout: Checkout) -> None:
+    (checkout.folder / "tests" / "second" / "test_broken.py").write_text("import missing\n")
+    assert checkout.run("second") == (1, "real")
+
+
+@pytest.mark.slow
+def test_a_part_that_hangs_ends_at_its_limit(checkout: Checkout) -> None:
+    done = checkout.call("first", seed="time.sleep(900)", SKEP_TEST_LIMIT_S="15")
+    assert (done.returncode, "first reached its limit of 15 s" in done.stderr) == (1, True)
+
+
+def test_unknown_parts_are_named_before_anything_is_installed(checkout: Checkout) -> None:
+    done = checkout.call("first", "third", "--fast")
+    assert (done.returncode, (checkout.folder / "level").exists()) == (1, False)
+    assert "No such part or option: third --fast. The parts are: first second." in done.stderr
