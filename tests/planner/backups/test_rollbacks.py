@@ -23,12 +23,13 @@ ROLLBACKS = {
     "an added policy stays": (db(data=None), [[db(data=FEW)]], db(data=FEW)),
     "a smaller keep does not return": (db(data=FEW), [[db(data=MANY)]], db(data=MANY)),
     "a new repository stays": (db(data=FEW), [[db(data=ELSEWHERE)]], db(data=ELSEWHERE)),
-    "a removed policy does not return": (db(data=FEW), [[db(data=None)], [db(data=MANY)]], db(data=None)),
+    "a dropped policy returns as it was last": (db(data=FEW), [[db(data=None)], [db(data=MANY)]], db(data=MANY)),
+    "a policy that neither side has stays away": (db(data=None), [[db(data=None)], [db(data=MANY)]], db(data=None)),
     "an added volume goes": (db(), [[db(data=FEW)]], db()),
     "a returning volume gets its last policy": (
         db(data=FEW, log=FEW),
         [[db(log=None)], [db(data=MANY, log=MANY)], [db(data=FEW, log=FEW)]],
-        db(data=MANY, log=None),
+        db(data=MANY, log=MANY),
     ),
     "a volume of no revision keeps its own": (db(data=FEW), [[db()]], db(data=FEW)),
     "the first policy decides": (db(data=None), [[db(data=None), db(data=MANY), db(data=FEW)]], db(data=MANY)),
@@ -51,8 +52,8 @@ def test_a_volume_with_a_policy_does_not_become_disposable_again() -> None:
 
 
 def test_notes_name_the_policies_that_do_not_return() -> None:
-    notes = kept_policy_notes([db(data=FEW, log=FEW, same=FEW)], [db(data=MANY, log=None, same=FEW, other=FEW)])
+    notes = kept_policy_notes([db(data=FEW, log=None, same=FEW)], [db(data=MANY, log=FEW, same=FEW, other=FEW)])
     assert [note.partition(",")[0] for note in notes] == [
         "volume data keeps its newest backup policy",
-        "volume log stays without a backup policy",
+        "volume log keeps its newest backup policy",
     ]

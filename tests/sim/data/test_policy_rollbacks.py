@@ -65,6 +65,16 @@ async def test_an_automatic_rollback_of_a_stack_keeps_the_policy(shop: BackedUp)
 
 
 @with_repository
+async def test_a_policy_that_a_failed_release_has_dropped_returns(shop: BackedUp):
+    shop.set_policy(keep={"last": 30})
+    await shop.deploy()
+    shop.db["image"], shop.file["volumes"]["data"] = "missing:1", {}
+    await shop.send(rollback_on_failure=True)
+    await shop.sim.clock.sleep(200)
+    assert await in_force(shop) == ("web:1", "last 30")
+
+
+@with_repository
 async def test_the_policy_of_an_orphan_counts_as_the_newest(shop: BackedUp):
     await shop.deploy()
     shop.set_policy(keep={"last": 30})
