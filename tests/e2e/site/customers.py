@@ -2,6 +2,7 @@
 
 import hashlib
 import http.client
+import math
 import random
 import socket
 import threading
@@ -66,8 +67,9 @@ class Customers:
         """All that were sent until now. Waits for their ends."""
         return [future.result() for future in self.sent[first:]]
 
-    def acknowledged(self) -> set[tuple[str, int]]:
-        return {(request.kind, request.id) for request in self.requests() if request.status == 200}
+    def acknowledged(self, until_s: float = math.inf) -> set[tuple[str, int]]:
+        early = (request for request in self.requests() if request.ended_s < until_s)
+        return {(request.kind, request.id) for request in early if request.status == 200}
 
     def stored(self) -> set[tuple[str, int]]:
         """The orders that the shop lists, and the uploads that have their right content."""

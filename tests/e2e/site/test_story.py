@@ -57,13 +57,13 @@ def test_a_site_is_released_patched_and_restored(site: Site) -> None:
             roll_back(site, customers)
         with phase("site: run a job"), customers.expecting(down=set()):
             run_jobs(site, customers)
-        backed_up = customers.acknowledged()
         with phase("site: back up"), customers.expecting(down={"db"}):
-            back_up(site, customers)
+            backed_up = back_up(site, customers)
         with phase("site: patch"), customers.expecting(down={"proxy", "db", "uploads"}):
             patch(site, customers)
         assert customers.acknowledged() <= customers.stored()
         assert site.told("problems") == []
+        site.heartbeats.requests.clear()
 
         with phase("site: lose a host and restore"), customers.expecting(down={"db", "uploads"}):
             lose_data_host(site)
@@ -74,7 +74,7 @@ def test_a_site_is_released_patched_and_restored(site: Site) -> None:
         assert customers.acknowledged() - since_backup <= customers.stored()
     assert [event["reason"] for event in site.told("events") if event["key"] == "stack/shop"] == ["Deployed"] * 4
     assert site.heartbeats.requests
-    assert "Traceback" not in site.log()
+    assert ("serving" in site.log(), "Traceback" in site.log()) == (True, False)
     assert SECRET_PREFIX not in site.log() + json.dumps(site.alerts.accepted())
 
 
@@ -123,11 +123,13 @@ def run_jobs(site: Site, customers: Customers) -> None:
     assert int(site.skep("run", "shop_web", "--", "report")) >= orders
 
 
-def back_up(site: Site, customers: Customers) -> None:
+def back_up(site: Site, customers: Customers) -> set[tuple[str, int]]:
+    """Returns what the backups must have: all that was acknowledged until the database stopped."""
     for volume in VOLUMES:
         site.skep("volume", "backup", volume, "--wait")
     assert len(site.backups("shop_data")) == 1
     customers.await_served("1")
+    return customers.acknowledged(until_s=customers.outages[0].began_s)
 
 
 def patch(site: Site, customers: Customers) -> None:
