@@ -38,7 +38,13 @@ _CGROUP_TREES = "$(awk '$3 ~ /^cgroup/ {print $2}' /proc/mounts)"
 
 # --- Init scripts
 
-# `reboot` ends the container. Only a restart policy starts it again.
+REBOOT = """#!/bin/sh
+echo reboot >>/var/log/reboots
+[ ! -x /etc/init.d/docker ] || service docker stop
+kill "$(cat /run/main.pid)"
+"""
+"""The hosts' `reboot` ends their container. Only a restart policy starts it again."""
+
 _BOOT_SCRIPTS = rf"""
 mount -o remount,rw /sys
 for tree in {_CGROUP_TREES}; do mount -o remount,bind,rw "$tree"; done
@@ -51,12 +57,7 @@ fi
 if [ ! -s /etc/machine-id ]; then
     # Without an init system, packages start their services only if this program allows it.
     ln -s /bin/true /usr/sbin/policy-rc.d
-    install /dev/stdin /usr/sbin/reboot <<'END'
-#!/bin/sh
-echo reboot >>/var/log/reboots
-[ ! -x /etc/init.d/docker ] || service docker stop
-kill "$(cat /run/main.pid)"
-END
+    install /seed/reboot /usr/sbin/reboot
 fi
 {_IDENTITY}
 echo $$ >/run/main.pid

@@ -27,7 +27,7 @@ from tests.e2e.waiting import WITHIN_S, eventually
 from tests.engines import hub
 from tests.engines.debian import REPOSITORY, Debian, debian
 from tests.engines.host import HostEngine, host_engine, unmount_below
-from tests.engines.host_systems import IS_UP, PLAIN, WITH_DOCKER, WITH_SYSTEMD, System
+from tests.engines.host_systems import IS_UP, PLAIN, REBOOT, WITH_DOCKER, WITH_SYSTEMD, System
 
 FIRST_ADDRESS = 11
 
@@ -149,6 +149,7 @@ class SshHost:
         _make_key(self._seed / _HOST_KEY)
         shutil.copy(self.network.key.with_suffix(".pub"), self._seed / "authorized_keys")
         shutil.copy(self.network.hub.ca, self._seed / "hub.pem")
+        (self._seed / "reboot").write_text(REBOOT)
 
     def _create(self, system: System) -> None:
         network = self.network
