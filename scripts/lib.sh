@@ -187,6 +187,7 @@ missing_test_packages() {
   missing_image_packages
   has curl || echo curl
   has git || echo git
+  has openssl || echo openssl
   has shellcheck || echo shellcheck
   has sshd || echo openssh-server
   has etcd || echo etcd-server

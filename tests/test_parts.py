@@ -96,7 +96,7 @@ def checkout(tmp_path: Path) -> Checkout:
     [("", "--test", "cheap swarm"), ("--ci", "--dev", "seed site"), ("first", "--dev", "cheap costly seed site swarm")],
 )
 def test_each_tier_runs_its_tests_once(checkout: Checkout, arguments: str, level: str, ran: str) -> None:
-    assert checkout.run(*arguments.split()) == (0, ran)
+    assert checkout.run(*arguments.split(), PYTEST_ADDOPTS="-v -k seed") == (0, ran)
     assert (checkout.folder / "level").read_text() == f"{level}\n"
 
 

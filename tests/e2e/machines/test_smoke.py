@@ -56,8 +56,8 @@ def test_a_swarm_is_formed_and_runs_a_stack(shop: Stack) -> None:
 
 def test_a_failed_release_leaves_a_replica_and_is_rolled_back(shop: Stack) -> None:
     world, before = shop.world, running(shop.world, "shop_app")
-    broken = replace(shop, services=shop.services | {"app": service("exit 3", replicas=2)})
-    assert "non-zero exit (3)" in broken.deploy(code=1)
+    broken = replace(shop, services=shop.services | {"app": service(replicas=2) | {"entrypoint": "/no/such"}})
+    assert "/no/such: no such file" in broken.deploy(code=1)
     assert len(running(world, "shop_app") & before) == 1
     world.skep.run("stack", "rollback", "shop", *WAIT)
     assert shop.spec("app")["TaskTemplate"]["ContainerSpec"]["Command"] == ["sh", "-c", STAY]
