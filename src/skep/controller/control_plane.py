@@ -53,7 +53,6 @@ from skep.controller.disks.gauge import Gauge
 from skep.controller.disks.needs import StoredNeeds
 from skep.controller.disks.sweeps import Sweeps
 from skep.controller.doctor.doctor import Doctor
-from skep.controller.doctor.probes import Probes
 from skep.controller.doctor.records import CheckupRecords
 from skep.controller.groups.backend import GroupBackend
 from skep.controller.groups.data_guard import DataGuard
@@ -78,6 +77,8 @@ from skep.controller.maintenance.problems import MaintenanceProblems
 from skep.controller.maintenance.records import MaintenanceRecords
 from skep.controller.maintenance.rounds import Rounds
 from skep.controller.maintenance.sight import MaintenanceParts
+from skep.controller.node_facts.facts import NodeFacts
+from skep.controller.node_facts.probes import Probes
 from skep.controller.operations.data_drains import DataDrains
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.operations.exec_sessions import ExecSessions
@@ -273,7 +274,7 @@ class ControlPlane:
             "transfers": self._transfer_driver,
             **self._backup_tasks(world),
             "data drains": self._data_drains,
-            "probes": self.doctor.probes,
+            "probes": self.node_facts.probes,
             "checkups": self._scheduler(DoctorSchedules(self.doctor)),
             **({"disks": self.disks} if options.disk_check_s else {}),
             **self._maintenance_tasks(world),
@@ -321,6 +322,8 @@ class ControlPlane:
         copies = Copies(catalog, observations, clusters, static, self.pins, self.client_logins, clock, name)
         self._jobs, hold = Jobs(clusters, static, name), partial(hold_of_run, self.pins.transfers, catalog)
         self.runs = Runs(self._run_records, copies, self._jobs, hold, event_log)
+        probes = Probes(store, self._jobs, observations, clock)
+        self.node_facts = NodeFacts(self._jobs, probes, self._group_images, options.backup_image, clock)
         sources = Sources(clusters, static, engines.of_node, clock, options.resync_s)
         self.schedules = ScheduleViews(catalog, self.runs, clock)
         self.status = Status(
@@ -394,13 +397,12 @@ class ControlPlane:
         )
 
     def _doctor(self, world: Dependencies, options: Options) -> Doctor:
-        probes = Probes(world.store, self._jobs, self.observations, world.clock)
         records = CheckupRecords(world.store, options.doctor, self.observations, self.status.monitor.set_problems)
-        return Doctor(self._jobs, probes, records, self.pins, self._group_images, options.backup_image, world.clock)
+        return Doctor(self.node_facts, records, self.pins, world.clock)
 
     def _disks(self, world: Dependencies, options: Options) -> Disks:
         needs = StoredNeeds(self.catalog, self.observations, (options.backup_image, *options.helper_images))
-        sweeps, gauge = Sweeps(world.clusters, world.static, self.node_engines, needs), Gauge(self.doctor)
+        sweeps, gauge = Sweeps(world.clusters, world.static, self.node_engines, needs), Gauge(self.node_facts)
         publish, login_for = self.status.monitor.set_problems, self.client_logins.for_image
         parts = DiskParts(sweeps, gauge, world.store, self.event_log, world.clock, publish, login_for)
         return Disks(parts, options.disk_check_s, options.clean_images)
@@ -417,8 +419,8 @@ class ControlPlane:
             self.pins.transfers,
             GroupReadiness(self._topology, self.observations, world.clock),
             self._drain_scope,
-            self.doctor.overlay_of,
-            self.doctor.has_image,
+            self.node_facts.overlay_of,
+            self.node_facts.has_image,
             world.clock,
             world.rng,
         )
@@ -621,7 +623,7 @@ class ControlPlane:
         await self._data_drains.begin(is_restored=is_restored)
         await self.maintenance.driver.begin(is_restored=is_restored)
         await self._run_records.load()
-        await self.doctor.probes.begin()
+        await self.node_facts.probes.begin()
         await self.doctor.records.begin(term)
         if self._options.host:
             await self._late_calls.begin(documents, records)

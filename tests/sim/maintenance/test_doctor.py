@@ -156,7 +156,7 @@ async def test_the_example_image_serves_only_if_every_group_copies_it(shop):
         group["Properties"]["Images"].append(EXAMPLE_IMAGE)  # type: ignore[index]
         await shop.sim.apply(group)
         await shop.sim.converged(300)
-        assert (await image(), await shop.core.doctor.has_image(CLUSTER)) == (wanted, wanted != HELPER_IMAGE)
+        assert (await image(), await shop.core.node_facts.has_image(CLUSTER)) == (wanted, wanted != HELPER_IMAGE)
 
 
 @with_database
@@ -173,14 +173,14 @@ async def test_only_a_swarm_can_be_checked(shop):
 
 @with_database
 async def test_the_test_of_one_node_blames_it_only_for_its_own_fault(shop):
-    (broken, sound), doctor = shop.workers, shop.core.doctor
+    (broken, sound), facts = shop.workers, shop.core.node_facts
     condition(shop, broken).blocks_data = True
-    assert [(await doctor.overlay_of(CLUSTER, one.id)).result for one in (broken, sound)] == ["failed", "ok"]
+    assert [(await facts.overlay_of(CLUSTER, one.id)).result for one in (broken, sound)] == ["failed", "ok"]
     shop.sim.world.kernel.later(40, setattr, condition(shop, broken), "blocks_data", False)
-    assert (await doctor.overlay_of(CLUSTER, broken.id)).result == "ok"
+    assert (await facts.overlay_of(CLUSTER, broken.id)).result == "ok"
     shop.set_node(sound, availability="drain")
-    assert (await doctor.overlay_of(CLUSTER, sound.id)).result == "unknown"
-    disks = await doctor.disks(CLUSTER, [broken.id, sound.id])
+    assert (await facts.overlay_of(CLUSTER, sound.id)).result == "unknown"
+    disks = await facts.disks(CLUSTER, [broken.id, sound.id])
     assert disks == {broken.id: Condition().disk, sound.id: NoReport(Obstacle.ABSENT, "the node is drained")}
     assert probes(shop) == []
 

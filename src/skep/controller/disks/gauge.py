@@ -1,4 +1,4 @@
-"""Measures disks with the doctor's script: as its job on a Swarm, and as a container on a plain Engine."""
+"""Measures disks with one script: as a job on a Swarm, and as a container on a plain Engine."""
 
 import asyncio
 from collections.abc import Sequence
@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from skep.controller.disks.sweeps import Site
-from skep.controller.doctor.doctor import Doctor
+from skep.controller.node_facts.facts import NodeFacts
 from skep.controller.runs.jobs import JobDriver
 from skep.model.doctor import NoReport, Obstacle
 from skep.model.errors import NoImageError, SkepError, StaleTermError
@@ -24,7 +24,7 @@ POLL_S = 0.2
 class Gauge:
     """Creates no job whose image cannot be had."""
 
-    doctor: Doctor
+    facts: NodeFacts
 
     async def measure(self, sites: Sequence[Site], limit_s: float) -> list[Reading]:
         """One reading for each of these nodes of one cluster. Every failure is a reading too."""
@@ -46,18 +46,18 @@ class Gauge:
             return [NoReport(Obstacle.NO_SPACE if is_full else obstacle, str(error))] * len(sites)
 
     async def _on_swarm(self, sites: Sequence[Site]) -> list[Reading]:
-        if not await self.doctor.has_image(sites[0].cluster):
-            raise NoImageError(f"neither the manager nor a registry provides the image {self.doctor.image}")
-        found = await self.doctor.disks(sites[0].cluster, [site.id for site in sites])
+        if not await self.facts.has_image(sites[0].cluster):
+            raise NoImageError(f"neither the manager nor a registry provides the image {self.facts.image}")
+        found = await self.facts.disks(sites[0].cluster, [site.id for site in sites])
         return [found.get(site.id, NoReport(Obstacle.ABSENT, "the node has left the Swarm")) for site in sites]
 
     async def _on_engine(self, site: Site) -> Reading:
         """The container has a fixed name, so the next measurement removes one that a crash has left."""
-        jobs = self.doctor.jobs
+        jobs = self.facts.jobs
         name = f"{jobs.controller}-disk"
         driver = jobs.named(site.cluster, name, site.id)
         body: JsonObject = {
-            "Image": self.doctor.image,
+            "Image": self.facts.image,
             "Labels": jobs.labels(name),
             "Entrypoint": ["sh", "-c", DISK_SCRIPT],
             "Healthcheck": {"Test": ["NONE"]},
@@ -74,7 +74,7 @@ class Gauge:
         await driver.prepare(job)
         await driver.create(job)
         while (parts := await driver.observe()) and parts[0].end is None:
-            await self.doctor.clock.sleep(POLL_S)
+            await self.facts.clock.sleep(POLL_S)
         disks = output.disks(await driver.output(parts[0], None)) if parts else ()
         why = output.failure(parts[0]) if parts else None
         return disks[0] if disks else why or NoReport(Obstacle.OTHER, "the job has reported nothing")

@@ -1,1 +1,1 @@
-"""Runs the probes of `skep doctor`, removes them, and reports the findings of scheduled checkups."""
+"""Makes the checkups of `skep doctor`, and reports the findings of scheduled ones."""

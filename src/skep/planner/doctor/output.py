@@ -66,6 +66,11 @@ def disks(log: Sequence[LogLine]) -> tuple[DiskUse, ...]:
     return tuple(found.values())
 
 
+def disk(log: Sequence[LogLine]) -> DiskUse | None:
+    """The result of `disk_job`."""
+    return next(iter(disks(log)), None)
+
+
 def node_report(log: Sequence[LogLine]) -> NodeReport | None:
     """The report without its clock. None until it is complete."""
     if not _ticks_s(log):

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 
 from skep.model.doctor import PROBE_LABEL, Check, CheckResult, Finding
-from skep.model.engine import ENDED, Service, Task, is_global
+from skep.model.engine import ENDED, Node, Service, Task, is_global
 from skep.model.json import JsonObject, list_at, number_at, value_at
 from skep.model.spec import WorkloadSpec
 from skep.model.stack_objects import ClusterObject
@@ -119,6 +119,18 @@ class Usage:
             for name in user.networks if user else (names.get(id, id) for id in task.networks):
                 found[name].append(task)
         return found
+
+
+def live_usage(
+    networks: Iterable[ClusterObject],
+    services: Iterable[Service],
+    tasks: Sequence[Task] = (),
+    nodes: Iterable[Node] = (),
+) -> Usage:
+    """The usage by a manager's listings, without probes."""
+    own = overlays(networks)
+    users = {service.id: live_user(service, own) for service in services if PROBE_LABEL not in service.labels}
+    return Usage(own, users, tasks, [node.id for node in nodes])
 
 
 def balanced_services(usage: Usage, services: Iterable[Service]) -> dict[str, list[str]]:

@@ -2,11 +2,11 @@
 
 import asyncio
 import math
-from collections.abc import AsyncIterator, Collection, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from typing import TypeVar
 
 from skep.controller.runs.jobs import Jobs
-from skep.model.disks import DiskUse
 from skep.model.doctor import NodeReport, NoReport, Obstacle
 from skep.model.durations import duration_text
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError
@@ -18,6 +18,11 @@ from skep.planner.doctor.output import ClockBounds
 from skep.planner.doctor.overlay import Links, Reach, links, peers_of
 from skep.planner.doctor.requests import Target
 from skep.ports import Clock
+
+T = TypeVar("T")
+
+Parser = Callable[[Sequence[LogLine]], T | None]
+"""Reads the log of one node so far. None means that it is not complete."""
 
 START_S = 120.0
 """The time for a node to pull the image and start its container."""
@@ -59,6 +64,8 @@ class Reading:
         self.missing: dict[str, NoReport] = {}
 
     async def start(self, body: JsonObject) -> None:
+        if not self._target.nodes:
+            return
         try:
             await self._driver.create(Job(self._cluster, body))
         except RejectedError as error:
@@ -68,11 +75,11 @@ class Reading:
         """Expect no report of any node."""
         self.missing |= dict.fromkeys(self._expected(), NoReport(Obstacle.OTHER, why))
 
-    async def disks(self) -> dict[str, DiskUse | NoReport]:
-        """The results of `disk_job`, by node ID."""
-        found: dict[str, DiskUse] = {}
+    async def results(self, parse: Parser[T]) -> dict[str, T | NoReport]:
+        """The parsed logs, by node ID."""
+        found: dict[str, T] = {}
         async for logs in self._polls(found):
-            found |= {id: disks[0] for id, log in logs.items() if (disks := output.disks(log.lines))}
+            found |= {id: result for id, log in logs.items() if (result := parse(log.lines)) is not None}
         return {**self._unheard(found), **found}
 
     async def reports(self) -> dict[str, NodeReport | NoReport]:

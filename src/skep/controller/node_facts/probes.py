@@ -1,4 +1,4 @@
-"""Creates the services and networks of a checkup, and makes sure that they are removed.
+"""Makes sure that the services and networks of probes are removed.
 
 A mark is stored before the first one is created. After a crash, the next leader finds it and removes them.
 """
@@ -24,7 +24,7 @@ LATE_S = 120.0
 """A request without a response, or one of the previous leader, may create a probe for this long."""
 
 SWEEP_S = 15.0
-"""The pause between two attempts to remove what a checkup has left."""
+"""The pause between two attempts to remove what a session has left."""
 
 STOP_S, POLL_S = 20.0, 0.5
 """The wait for containers to stop, and for their network to be free."""

@@ -1,0 +1,111 @@
+"""The one place to ask about the real state of nodes, for plans, checkups, backups and maintenance.
+
+A new reading is a job as in `planner/doctor/requests.py`, a parser as in `planner/doctor/output.py`, and a method like
+`NodeFacts.disks`. `tests/fakes/probes.py` prints its lines in the simulation.
+"""
+
+from collections.abc import AsyncIterator, Callable, Collection
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field, replace
+from typing import TypeVar
+
+from skep.controller.node_facts.probes import Probes
+from skep.controller.node_facts.readings import Parser
+from skep.controller.node_facts.session import ProbeSession, absent
+from skep.controller.runs.helper_image import helper_reference
+from skep.controller.runs.jobs import Jobs
+from skep.controller.workloads.swarm.group_images import GroupImages
+from skep.model.disks import DiskUse
+from skep.model.doctor import CheckResult, Finding, NoReport
+from skep.model.engine import Node
+from skep.model.errors import NotReadyError
+from skep.model.images import EXAMPLE_IMAGE, alias
+from skep.model.json import JsonObject
+from skep.model.restic import HELPER_IMAGE
+from skep.planner.doctor import output, requests
+from skep.planner.doctor.requests import Target
+from skep.ports import Clock, Engine
+
+T = TypeVar("T")
+
+RETURN_PATIENCE_S = 60.0
+"""The time in which a node that has just restarted finds the others, and hears of their containers."""
+
+WITNESSES = 3
+"""The other nodes in the test of one node. One of them may have a fault of its own."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeFacts:
+    """`image` is the setting `backup_image`. UnavailableError and NotReadyError mean that no manager responds."""
+
+    jobs: Jobs
+    probes: Probes
+    group_images: GroupImages
+    image: str
+    clock: Clock
+    _digests: dict[str, str] = field(default_factory=dict)
+
+    # --- Readings
+
+    async def disks(self, cluster: str, node_ids: Collection[str] | None = None) -> dict[str, DiskUse | NoReport]:
+        """The file system of the images on these nodes, or on all, by node ID."""
+        return await self.read(cluster, node_ids, "disks", requests.disk_job, output.disk)
+
+    async def overlay_of(self, cluster: str, node_id: str) -> Finding:
+        """The worst finding of the names and packets between this node and a few others."""
+        async with self.session(cluster) as session:
+            if not (own := [node for node in session.nodes if node.id == node_id]):
+                raise NotReadyError(f"cluster {cluster} does not list node {node_id}")
+            others = [node for node in session.nodes if node.id != node_id and not output.absence(node)]
+            found = await session.overlays([*own, *others[:WITNESSES]], RETURN_PATIENCE_S)
+        findings = (finding for finding in found if finding.node_id == node_id)
+        worst = min(findings, key=lambda finding: [*CheckResult].index(finding.result))
+        is_lost = worst.result is CheckResult.NOT_CHECKED and bool(others)
+        return replace(worst, result=CheckResult.UNKNOWN) if is_lost else worst
+
+    # --- Jobs
+
+    async def read(
+        self,
+        cluster: str,
+        node_ids: Collection[str] | None,
+        name: str,
+        job: Callable[[Target], JsonObject],
+        parse: Parser[T],
+    ) -> dict[str, T | NoReport]:
+        """Run a job on these nodes, or on all. The result goes by node ID, and lacks those that have left the Swarm."""
+        nodes = [node for node in await self._nodes(cluster) if node_ids is None or node.id in node_ids]
+        if all(map(output.absence, nodes)):
+            return {**absent(nodes)}
+        async with self.session(cluster) as session:
+            return await session.read(nodes, name, job, parse)
+
+    @asynccontextmanager
+    async def session(self, cluster: str) -> AsyncIterator[ProbeSession]:
+        """For several jobs at once. A Swarm has one session at a time, so the block must not ask for a reading."""
+        async with self.probes.turn(cluster) as prefix:
+            async with self.jobs.manager(cluster) as manager:
+                image = await self._image(cluster, manager)
+            yield ProbeSession(self.jobs, self.probes, self.clock, cluster, prefix, image, await self._nodes(cluster))
+
+    async def has_image(self, cluster: str) -> bool:
+        """Whether the manager has the image of the probes, or its registry does. This creates nothing."""
+        async with self.jobs.manager(cluster) as manager:
+            image = await self._image(cluster, manager)
+            return "@" in image or await manager.image(image) is not None
+
+    async def _nodes(self, cluster: str) -> list[Node]:
+        async with self.jobs.manager(cluster) as manager:
+            return sorted(await manager.nodes(), key=lambda node: node.id)
+
+    async def _image(self, cluster: str, manager: Engine) -> str:
+        """The example's image is busybox too. Under its alias, no registry can supply another one."""
+        copied = alias(EXAMPLE_IMAGE)
+        has_example = self.image == HELPER_IMAGE and await manager.image(copied) is not None
+        if has_example and await self.group_images.reaches_all(cluster, EXAMPLE_IMAGE, manager):
+            return copied
+        image = self._digests.get(cluster) or await helper_reference(manager, self.image)
+        if "@" in image:
+            self._digests[cluster] = image
+        return image

@@ -1,0 +1,97 @@
+"""Runs probe jobs on the nodes of one Swarm. `readings.py` follows each job, and `probes.py` removes them."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass
+from typing import TypeVar
+
+from skep.controller.node_facts.probes import Probes
+from skep.controller.node_facts.readings import Parser, Reading
+from skep.controller.runs.jobs import Jobs
+from skep.model.doctor import Finding, NodeReport, NoReport, Obstacle
+from skep.model.engine import Node
+from skep.model.errors import RejectedError
+from skep.model.json import JsonObject
+from skep.planner.doctor import requests, subnets
+from skep.planner.doctor.output import absence
+from skep.planner.doctor.overlay import NetworkKind, network_kinds, overlay_findings
+from skep.planner.doctor.requests import Target
+from skep.ports import Clock
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeSession:
+    """The names of its jobs begin with `prefix`. `nodes` are all of the Swarm. Results go by node ID."""
+
+    jobs: Jobs
+    probes: Probes
+    clock: Clock
+    cluster: str
+    prefix: str
+    image: str
+    nodes: Sequence[Node]
+
+    async def read(
+        self, nodes: Sequence[Node], name: str, job: Callable[[Target], JsonObject], parse: Parser[T]
+    ) -> dict[str, T | NoReport]:
+        """Run a job on these nodes. No other job of the session may have this `name`."""
+        target, reading = self._job(name, nodes)
+        await reading.start(job(target))
+        return {**absent(nodes), **await reading.results(parse)}
+
+    async def reports(self, volumes: Collection[str]) -> dict[str, NodeReport | NoReport]:
+        """The report of each node, which looks for copies of these volumes."""
+        target, reading = self._job("nodes", self.nodes)
+        await reading.start(requests.node_job(target, volumes))
+        return {**absent(self.nodes), **await reading.reports()}
+
+    async def overlays(self, nodes: Sequence[Node], patience_s: float) -> list[Finding]:
+        """Test names and packets between these nodes, on each kind of network that is in use."""
+        async with self.jobs.manager(self.cluster) as manager:
+            networks, services = await manager.cluster_objects("network"), await manager.services()
+        free = subnets.probe_subnets(networks, len(nodes))
+        return await at_once(
+            self._overlay(f"overlay-{number}", nodes, kind, next(free, ""), patience_s)
+            for number, kind in enumerate(network_kinds(subnets.live_usage(networks, services).in_use()), 1)
+        )
+
+    async def _overlay(
+        self, name: str, nodes: Sequence[Node], kind: NetworkKind, subnet: str, patience_s: float
+    ) -> list[Finding]:
+        target, reading = self._job(name, nodes)
+        if len(target.nodes) < 2:
+            alone = {node.id: NoReport(Obstacle.ABSENT, "no other node is active") for node in target.nodes}
+            return [*overlay_findings(kind, nodes, alone | absent(nodes), {})]
+        try:
+            async with self.jobs.manager(self.cluster) as manager:
+                network = await manager.create_network(requests.probe_network(target.name, target.labels, kind, subnet))
+        except RejectedError as error:
+            reading.give_up(f"the Swarm refuses the probe's network: {error}")
+        else:
+            await reading.start(requests.probe_job(target, network))
+        seen = await reading.links(patience_s)
+        return [*overlay_findings(kind, nodes, absent(nodes) | reading.missing, seen)]
+
+    def _job(self, name: str, nodes: Sequence[Node]) -> tuple[Target, Reading]:
+        """The job runs on those of the nodes that can take it."""
+        name, able = f"{self.prefix}-{name}", {node.id: node for node in nodes if not absence(node)}
+        others = [node for node in self.nodes if node.id not in able]
+        target = Target(name, self.image, self.probes.labels(name), [*able.values()], others)
+        return target, Reading(self.jobs, self.cluster, target, self.clock)
+
+
+def absent(nodes: Iterable[Node]) -> dict[str, NoReport]:
+    """The nodes that take no job, by ID."""
+    return {node.id: why for node in nodes if (why := absence(node))}
+
+
+async def at_once(checks: Iterable[Awaitable[list[Finding]]]) -> list[Finding]:
+    """Make the checks at once. After an error, none goes on to create a probe."""
+    tasks = [asyncio.ensure_future(check) for check in checks]
+    try:
+        return [finding for findings in await asyncio.gather(*tasks) for finding in findings]
+    finally:
+        for task in tasks:
+            task.cancel()
