@@ -2,6 +2,7 @@
 
 import mmap
 import secrets
+import shutil
 import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable
@@ -111,6 +112,10 @@ class Bed(ABC):
     @abstractmethod
     def damage(self) -> None: ...
 
+    @abstractmethod
+    def empty(self) -> None:
+        """Delete all files of the repository."""
+
 
 class SimBed(Bed):
     def __init__(self, world: World) -> None:
@@ -151,7 +156,10 @@ class SimBed(Bed):
         self.repository.snapshots.append(SimSnapshot(id, cluster, f"/volumes/{volume}", tags, now_s, Content()))
 
     def damage(self) -> None:
-        self.repository.damaged = True
+        self.repository.lost_rows.add("one")
+
+    def empty(self) -> None:
+        self.repository.empty()
 
 
 async def sim_bed(kind: str) -> SimBed:
@@ -225,6 +233,9 @@ class RealBed(Bed):
 
     def damage(self) -> None:
         next((self.server.folder / self.path / "data").glob("*/*")).unlink()
+
+    def empty(self) -> None:
+        shutil.rmtree(self.server.folder / self.path)
 
     def on_network(self, network: str, url: str) -> None:
         self.repositories["offsite"] = replace(self.repositories["offsite"], url=url, network=network)

@@ -32,6 +32,7 @@ from skep.model.restic import (
     Measure,
     Outcome,
     Prune,
+    Read,
     Restore,
     Retain,
     Snapshot,
@@ -155,6 +156,29 @@ async def retention_takes_only_this_clusters_backups(bed: Bed) -> None:
     assert await bed.run(Restore(name(), left[3].id, volume)) == Done()
 
 
+async def retention_spares_the_manual_backups_of_some_days(bed: Bed) -> None:
+    volume, backups = await new_volume(bed), []
+    for day in ("2026-01-01", "2026-01-02", ""):
+        draft = saved(await bed.run(Backup(volume)))
+        backups.append(await bed.run(Confirm(volume, draft.id, manual_on=day)))
+    assert [*listed(await bed.run(Retain(volume, Keep(last=1), ("2026-01-02", "2026-01-03"))))] == backups[1:]
+
+
+async def a_repository_that_is_made_anew_has_another_id(bed: Bed) -> None:
+    async def id_after(action: Confirm | ListSnapshots) -> str:
+        await bed.jobs.create(order := bed.order(action))
+        state = await bed.until(order, lambda state: state.outcome)
+        await bed.jobs.remove(order)
+        return state.repository_id
+
+    draft = saved(await bed.run(Backup(await new_volume(bed))))
+    first = await id_after(Confirm(draft.volume, draft.id))
+    assert await id_after(ListSnapshots()) == first
+    bed.empty()
+    assert await bed.run(Init()) == Done()
+    assert await id_after(ListSnapshots()) not in ("", first)
+
+
 async def each_trouble_has_its_cause(bed: Bed) -> None:
     bed.write(volume := name(), "one")
     bed.write(volume, "two")
@@ -166,7 +190,9 @@ async def each_trouble_has_its_cause(bed: Bed) -> None:
     bed.make_tiny(tiny := name())
     assert cause(await bed.run(Restore(tiny, draft.id, volume))) is Cause.DISK_FULL
     assert await bed.run(Check(read_percent=100)) == Done()
+    assert (await bed.run(Read(draft.id)), cause(await bed.run(Read("0" * 64)))) == (Done(), Cause.NO_SNAPSHOT)
     bed.damage()
+    assert cause(await bed.run(Read(draft.id))) is Cause.DAMAGED
     assert cause(await bed.run(Check())) is Cause.DAMAGED
 
 
@@ -255,6 +281,8 @@ CHECKS: list[Callable[[Bed], Awaitable[None]]] = [
     only_a_confirmed_draft_is_a_backup,
     a_measurement_tells_empty_from_filled,
     retention_takes_only_this_clusters_backups,
+    retention_spares_the_manual_backups_of_some_days,
+    a_repository_that_is_made_anew_has_another_id,
     each_trouble_has_its_cause,
     an_unreachable_repository_is_not_named,
     every_step_can_be_repeated_by_another_server,
@@ -315,10 +343,38 @@ async def a_copy_keeps_owners_modes_links_attributes_and_holes(bed: RealBed) -> 
         assert (bed.folder(copy) / "holes").stat().st_blocks * 512 < 2**24
         bed.folder(copy).chmod(0o777)
         (bed.folder(copy) / "sub/surplus").touch()
+    assert await bed.run(Read(draft.id)) == Done()
     before = _facts(bed.folder(copy))
     assert cause(await bed.run(Restore(copy, "0" * 64, volume))) is Cause.NO_SNAPSHOT
     assert _facts(bed.folder(copy)) == before
     assert [one.name for one in await bed.engine.volumes({"team": "{{.Node.ID}}"})] == [copy]
+
+
+async def a_read_finds_a_missing_tree_that_the_cache_hides(bed: RealBed) -> None:
+    volume = await new_volume(bed)
+    _fill(bed.folder(volume))
+    saved(await bed.run(Backup(volume)))
+    trees = min((bed.server.folder / bed.path).glob("data/*/*"), key=lambda pack: pack.stat().st_size)
+    bed.write(volume, "two")
+    draft = saved(await bed.run(Backup(volume)))
+    assert await bed.run(Read(draft.id)) == Done()
+    trees.unlink()
+    assert await bed.run(Restore(name(), draft.id, volume)) == Done()
+    assert cause(await bed.run(Read(draft.id))) is Cause.DAMAGED
+
+
+async def a_slow_read_shows_progress_and_can_be_stopped(bed: RealBed) -> None:
+    volume = await new_volume(bed)
+    for number in range(30):
+        (bed.folder(volume) / str(number)).write_bytes(os.urandom(2**20))
+    draft = saved(await bed.run(Backup(volume)))
+    with rest_server(bed.host, bed.server.folder, "--bwlimit=300k", port=805) as server:
+        bed.add("offsite", f"{server.url}/{bed.path}")
+        await bed.jobs.create(order := bed.order(Read(draft.id)))
+        await bed.until(order, lambda state: state.done_bytes)
+        await bed.stop(order)
+        assert cause((await bed.until(order, lambda state: state.outcome)).outcome) is Cause.INTERRUPTED
+        await bed.jobs.remove(order)
 
 
 async def plain_restic_gets_the_data_out(bed: RealBed) -> None:
@@ -432,6 +488,8 @@ async def a_false_start_is_repeated_by_a_swarm(bed: RealBed) -> None:
 
 REAL_CHECKS: list[Callable[[RealBed], Awaitable[None]]] = [
     a_copy_keeps_owners_modes_links_attributes_and_holes,
+    a_read_finds_a_missing_tree_that_the_cache_hides,
+    a_slow_read_shows_progress_and_can_be_stopped,
     plain_restic_gets_the_data_out,
     a_long_listing_arrives_whole,
     a_login_comes_from_secrets_and_stays_text,

@@ -69,7 +69,10 @@ class SimLock:
 
 @dataclass
 class SimRepository:
-    """Tests set the faults at any time. `password` is the name of the secret or file, and None until it is created."""
+    """Tests set the faults at any time. `password` is the name of the secret or file, and None until it is created.
+
+    lost_rows: their packs are missing or rotten. The index still names them, so no backup stores them again.
+    """
 
     password: str | None = None
     snapshots: list[SimSnapshot] = field(default_factory=list)
@@ -78,6 +81,16 @@ class SimRepository:
     wrong_password: bool = False
     full: bool = False
     damaged: bool = False
+    read_only: bool = False
+    lost_rows: set[object] = field(default_factory=set)
+    id: str = "0"
+
+    def empty(self) -> None:
+        """Delete all its files."""
+        self.password, self.snapshots, self.lost_rows = None, [], set()
+
+    def can_read(self, snapshot: SimSnapshot) -> bool:
+        return snapshot in self.snapshots and self.lost_rows.isdisjoint(snapshot.content.rows)
 
     def tagged(self, tag: str = "skep.backup") -> list[SimSnapshot]:
         return [one for one in self.snapshots if tag in one.tags]
@@ -192,6 +205,8 @@ class _Job:
             yield from getattr(self, f"_{self.words[0]}")()
             if path := self.env.get("SKEP_LIST"):
                 self._list(path)
+            if self.env.get("SKEP_IDENTIFY"):
+                self._print(f'  "id": "{self.repository.id}",', stderr=True)
         except _ExitError as error:
             self.code, message = error.args
             self._print({"message_type": "exit_error", "code": self.code, "message": message}, stderr=True)
@@ -215,10 +230,11 @@ class _Job:
     def _reach(self, call: str, *, writes: bool = False) -> Steps:
         """restic tries again for 15 minutes, with pauses that double."""
         until_s, pause_s = self.kernel.now_s() + RETRY_S, 1.0
-        while self.repository.cut or (writes and self.repository.full):
+        while self.repository.cut or (writes and (self.repository.full or self.repository.read_only)):
             url = self.env["RESTIC_REPOSITORY"].removeprefix("rest:")
             refused = f'Head "{url}": dial tcp 10.9.9.9:8000: connect: connection refused'
-            why = refused if self.repository.cut else "no space left on device"
+            denied = "no space left on device" if self.repository.full else "unexpected HTTP response (500)"
+            why = refused if self.repository.cut else denied
             if self.kernel.now_s() >= until_s:
                 raise _ExitError(1, f"Fatal: {why}")
             self._print(f"{call} returned error, retrying after {pause_s}s: {why}", stderr=True)
@@ -287,7 +303,7 @@ class _Job:
         yield from self._wait(2 * self.restic.open_s)
         if self.repository.password is not None:
             self.kernel.violations.append("two jobs have created one repository at once")
-        self.repository.password = self.password
+        self.repository.password, self.repository.id = self.password, self._new_id()
 
     def _backup(self) -> Steps:
         if not self.volume:
@@ -308,11 +324,25 @@ class _Job:
         if is_partial:
             raise _ExitError(3, "Warning: at least one source file could not be read")
 
-    def _restore(self) -> Steps:
+    def _open_snapshot(self) -> Generator[None, None, SimSnapshot]:
         yield from self._open()
         found = self._find(self.words[1].partition(":")[0])
         if found is None:
             raise _ExitError(1, "Fatal: failed to find snapshot: no matching ID found")
+        return found
+
+    def _require_packs(self, snapshot: SimSnapshot, present: tuple[object, ...] = ()) -> None:
+        """A restore loads only the data that the target lacks."""
+        if self.repository.password is None or self.repository.lost_rows & {*snapshot.content.rows} - {*present}:
+            raise _ExitError(1, "Fatal: ReadFull(<data/0123456789>): <data/0123456789> does not exist")
+
+    def _read(self) -> Steps:
+        found = yield from self._open_snapshot()
+        yield from self._copy(found.content.size_bytes, "bytes_restored", reads_all=True)
+        self._require_packs(found)
+
+    def _restore(self) -> Steps:
+        found = yield from self._open_snapshot()
         assert found.path == self.path, "restic would write into the container, and empty the volume"
         before, always = self._content(), self.options["--overwrite"] == "always"
         content = before if not always and before.rows and before.stamp == found.content.stamp else found.content
@@ -320,6 +350,7 @@ class _Job:
         self._changed(f"overwrites {self.volume}")
         key = "bytes_skipped" if before.rows else "bytes_restored"
         is_shared = yield from self._copy(content.size_bytes, key, reads_all=always)
+        self._require_packs(found, before.rows)
         if content.size_bytes - before.size_bytes >= self.restic.free_bytes[self.host.name]:
             raise _ExitError(DISK_FULL_CODE, "")
         self.restic.put(self.host, self.volume, replace(content, torn=content.torn or is_shared))
@@ -331,7 +362,7 @@ class _Job:
     def _tag(self) -> Steps:
         yield from self._open_locked(exclusive=True)
         if found := self._find(self.words[1]):
-            tags = (*(tag for tag in found.tags if tag != self.options["--remove"]), self.options["--add"])
+            tags = (*(tag for tag in found.tags if tag != self.options["--remove"]), *self.options["--add"].split(","))
             tagged = replace(found, id=self._new_id(), tags=tags, original=found.original or found.id)
             self.repository.snapshots[self.repository.snapshots.index(found)] = tagged
             self._changed(f"tagged a snapshot of {found.path}")
@@ -347,6 +378,7 @@ class _Job:
 
     def _kept(self, newest_first: list[SimSnapshot]) -> Iterator[str]:
         """A rule that is not used up also keeps the oldest snapshot."""
+        yield from (one.id for one in newest_first if any(f"--keep-tag={tag}" in self.words for tag in one.tags))
         last = self.options.get("--keep-last", "0")
         yield from (one.id for one in newest_first[: None if last == "unlimited" else int(last)])
         for rule, form in _PERIODS.items():
@@ -367,7 +399,7 @@ class _Job:
 
     def _check(self) -> Steps:
         yield from self._prune()
-        if self.repository.damaged:
+        if self.repository.damaged or self.repository.lost_rows:
             raise _ExitError(1, "Fatal: repository contains errors")
 
 

@@ -363,6 +363,7 @@ def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
     target = argument("node", metavar="NODE", convert=node_name, completes="node")
     transfer = argument("transfer_id", metavar="[ID]", convert=given_name, required=False)
     yes = switch("confirmed", "--yes", "--force", help="Go ahead even if data is replaced.")
+    no_save = switch("no_save", "--no-save", help="Do not save the replaced data. There is then no way back.")
     timeout = option(
         "timeout_s",
         "--timeout",
@@ -375,7 +376,7 @@ def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
     return (
         Command("volume backup", "transfers:backup", [volume, to, during, *changes]),
         Command("volume history", "transfers:history", [volume, source, NODE_CLUSTER, OUTPUT]),
-        Command("volume restore", "transfers:restore", [volume, at, node, as_name, source, yes, *changes]),
+        Command("volume restore", "transfers:restore", [volume, at, node, as_name, source, yes, no_save, *changes]),
         Command("volume move", "transfers:move", [volume, target, to, *changes]),
         Command("volume wait", "transfers:wait", [volume, transfer, NODE_CLUSTER, timeout, OUTPUT]),
         Command("volume cancel", "transfers:cancel", [volume, *changes]),

@@ -1,12 +1,16 @@
 """Where, when and how a volume is backed up. A policy enters no request and no fingerprint."""
 
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import Literal
 
 STOP_DEADLINE_S = 600.0
 
 KEPT_MAX = 100_000
 """Snapshots of one rule. Hourly ones reach back eleven years."""
+
+MANUAL_DAYS = 7
+"""A backup that a user has asked for stays at least this long, whatever `keep` says."""
 
 While = Literal["stopped", "running"]
 """The state of a volume's writers during the copy that is kept."""
@@ -56,6 +60,11 @@ class CoveredVolume:
     @property
     def name(self) -> str:
         return full_name(self.cluster, self.volume)
+
+
+def utc_day(time_s: float) -> str:
+    """`2026-01-02`."""
+    return datetime.fromtimestamp(time_s, UTC).date().isoformat()
 
 
 def full_name(cluster: str, volume: str) -> str:

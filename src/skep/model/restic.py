@@ -103,11 +103,15 @@ class Backup:
 
 @dataclass(frozen=True, slots=True)
 class Confirm:
-    """Turn a draft into a snapshot of `kind`. Exclusive. Ends with that `Snapshot`, which has a new ID."""
+    """Turn a draft into a snapshot of `kind`. Exclusive. Ends with that `Snapshot`, which has a new ID.
+
+    manual_on: the UTC day on which a user asked for the backup, or empty. The repository keeps it as a tag.
+    """
 
     volume: str
     draft: str
     kind: SnapshotKind = SnapshotKind.BACKUP
+    manual_on: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,6 +136,13 @@ class Restore:
 
 
 @dataclass(frozen=True, slots=True)
+class Read:
+    """Read and verify every byte of a snapshot, past the node's cache. Needs no lock. Ends with `Done`."""
+
+    snapshot: str
+
+
+@dataclass(frozen=True, slots=True)
 class ListSnapshots:
     """List what any cluster has saved of the volume, or of all volumes. Ends with `Listing`."""
 
@@ -140,10 +151,14 @@ class ListSnapshots:
 
 @dataclass(frozen=True, slots=True)
 class Retain:
-    """Forget this cluster's backups of the volume beyond `keep`. Exclusive. Ends with the `Listing` of what is left."""
+    """Forget this cluster's backups of the volume beyond `keep`. Exclusive. Ends with the `Listing` of what is left.
+
+    manual_days: a backup also stays if its `manual_on` is among these.
+    """
 
     volume: str
     keep: Keep
+    manual_days: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,7 +180,7 @@ class Measure:
     volume: str
 
 
-Action = Init | Backup | Confirm | Discard | Restore | ListSnapshots | Retain | Prune | Check | Measure
+Action = Init | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Retain | Prune | Check | Measure
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,11 +236,13 @@ class Cause(StrEnum):
     """Its server responds, and has no repository there. `Init` creates it."""
     UNREACHABLE = "unreachable"
     LOCKED = "locked"
+    READ_ONLY = "read-only"
+    """The repository opens, and does not store a lock."""
     DISK_FULL = "disk-full"
     INCOMPLETE = "incomplete"
     """Some files could not be read."""
     DAMAGED = "damaged"
-    """A check has found errors."""
+    """Files of the repository are missing or corrupt."""
     NO_VOLUME = "no-volume"
     NO_SNAPSHOT = "no-snapshot"
     NODE_DOWN = "node-down"
@@ -252,6 +269,7 @@ class JobState:
     may_run: false only if its process has certainly ended. It can be true beside a failure, as on a dead node.
     total_bytes: 0 while unknown.
     detail: why it has not started, or the error after which restic is trying again.
+    repository_id: restic's ID of the repository, after a listing or the confirmation of a backup.
     """
 
     outcome: Outcome | None = None
@@ -260,3 +278,4 @@ class JobState:
     done_bytes: int = 0
     total_bytes: int = 0
     detail: str = ""
+    repository_id: str = ""

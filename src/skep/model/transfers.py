@@ -42,10 +42,14 @@ class Step(StrEnum):
     """Pin a volume that is `not-pinned` to its present node, so that no service starts on the unfinished copy."""
     LOCK = "lock"
     """Wait until the repository can be locked, before a restore stops anything."""
+    READ = "read"
+    """Read the whole snapshot that is about to replace data."""
     MEASURE = "measure"
     """Look for data on the target."""
     SAVE = "save"
     """Take a snapshot of the data that is about to be overwritten."""
+    READ_BACK = "read-back"
+    """Read that snapshot. It may refer to data that the repository has lost."""
     KEEP = "keep"
     """Confirm that snapshot."""
     FIRST_BACKUP = "first-backup"
@@ -69,6 +73,10 @@ class Step(StrEnum):
     DONE = "done"
 
 
+SAVING = frozenset({Step.LOCK, Step.SAVE, Step.READ_BACK, Step.KEEP})
+"""The steps that make the way back to the data that is overwritten."""
+
+
 @dataclass(frozen=True, slots=True)
 class TransferRequest:
     """A request for a backup, restore or move. Empty fields select the default.
@@ -80,6 +88,7 @@ class TransferRequest:
     at_s, snapshot: a restore takes the newest snapshot up to this wall time, or the one whose ID starts so.
     as_name: a restore creates this volume, and touches no service.
     force: a restore may replace data.
+    no_save: a restore takes no snapshot of that data, and so writes nothing to the repository.
     due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
     id: chosen by the caller, so that a repeated request returns its first transfer.
     """
@@ -98,6 +107,7 @@ class TransferRequest:
     force: bool = False
     due_s: float = 0.0
     id: str = ""
+    no_save: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,7 +255,8 @@ class Cargo:
     snapshot: the one that goes to the target. A backup or move replaces its draft with the confirmed one.
     repository: where a restore reads that snapshot. All else happens in the transfer's own.
     was_partial: the target's copy was incomplete before this transfer.
-    saved: the snapshot of the target's earlier data.
+    must_save: the target has data, or may have. `saved` is the snapshot of that data.
+    is_read: the whole `snapshot` of a restore was read.
     fill: the state of the target's copy. It is `partial` from before the first write until the pin names it.
     is_done: the present step has nothing more to do for it.
     """
@@ -264,6 +275,7 @@ class Cargo:
     saved: str = ""
     fill: Literal["", "partial", "undone", "pinned"] = ""
     is_done: bool = False
+    is_read: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -443,7 +443,7 @@ PLANS = {
         600,
         [
             "pin volume data to node a first, which may restart its services",
-            "take a snapshot of the present data of data on b",
+            "save the present data of data on b, and read it back",
             "copy volume data from a to b through repository offsite while db runs",
             "stop db for at most 10m",
             "read every file again, and copy the changes",
@@ -458,8 +458,9 @@ PLANS = {
         Sight([User("db", is_wanted=True)], nodes={"a": ""}),
         0,
         [
+            "check that snapshot b1 can be read",
             "stop db",
-            "take a snapshot of the present data of data on a",
+            "save the present data of data on a, and read it back",
             f"restore snapshot b1 of {THEN} from repository nas into volume data on a",
             "start db on a",
             f"loss: the data of volume data on a is replaced by that of {THEN}",
@@ -476,7 +477,7 @@ PLANS = {
         Sight(),
         0,
         [
-            "take a snapshot of the present data of tmp on b",
+            "save the present data of tmp on b, and read it back",
             f"restore snapshot b1 of {THEN} from repository nas into volume data on b",
             "pin volumes data, log, tmp to node b",
             f"loss: volume data returns to its state of {THEN}, without the newer data on a",

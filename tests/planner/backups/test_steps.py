@@ -97,13 +97,13 @@ SUCCESSES = {
         [
             ("running", "A", restic.Backup("data")),
             ("stopped", "A", restic.Backup("data", read_all=True)),
-            ("running", "A", restic.Confirm("data", "backup")),
+            ("running", "A", restic.Confirm("data", "backup", manual_on="1970-01-01")),
             ("running", "A", restic.Discard("data")),
         ],
         {"snapshot": "confirm", "snapshot_s": 50, "size_bytes": 7, "is_confirmed": True, "fill": ""},
     ),
-    "backup while running": (
-        at("backup", "queued", steps=steps.steps_of(TransferKind.BACKUP, stops=False)),
+    "scheduled backup while running": (
+        at("backup", "queued", due_s=1, steps=steps.steps_of(TransferKind.BACKUP, stops=False)),
         [
             ("running", "A", restic.Backup("data", read_all=True)),
             ("running", "A", restic.Confirm("data", "backup")),
@@ -116,6 +116,7 @@ SUCCESSES = {
         [
             ("running", "B", restic.Measure("data")),
             ("running", "B", restic.Backup("data", read_all=True)),
+            ("running", "B", restic.Read("save")),
             ("running", "B", restic.Confirm("data", "save", SnapshotKind.REPLACED)),
             ("running", "A", restic.Backup("data")),
             ("running", "B", restic.Restore("data", "first-backup", "data")),
@@ -126,12 +127,23 @@ SUCCESSES = {
         ],
         {"fill": "pinned", "saved_snapshot": "keep"},
     ),
+    "restore without a way back": (
+        at("restore", "queued", must_save=True, steps=steps.steps_of(TransferKind.RESTORE, saves=False)),
+        [
+            ("running", "A", restic.Read("old")),
+            ("stopped", "A", restic.Measure("data")),
+            ("stopped", "A", restic.Restore("data", "old", "data", read_all=True)),
+        ],
+        {"fill": "pinned", "saved_snapshot": ""},
+    ),
     "restore in place": (
         at("restore", "queued", must_save=True),
         [
             ("running", "A", restic.Discard("data")),
+            ("running", "A", restic.Read("old")),
             ("stopped", "A", restic.Measure("data")),
             ("stopped", "A", restic.Backup("data", read_all=True)),
+            ("stopped", "A", restic.Read("save")),
             ("stopped", "A", restic.Confirm("data", "save", SnapshotKind.REPLACED)),
             ("stopped", "A", restic.Restore("data", "old", "data", read_all=True)),
             ("running", "A", restic.Discard("data")),
@@ -153,6 +165,8 @@ def test_jobs_run_in_order_on_their_nodes(stored, jobs, result) -> None:
 @pytest.mark.parametrize(
     ("step", "repository", "action"),
     [
+        (Step.READ, "nearby", restic.Read("s1")),
+        (Step.READ_BACK, "offsite", restic.Read("s1")),
         (Step.INIT, "offsite", restic.Init()),
         (Step.RESTORE, "nearby", restic.Restore("copy", "s1", "data", read_all=True, labels={"team": "blue"})),
         (Step.UNDO, "offsite", restic.Restore("copy", "s1", "copy", read_all=True, labels={"team": "blue"})),
@@ -297,6 +311,8 @@ JOBS = {
         {"step": "pin", "deadline_s": 0},
     ),
     "an empty target is not saved": (busy("move", "measure"), ended(Space(True, True, 0, 9)), {"step": "first-backup"}),
+    "an empty target needs no read": (busy("restore", "measure"), ended(Space(True, True, 0, 9)), {"step": "restore"}),
+    "data since the plan needs it": (busy("restore", "measure"), ended(Space(True, False, 1, 9)), {"step": "read"}),
     "the remains of a move are not saved": (
         at("move", "queued", was_partial=True, must_save=True),
         seen(),

@@ -47,6 +47,13 @@ class BackedUp(Database):
         begun = await self.core.transfers.start(TransferRequest(kind, volume, "ann", node=node))
         return (await self.core.transfers.get(volume, begun.id, wait_s=900)).state
 
+    async def back_up_as_scheduled(self) -> None:
+        """Take a backup that retention does not spare, and leave time for that."""
+        request = TransferRequest(TransferKind.BACKUP, VOLUME, "schedule", due_s=self.sim.clock.wall_s())
+        begun = await self.core.transfers.start(request)
+        assert (await self.core.transfers.get(VOLUME, begun.id, wait_s=900)).state is TransferState.SUCCEEDED
+        await self.sim.clock.sleep(40)
+
 
 def with_repository(test: Callable[[BackedUp], Awaitable[None]], seed: int = 1) -> Callable[[], None]:
     """Run a test in virtual time. The Swarm is formed, and the stack is not deployed yet."""

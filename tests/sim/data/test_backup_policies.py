@@ -165,7 +165,7 @@ def test_a_damaged_repository_needs_you_across_a_restart():
     async def test(shop: BackedUp):
         shop.set_policy(keep={"last": 1})
         await shop.deploy()
-        assert await shop.transfer(TransferKind.BACKUP) is GOOD
+        await shop.back_up_as_scheduled()
         shop.restic.repository.damaged = True
         await shop.sleep_past(1800, 60)
         await shop.restart()

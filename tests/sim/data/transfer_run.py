@@ -114,7 +114,10 @@ class Shop(Database):
         copies = [self.content(machine)]
         if self.is_restoring:
             copies += [
-                one.content for each in self.restic.repositories.values() for one in each.tagged("skep.replaced")
+                one.content
+                for each in self.restic.repositories.values()
+                for one in each.tagged("skep.replaced")
+                if each.can_read(one)
             ]
             copies += map(self.content, self.sim.world.machines.values())
         lost = set(self.rows).difference(*(one.rows for one in copies if not one.torn))

@@ -52,8 +52,8 @@ class BackupBody(_TransferBody):
 
 class RestoreBody(_TransferBody):
     """atSeconds: restore the newest backup up to this Unix time. snapshot: restore the snapshot whose ID starts so.
-    node: restore on this node. asName: restore into a new volume. force: go ahead even if data is replaced. The other
-    fields are as for a backup."""
+    node: restore on this node. asName: restore into a new volume. force: go ahead even if data is replaced. noSave:
+    take no snapshot of that data, which gives up the way back. The other fields are as for a backup."""
 
     kind = TransferKind.RESTORE
 
@@ -62,12 +62,13 @@ class RestoreBody(_TransferBody):
     node: Name | None = None
     as_name: Name | None = None
     force: bool = False
+    no_save: bool = False
 
     def about(self, volume: str, request: Request) -> TransferRequest:
         if self.at_s and self.snapshot:
             raise InvalidError([Fault("cannot be combined with atSeconds", "snapshot")])
         chosen = replace(super().about(volume, request), at_s=self.at_s or 0.0, snapshot=self.snapshot or "")
-        return replace(chosen, node=self.node or "", as_name=self.as_name or "", force=self.force)
+        return replace(chosen, node=self.node or "", as_name=self.as_name or "", force=self.force, no_save=self.no_save)
 
 
 class MoveBody(_TransferBody):

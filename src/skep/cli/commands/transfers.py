@@ -41,6 +41,7 @@ def restore(
     node: str | None,
     as_name: str | None,
     confirmed: bool,
+    no_save: bool,
     **options: Any,
 ) -> None:
     """Restore a volume from a backup.
@@ -48,7 +49,8 @@ def restore(
     Restores the newest backup on the volume's node. If that node is lost, name another with --node. With --as, the
     data goes into a new volume, and no service is touched.
 
-    Replacing data needs --yes: without it, the command only shows the plan. skep first saves a snapshot of that data.
+    Replacing data needs --yes: without it, the command only shows the plan. skep first reads the backup, saves the
+    present data, and reads that back. If a damaged or read-only repository cannot save it, --no-save gives it up.
 
     \b
     Examples:
@@ -57,7 +59,7 @@ def restore(
       skep volume restore shop_data --at 2026-01-02T15:00 --as shop_before
       skep volume restore shop_data --at 4bba301e --dry-run
     """
-    fields = {**(at or {}), "node": node, "asName": as_name, "force": confirmed}
+    fields = {**(at or {}), "node": node, "asName": as_name, "force": confirmed} | ({"noSave": True} if no_save else {})
     _transfer(client, name, "restore", fields, **options)
 
 

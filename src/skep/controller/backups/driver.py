@@ -285,7 +285,7 @@ def _progress(stored: StoredTransfer, wait: Wait, jobs: Mapping[str, JobState | 
     """The total of a restore's job grows while it compares files, so the snapshot's size counts until it is reached."""
     step, states = stored.transfer.step, [one for one in jobs.values() if one]
     done, total = sum(one.done_bytes for one in states), sum(one.total_bytes for one in states)
-    if total and step in (Step.FIRST_RESTORE, Step.RESTORE):
+    if step is Step.READ or (total and step in (Step.FIRST_RESTORE, Step.RESTORE)):
         volumes = {job.volume for job in stored.jobs}
         total = max(total, sum(one.size_bytes or 0 for one in stored.cargo if one.volume in volumes))
-    return Progress(step, wait.why, done, total)
+    return Progress(step, wait.why, min(done, total) if step is Step.READ else done, total)

@@ -32,9 +32,6 @@ from skep.ports import Clock, Engine
 PROGRESS_S = 1.0
 """The least time between two reads of a running job's log."""
 
-TAIL = 40
-"""Lines that hold the last progress, or the last errors."""
-
 POLL_MIN_S, POLL_MAX_S = 0.05, 2.0
 
 CLEANUP_S = 30.0
@@ -248,19 +245,19 @@ class ResticJobs:
             if part.task and (part.node is None or part.node.state == "down"):
                 return JobState(Failure(Cause.NODE_DOWN, f"node {part.node_name} is down"), False, True)
             with suppress(NotFoundError, RejectedError):
-                log = await driver.output(part, None if has_succeeded and restic_output.is_listing(action) else TAIL)
+                log = await driver.output(part, restic_output.lines_needed(action, has_succeeded=has_succeeded))
         if has_succeeded:
             outcome = restic_output.result(order, place.origin, part.node_name, log)
         else:
             outcome = restic_output.failure(order, repository, part.node_name, part.end, log)
-        return JobState(outcome, part.may_run, part.has_started)
+        return JobState(outcome, part.may_run, part.has_started, repository_id=restic_output.repository_id(log))
 
     async def _running(self, order: Order, driver: JobDriver, part: JobPart) -> JobState:
         now_s = self._clock.monotonic_s()
         read_s, state = self._progress.setdefault(order.name, (now_s, JobState(has_started=True)))
         if now_s - read_s >= PROGRESS_S:
             with suppress(*_RETRIED, NotFoundError, RejectedError):
-                log = await driver.output(part, TAIL)
+                log = await driver.output(part, restic_output.TAIL)
                 state = restic_output.progress(order, self.repositories.get(order.repository), part.node_name, log)
             self._progress[order.name] = self._clock.monotonic_s(), state
         return state

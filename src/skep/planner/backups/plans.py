@@ -335,7 +335,7 @@ def new_transfer(
         replace(transfer, message=describe_step(transfer)),
         tuple(replace(one, was_partial=was_partial(one)) for one in route.cargo),
         route.on_swarm,
-        steps_of(request.kind, stops=request.kind is not BACKUP or during == "stopped"),
+        steps_of(request.kind, stops=request.kind is not BACKUP or during == "stopped", saves=not request.no_save),
         since_s=bare.created_s,
         stop_s=policy.stop_deadline_s if policy else STOP_DEADLINE_S,
     )
@@ -504,9 +504,13 @@ def _steps(stored: StoredTransfer, services: str) -> Iterator[str]:
     volumes = f"volume{'s' * (len(transfer.volumes) > 1)} {', '.join(transfer.volumes)}"
     way = f"from {transfer.source} to " + (f"{transfer.target} through " if kind is MOVE else "")
     way += f"repository {transfer.repository}"
-    saved = [one.volume for one in stored.cargo if one.must_save and is_worth_saving(stored, one)]
-    saves = [f"take a snapshot of the present data of {one} on {transfer.target}" for one in saved]
+    filled = [cargo for cargo in stored.cargo if cargo.must_save and is_worth_saving(stored, cargo)]
+    saved = [cargo.volume for cargo in filled if Step.SAVE in stored.steps]
+    saves = [f"save the present data of {volume} on {transfer.target}, and read it back" for volume in saved]
     if kind is RESTORE:
+        yield from (
+            f"check that snapshot {cargo.snapshot[:ID_SHOWN]} can be read" for cargo in filled if cargo.snapshot
+        )
         yield from [f"stop {services}"] if services else ()
         yield from saves
         for one in (one for one in stored.cargo if one.snapshot):
@@ -530,6 +534,8 @@ def _losses(stored: StoredTransfer) -> Iterator[str]:
     target = stored.transfer.target
     for one in stored.cargo if stored.transfer.kind is RESTORE else ():
         volume, since = one.volume, time_text(one.snapshot_s)
+        if one.snapshot and one.must_save and Step.SAVE not in stored.steps:
+            yield f"the present data of volume {volume} on {target} is not saved, so nothing can bring it back"
         if not one.snapshot:
             copy = "its old copy" if one.must_save else "an empty volume"
             yield f"volume {volume} has no backup, and its services will run on {copy} on {target}"

@@ -1,8 +1,9 @@
 """The words for a transfer: the sentence of its step, and its events."""
 
 from skep.model.durations import duration_text
+from skep.model.restic import Cause
 from skep.model.sizes import size_text
-from skep.model.transfers import Step, Transfer, TransferKind, TransferState
+from skep.model.transfers import SAVING, Step, Transfer, TransferKind, TransferState
 from skep.planner.explain.object_problems import listing
 
 ID_SHOWN = 8
@@ -13,8 +14,10 @@ _STEPS = {
     Step.INIT: "creating repository {repository}",
     Step.CONSTRAIN: "pinning it to {source} first",
     Step.LOCK: "waiting for the lock of repository {repository}",
+    Step.READ: "checking that the snapshot can be read",
     Step.MEASURE: "looking for data on {target}",
     Step.SAVE: "saving the present data on {target}",
+    Step.READ_BACK: "checking that the saved data can be read",
     Step.KEEP: "confirming the snapshot of the present data",
     Step.FIRST_BACKUP: "copying to {repository} before the stop",
     Step.FIRST_RESTORE: "copying to {target} before the stop",
@@ -36,6 +39,18 @@ def describe_step(transfer: Transfer) -> str:
     services = listing(list(transfer.services)) or "its services"
     nodes = {"source": transfer.source, "target": transfer.target}
     return _STEPS[transfer.step].format(repository=transfer.repository, services=services, **nodes)
+
+
+def way_past(transfer: Transfer, volume: str, cause: Cause) -> str:
+    """Sentences to follow the error of a step that guards the target's data, or ""."""
+    intact = f". The data on {transfer.target} is untouched."
+    if transfer.step is Step.READ and cause is Cause.DAMAGED:
+        return f"{intact} Choose another snapshot with --at, or restore its readable files with --as NAME"
+    if transfer.step not in SAVING or cause not in (Cause.DAMAGED, Cause.READ_ONLY, Cause.DISK_FULL, Cause.INCOMPLETE):
+        return ""
+    if transfer.kind is TransferKind.MOVE:
+        return f"{intact} To give that old copy up, run `skep volume rm {volume} --node {transfer.target}`"
+    return f"{intact} To replace it with no way back, add --no-save"
 
 
 def subject_of(transfer: Transfer) -> str:

@@ -27,8 +27,14 @@ from skep.planner.backups.restic_requests import (
 
 MESSAGE_MAX = 600
 
+TAIL = 40
+"""Lines that hold the last progress, or the last errors."""
+
+FAILED_RESTORE_TAIL = 10_000
+"""A restore goes on after damage, and ends with an error for each file that it has not created."""
+
 OPENINGS_MAX = 5
-"""Failed attempts to open a repository, which take about 15 s. restic itself would go on for 15 minutes."""
+"""Failed attempts to open or lock a repository, which take about 15 s. restic itself would go on for 15 minutes."""
 
 _INCOMPLETE_CODE = 3
 _CODES = {
@@ -48,9 +54,15 @@ _WORDS = {
         r"unable to open (config file|repository)|dial tcp|connection (refused|reset|lost)|i/o timeout|request timeout"
     ),
     Cause.NO_SNAPSHOT: re.compile(r"failed to find snapshot"),
-    Cause.DAMAGED: re.compile(r"repository contains errors"),
+    Cause.READ_ONLY: re.compile(r"unable to create lock in backend"),
 }
+_DAMAGE = re.compile(
+    r"repository contains errors|packs from index missing|ciphertext verification failed|invalid data returned"
+    r"|not found in (repository|index)|<data/\w+>.*(no such file|not exist|too short)"
+)
 _FAILED_OPENING = re.compile(r"Stat\(<config/\w*>\) returned error")
+_FAILED_LOCK = re.compile(r"Save\(<lock/\w*>\) returned error")
+_ID = re.compile(r'\s*"id": "(\w+)"')
 _RETRY = re.compile(r"returned error, retrying after \S+ ")
 
 _HEADLINES = {
@@ -58,6 +70,7 @@ _HEADLINES = {
     Cause.NO_REPOSITORY: "repository {repository} does not exist",
     Cause.UNREACHABLE: "{node} cannot reach repository {repository}",
     Cause.LOCKED: "repository {repository} is locked by another job",
+    Cause.READ_ONLY: "repository {repository} accepts no writes",
     Cause.DISK_FULL: "the disk of {node} or of repository {repository} is full",
     Cause.INCOMPLETE: "some files on {node} could not be read",
     Cause.DAMAGED: "repository {repository} is damaged",
@@ -72,10 +85,17 @@ _SELF_EVIDENT = (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY, Cause.NO_VOLUME)
 
 def has_result(action: restic.Action) -> bool:
     """Whether the outcome of a job that has succeeded is in its log."""
-    return is_listing(action) or isinstance(action, restic.Backup | restic.Measure)
+    return _is_listing(action) or isinstance(action, restic.Backup | restic.Measure)
 
 
-def is_listing(action: restic.Action) -> bool:
+def lines_needed(action: restic.Action, *, has_succeeded: bool) -> int | None:
+    """How much of the end of its log tells a job's outcome. None for all of it."""
+    if has_succeeded:
+        return None if _is_listing(action) else TAIL
+    return FAILED_RESTORE_TAIL if isinstance(action, restic.Restore) else TAIL
+
+
+def _is_listing(action: restic.Action) -> bool:
     """Whether the result is the whole output, and not just its last line."""
     return isinstance(action, restic.ListSnapshots | restic.Confirm | restic.Retain)
 
@@ -90,9 +110,18 @@ def progress(order: Order, repository: Repository | None, node: str, log: Sequen
     total = number_at(status, "total_bytes") + number_at(status, "bytes_skipped")  # restic leaves unchanged files out
     retries = [line.text for line in log if line.stderr and _RETRY.search(line.text)]
     detail = _public(_RETRY.split(retries[-1])[-1], repository) if retries else ""
-    gives_up = sum(bool(_FAILED_OPENING.match(text)) for text in retries) >= OPENINGS_MAX and not status
-    outcome = _failure(Cause.UNREACHABLE, order, node, detail) if gives_up else None
-    return JobState(outcome, True, True, done, total, detail)
+    cause = None if done or total else _why_hopeless(retries)
+    return JobState(_failure(cause, order, node, detail) if cause else None, True, True, done, total, detail)
+
+
+def _why_hopeless(retries: Sequence[str]) -> Cause | None:
+    """A long job renews its lock under new names, so only the failures of a single lock count."""
+    if sum(bool(_FAILED_OPENING.match(text)) for text in retries) >= OPENINGS_MAX:
+        return Cause.UNREACHABLE
+    lock = _FAILED_LOCK.match(retries[-1]) if retries else None
+    if lock and sum(text.startswith(lock[0]) for text in retries) >= OPENINGS_MAX:
+        return _worded(retries[-1:]) or Cause.READ_ONLY
+    return None
 
 
 # --- Failures
@@ -107,12 +136,17 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
         return _failure(cause, order, node, _public(end.message, repository))
     if end.exit_code is None:
         return _failure(Cause.INTERRUPTED, order, node, end.message)
-    errors = list(_errors(log))
-    worded = (cause for cause, words in _WORDS.items() if any(map(words.search, errors)))
+    errors, damage = list(_errors(log[-TAIL:])), list(filter(_DAMAGE.search, _errors(log)))
     codes = {**_CODES, _INCOMPLETE_CODE: Cause.INCOMPLETE} if isinstance(order.action, restic.Backup) else _CODES
-    cause = codes.get(end.exit_code) or next(worded, Cause.OTHER)
+    cause = codes.get(end.exit_code) or (Cause.DAMAGED if damage else _worded(errors)) or Cause.OTHER
+    if cause is Cause.DAMAGED and not isinstance(order.action, restic.Check):
+        errors = damage[-1:]
     told = errors[-2:] if errors and cause is not Cause.INTERRUPTED else [end.message]
     return _failure(cause, order, node, _public("; ".join(told), repository))
+
+
+def _worded(errors: Sequence[str]) -> Cause | None:
+    return next((cause for cause, words in _WORDS.items() if any(map(words.search, errors))), None)
 
 
 def _failure(cause: Cause, order: Order, node: str, detail: str) -> Failure:
@@ -148,6 +182,11 @@ def result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Outc
         return _result(order, origin, node, log)
     except (ValueError, KeyError):
         return _failure(Cause.OTHER, order, node, "its log does not have its result")
+
+
+def repository_id(log: Sequence[LogLine]) -> str:
+    """The ID in the repository's config, or "" if the job has not printed that."""
+    return next((found[1] for line in log if line.stderr and (found := _ID.match(line.text))), "")
 
 
 def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Outcome:

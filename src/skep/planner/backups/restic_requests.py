@@ -17,6 +17,7 @@ from skep.model.swarm_errors import MUST_EXIST
 from skep.planner.render.service_spec import if_set
 
 VOLUMES, ORIGIN_TAG, VOLUME_TAG = "/volumes", "skep.origin=", "skep.volume="
+MANUAL_TAG = "skep.manual="
 KIND_TAGS = {kind: f"skep.{kind}" for kind in SnapshotKind}
 
 NO_VOLUME_CODE, DISK_FULL_CODE = 20, 28
@@ -48,13 +49,20 @@ measure)
     stat -f -c '{{"blocks":%a,"block":%S,"kib":'"$size"',"entries":'"$entries}}" "$2"; exit;;
 init) call cat config --no-lock >/dev/null; code=$?; [ $code = 10 ] || exit $code;;
 backup) [ -d "$2" ] || exit {NO_VOLUME_CODE};;
+read)
+    export RESTIC_CACHE_DIR=/tmp/cache
+    (while sleep 1; do
+        bytes=$(sed -n 's/^wchar: //p' "/proc/$(pidof restic)/io" 2>/dev/null)
+        echo '{{"message_type":"status","bytes_done":'$((${{bytes:-0}} >> 20 << 20))'}}'
+    done &)
+    call stats --no-lock --mode=raw-data "$2" && call dump --no-lock "$2" / >/dev/null; exit;;
 restore)
     if [ -n "$(find {VOLUMES} -type f -links +1 | head -n 1)" ]; then
         locking "$@" --dry-run --overwrite=never --quiet && find {VOLUMES} -type f -links +1 -exec rm -f {{}} + || exit
     fi;;
 esac
 if [ -n "$SKEP_LIST" ]; then locking "$@" >/dev/null && call snapshots --no-lock --path "$SKEP_LIST"
-else locking "$@"; fi
+else locking "$@"; fi && if [ -n "$SKEP_IDENTIFY" ]; then call cat config --no-lock >&2; fi
 code=$?
 [ $code = 1 ] && [ "$(stat -f -c %f /cache)" -lt 256 ] && exit {DISK_FULL_CODE}
 exit $code
@@ -63,6 +71,10 @@ exit $code
 
 restic 0.18 replaces a file that has hard links by an empty one, and then writes only the parts that differed. So such
 files are removed before a restore, once a dry run has shown that the snapshot can be read.
+
+A read starts with an empty cache, because the node's would hide missing trees. `stats` loads the trees first, since
+`dump` crashes on a missing one. `dump` reports no progress, so the kernel's count of its output stands in. That is
+rounded to a MiB, or the requests of a job that is stuck would count.
 """
 
 
@@ -156,7 +168,14 @@ def _variables(helper: Helper, secrets: Mapping[str, str]) -> dict[str, str]:
         "SKEP_SECRETS": " ".join(name for name in secrets if name not in files),
         "SKEP_SSH": " ".join(option + files[name] for name, option in _SSH_OPTIONS.items() if name in files),
         "SKEP_LIST": path_of(action.volume) if isinstance(action, restic.Confirm | restic.Retain) else "",
+        "SKEP_IDENTIFY": "yes" if _identifies(action) else "",
     }
+
+
+def _identifies(action: restic.Action) -> bool:
+    """Whether the job prints the repository's ID. That takes a call, so no job in an outage does."""
+    is_backup = isinstance(action, restic.Confirm) and action.kind is SnapshotKind.BACKUP
+    return is_backup or isinstance(action, restic.ListSnapshots)
 
 
 def path_of(volume: str) -> str:
@@ -183,7 +202,7 @@ def _volume(name: str, target: str, **options: Json) -> JsonObject:
     return {"Type": "volume", "Source": literal(name), "Target": literal(target), "VolumeOptions": options}
 
 
-def _arguments(helper: Helper) -> Sequence[str]:  # noqa: PLR0911
+def _arguments(helper: Helper) -> Sequence[str]:  # noqa: C901, PLR0911
     action = helper.order.action
 
     def own(volume: str, kind: SnapshotKind) -> list[str]:
@@ -195,8 +214,9 @@ def _arguments(helper: Helper) -> Sequence[str]:  # noqa: PLR0911
             return ["init"]
         case restic.Backup(volume, read_all):
             return ["backup", path_of(volume), *own(volume, SnapshotKind.DRAFT), *(["--force"] if read_all else [])]
-        case restic.Confirm(_, draft, kind):
-            return ["tag", draft, f"--add={KIND_TAGS[kind]}", f"--remove={KIND_TAGS[SnapshotKind.DRAFT]}"]
+        case restic.Confirm(_, draft, kind, manual_on):
+            added = KIND_TAGS[kind] + (f",{MANUAL_TAG}{manual_on}" if manual_on else "")
+            return ["tag", draft, f"--add={added}", f"--remove={KIND_TAGS[SnapshotKind.DRAFT]}"]
         case restic.Discard(volume):
             return ["forget", *own(volume, SnapshotKind.DRAFT), "--unsafe-allow-remove-all"]
         case restic.Restore(snapshot=snapshot, read_all=read_all):
@@ -204,11 +224,14 @@ def _arguments(helper: Helper) -> Sequence[str]:  # noqa: PLR0911
             options = ["--no-lock", "--delete", "--sparse", "--exclude-xattr=security.selinux"]
             overwrite = f"--overwrite={'always' if read_all else 'if-changed'}"
             return ["restore", f"{snapshot}:{VOLUMES}", f"--target={VOLUMES}", overwrite, *options]
+        case restic.Read(snapshot):
+            return ["read", snapshot]
         case restic.ListSnapshots(volume):
             return ["snapshots", "--no-lock", *([f"--path={path_of(volume)}"] if volume else [])]
-        case restic.Retain(volume, keep):
+        case restic.Retain(volume, keep, manual_days):
+            spared = [f"--keep-tag={MANUAL_TAG}{day}" for day in manual_days]
             rules = [f"--keep-{rule}={count}" for rule, count in asdict(keep).items() if count]
-            return ["forget", *own(volume, SnapshotKind.BACKUP), *(rules or ["--keep-last=unlimited"])]
+            return ["forget", *own(volume, SnapshotKind.BACKUP), *(rules or ["--keep-last=unlimited"]), *spared]
         case restic.Prune():
             return ["prune", "--cleanup-cache"]
         case restic.Check(read_percent):

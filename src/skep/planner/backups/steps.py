@@ -1,7 +1,8 @@
 """The state machine of a backup, restore or move. `controller/backups/driver.py` observes, stores and acts for it.
 
-Each state is stored before anything is done for it, and all that is done can be repeated. Three rules keep the data:
+Each state is stored before anything is done for it, and all that is done can be repeated. Four rules keep the data:
 
+- Data is overwritten only after its snapshot was read back. A restore first reads the wanted snapshot too.
 - A snapshot counts only if the services were seen stopped from before its start until after its end.
 - The pin moves only to a copy that was seen complete, and on which no job can still write.
 - A copy is marked as partial before the first write. No service starts on it while it has that mark.
@@ -13,10 +14,11 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model import restic
+from skep.model.backup_policy import utc_day
 from skep.model.durations import duration_text
 from skep.model.restic import Cause, Failure, JobState, Order, Snapshot, SnapshotKind, Space
-from skep.model.transfers import Cargo, Step, StoredJob, StoredTransfer, TransferKind, TransferState
-from skep.planner.backups.reports import describe_step
+from skep.model.transfers import SAVING, Cargo, Step, StoredJob, StoredTransfer, TransferKind, TransferState
+from skep.planner.backups.reports import describe_step, way_past
 from skep.planner.explain.object_problems import listing
 
 STALL_S = 600.0
@@ -46,14 +48,17 @@ EXCLUSIVE = frozenset({Step.INIT, Step.LOCK, Step.KEEP, Step.CONFIRM, Step.TIDY}
 
 _ORDERS = {
     TransferKind.BACKUP: "first-backup wait stop backup start confirm tidy",
-    TransferKind.MOVE: "measure save keep first-backup first-restore wait stop backup restore pin start confirm tidy",
-    TransferKind.RESTORE: "lock wait stop measure save keep restore pin start tidy",
+    TransferKind.MOVE: (
+        "measure save read-back keep first-backup first-restore wait stop backup restore pin start confirm tidy"
+    ),
+    TransferKind.RESTORE: "lock read wait stop measure save read-back keep restore pin start tidy",
 }
 
 
-def steps_of(kind: TransferKind, *, stops: bool = True) -> tuple[Step, ...]:
+def steps_of(kind: TransferKind, *, stops: bool = True, saves: bool = True) -> tuple[Step, ...]:
     """The steps of a transfer in which nothing fails."""
-    return tuple(map(Step, (_ORDERS[kind] if stops else "wait backup confirm tidy").split()))
+    steps = map(Step, (_ORDERS[kind] if stops else "wait backup confirm tidy").split())
+    return tuple(step for step in steps if saves or step not in SAVING)
 
 
 # --- Facts
@@ -420,9 +425,11 @@ def _pending(stored: StoredTransfer) -> list[Cargo]:
         work = {
             Step.INIT: not stored.has_repository,
             Step.LOCK: one.must_save,
+            Step.READ: bool(one.snapshot) and one.must_save and is_worth_saving(stored, one) and not one.is_read,
             Step.MEASURE: bool(one.snapshot or stored.transfer.kind is TransferKind.MOVE)
             and is_worth_saving(stored, one),
             Step.SAVE: one.must_save and is_worth_saving(stored, one),
+            Step.READ_BACK: bool(one.saved),
             Step.KEEP: bool(one.saved),
             Step.FIRST_RESTORE: bool(one.snapshot),
             Step.RESTORE: bool(one.snapshot),
@@ -521,7 +528,7 @@ def _will_keep(stored: StoredTransfer) -> bool:
 
 def _job(stored: StoredTransfer, cargo: Cargo, serial: int) -> StoredJob:
     transfer, step = stored.transfer, stored.transfer.step
-    is_on_target = step in (*RESTORES, Step.MEASURE, Step.SAVE, Step.KEEP) or transfer.kind is TransferKind.RESTORE
+    is_on_target = step in (*RESTORES, *SAVING, Step.MEASURE) or transfer.kind is TransferKind.RESTORE
     node = transfer.target_id if is_on_target else transfer.source_id
     digest = hashlib.sha256(repr((transfer.cluster, transfer.volume, transfer.id, transfer.created_s)).encode())
     return StoredJob(
@@ -529,7 +536,7 @@ def _job(stored: StoredTransfer, cargo: Cargo, serial: int) -> StoredJob:
         step,
         cargo.volume,
         "" if stored.is_anywhere and step in EXCLUSIVE else node,
-        cargo.saved if step in (Step.KEEP, Step.UNDO) else cargo.snapshot,
+        cargo.saved if step in (Step.READ_BACK, Step.KEEP, Step.UNDO) else cargo.snapshot,
     )
 
 
@@ -537,17 +544,21 @@ def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
     """The order of one of the transfer's jobs. It never changes."""
     transfer, volume, step = stored.transfer, job.volume, job.step
     cargo = next(one for one in stored.cargo if one.volume == volume)
-    labels, repository = dict(cargo.labels), (cargo.repository if step is Step.RESTORE else "") or transfer.repository
+    labels = dict(cargo.labels)
+    repository = (cargo.repository if step in (Step.READ, Step.RESTORE) else "") or transfer.repository
     source = transfer.volume if transfer.as_name and step is Step.RESTORE else volume
     action: restic.Action
     if step in BACKUPS:
         action = restic.Backup(volume, read_all=step is not Step.FIRST_BACKUP)
     elif step in RESTORES:
         action = restic.Restore(volume, job.snapshot, source, read_all=step is not Step.FIRST_RESTORE, labels=labels)
-    elif step in (Step.KEEP, Step.CONFIRM):
-        action = restic.Confirm(
-            volume, job.snapshot, SnapshotKind.REPLACED if step is Step.KEEP else SnapshotKind.BACKUP
-        )
+    elif step in (Step.READ, Step.READ_BACK):
+        action = restic.Read(job.snapshot)
+    elif step is Step.KEEP:
+        action = restic.Confirm(volume, job.snapshot, SnapshotKind.REPLACED)
+    elif step is Step.CONFIRM:
+        is_manual = transfer.kind is TransferKind.BACKUP and not transfer.due_s
+        action = restic.Confirm(volume, job.snapshot, manual_on=utc_day(transfer.created_s) if is_manual else "")
     elif step is Step.INIT:
         action = restic.Init()
     else:
@@ -559,9 +570,12 @@ def _after_success(stored: StoredTransfer, job: StoredJob, outcome: restic.Outco
     step, volume = job.step, job.volume
     stored, is_first = _with_cargo(stored, volume, is_done=True), volume == stored.cargo[0].volume
     if isinstance(outcome, Space):
+        if stored.transfer.kind is TransferKind.RESTORE:  # the target may have been empty at the time of the plan
+            stored = replace(stored, steps=(Step.READ, *stored.steps))
         return _with_cargo(stored, volume, must_save=outcome.exists and not outcome.is_empty)
     if not isinstance(outcome, Snapshot):
         stored = _with_cargo(stored, volume, fill="undone") if step is Step.UNDO else stored
+        stored = _with_cargo(stored, volume, is_read=True) if step is Step.READ else stored
         return replace(stored, has_repository=True)
     if step in (Step.SAVE, Step.KEEP):
         stored = _with_cargo(stored, volume, saved=outcome.id)
@@ -585,6 +599,6 @@ def _after_failure(stored: StoredTransfer, job: StoredJob, failure: Failure, now
     may_wait = is_needed and not (stored.is_halted and stored.transfer.services) and age_s < LOCKED_S
     if (cause is Cause.LOCKED and may_wait) or (step is Step.UNDO and age_s < STALL_S):
         return replace(stored, retry_s=now_s + RETRY_S)
-    if cause in (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY):
+    if cause in (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY, Cause.READ_ONLY):
         stored = replace(stored, has_drafts=False)  # the next backup discards them
-    return failed(stored, failure.message, now_s)
+    return failed(stored, failure.message + way_past(stored.transfer, job.volume, cause), now_s)

@@ -5,7 +5,7 @@ import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.backup_policy import CoveredVolume
+from skep.model.backup_policy import MANUAL_DAYS, CoveredVolume, utc_day
 from skep.model.restic import Cause, Check, Failure, Order, Outcome, Prune, Repository, Retain
 from skep.model.timetable import next_due_s
 from skep.model.transfers import Transfer
@@ -97,7 +97,7 @@ def orders(repository: Repository, record: UpkeepRecord, task: Task) -> list[lis
     covered = task.uses[0].covered
     action: Retain | Prune | Check = Prune()
     if task.chore is Chore.RETAIN and covered.policy.keep:
-        action = Retain(covered.volume, covered.policy.keep)
+        action = Retain(covered.volume, covered.policy.keep, _manual_days(max(task.due_s, task.uses[0].good.ended_s)))
     elif task.chore is Chore.CHECK:
         action = Check(100 if record.is_damaged else repository.check_percent)
 
@@ -110,6 +110,11 @@ def orders(repository: Repository, record: UpkeepRecord, task: Task) -> list[lis
     if repository.folder or task.chore is Chore.RETAIN:
         return [[on(*place)] for place in places]
     return [[on(*next(iter(places))), on(covered.cluster, "")]]
+
+
+def _manual_days(now_s: float) -> tuple[str, ...]:
+    """A day more at each end covers a backup that took long, and one that is taken while the job waits."""
+    return tuple(utc_day(now_s + days * DAY_S) for days in range(-MANUAL_DAYS - 1, 2))
 
 
 def suits_another_node(outcome: Outcome) -> bool:

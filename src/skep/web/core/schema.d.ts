@@ -620,6 +620,7 @@ export interface RestoreBody {
   node?: string | null;
   asName?: string | null;
   force?: boolean;
+  noSave?: boolean;
 }
 
 export interface ResumeRoundBody {
@@ -1057,4 +1058,4 @@ export interface Work {
 
 export type skep__model__maintenance__Step = "check" | "drain" | "run" | "reboot" | "return" | "activate" | "test" | "settle" | "spread" | "move";
 
-export type skep__model__transfers__Step = "queued" | "init" | "constrain" | "lock" | "measure" | "save" | "keep" | "first-backup" | "first-restore" | "wait" | "stop" | "backup" | "restore" | "undo" | "pin" | "start" | "confirm" | "tidy" | "done";
+export type skep__model__transfers__Step = "queued" | "init" | "constrain" | "lock" | "read" | "measure" | "save" | "read-back" | "keep" | "first-backup" | "first-restore" | "wait" | "stop" | "backup" | "restore" | "undo" | "pin" | "start" | "confirm" | "tidy" | "done";

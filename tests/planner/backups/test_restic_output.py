@@ -1,0 +1,55 @@
+"""The causes in restic's errors, as restic 0.18 words them for a folder, a REST server and S3."""
+
+import pytest
+
+from skep.model.logs import LogLine
+from skep.model.restic import Cause, Failure, Order, Restore
+from skep.model.runs import RunState, Verdict
+from skep.planner.backups.restic_output import failure, progress
+
+ORDER = Order("job", "prod", "A", "offsite", Restore("data", "s1", "data"))
+MISSING = "ReadFull(<data/13aeb08ad4>): The specified key does not exist."
+
+
+def cause_of(*errors: str) -> Cause:
+    log = [LogLine(0, True, text) for text in errors]
+    return failure(ORDER, None, "a", Verdict(RunState.FAILED, message="exit 1", exit_code=1), log).cause
+
+
+@pytest.mark.parametrize(
+    ("error", "cause"),
+    [
+        (MISSING, Cause.DAMAGED),
+        ("ReadFull(<data/525bfbdbe6>): open /repository/data/52/525b: no such file or directory", Cause.DAMAGED),
+        ("ReadFull(<data/525bfbdbe6>): file is too short", Cause.DAMAGED),
+        ("decrypting blob <data/b143c903> from 525bfbdb failed: ciphertext verification failed", Cause.DAMAGED),
+        ("id 33ed2478 not found in repository", Cause.DAMAGED),
+        ("LoadRaw(<index/580cd7cec3>): invalid data returned", Cause.DAMAGED),
+        ("Fatal: packs from index missing in repo", Cause.DAMAGED),
+        ("ReadFull(<data/525bfbdbe6>): connection refused", Cause.UNREACHABLE),
+        ("Load(<lock/525bfbdbe6>, 0, 0) failed: <lock/525bfbdbe6> does not exist", Cause.OTHER),
+        ("unable to create lock in backend: client.PutObject: Access Denied", Cause.READ_ONLY),
+        ("unable to create lock in backend: connection refused", Cause.UNREACHABLE),
+    ],
+)
+def test_an_error_has_its_cause(error: str, cause: Cause) -> None:
+    assert cause_of(error) is cause
+
+
+def test_the_errors_that_follow_from_damage_do_not_hide_it() -> None:
+    assert cause_of(MISSING, *["lchown /volumes/data/a: no such file or directory"] * 1000) is Cause.DAMAGED
+
+
+@pytest.mark.parametrize(
+    ("locks", "error", "cause"),
+    [
+        ("aaaaa", "client.PutObject: Internal Error", Cause.READ_ONLY),
+        ("aaaaa", "no space left on device", Cause.DISK_FULL),
+        ("aaaa", "client.PutObject: Internal Error", None),
+        ("aabbc", "client.PutObject: Internal Error", None),
+    ],
+)
+def test_a_job_is_given_up_if_it_cannot_store_its_lock(locks: str, error: str, cause: Cause | None) -> None:
+    log = [LogLine(0, True, f"Save(<lock/{lock}>) returned error, retrying after 1s: {error}") for lock in locks]
+    outcome = progress(ORDER, None, "a", log).outcome
+    assert (outcome.cause if isinstance(outcome, Failure) else None) is cause
