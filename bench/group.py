@@ -17,7 +17,8 @@ from pathlib import Path
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
-from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.control_plane import ControlPlane
+from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.loop.wakeups import Wakeups
 from skep.docker.engine import DockerEngines
 from skep.model.machine import InstanceSpec

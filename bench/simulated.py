@@ -17,7 +17,8 @@ from skep.api.app import create_api
 from skep.api.listeners.server import ApiServer
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
-from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.control_plane import ControlPlane
+from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.loop.wakeups import Wakeups
 from skep.model.engine import StaticCluster
 from skep.plugins.registry import PluginRegistry

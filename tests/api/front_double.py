@@ -8,7 +8,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
-from skep.controller.control_plane import Server
+from skep.controller.features.dependencies import Server
 from skep.controller.operations.logs.stream import LogStream
 from skep.controller.status.overview.feed import Feed
 from skep.model.alerts import ReceiverAnswer

@@ -7,7 +7,8 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
-from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.control_plane import ControlPlane
+from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.loop.wakeups import Wakeups
 from skep.controller.workloads.containers.inventory import CLASSIC_AGE_S
 from skep.model.engine import StaticCluster

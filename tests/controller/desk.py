@@ -5,7 +5,8 @@ from random import Random
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
-from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.control_plane import ControlPlane
+from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.loop.wakeups import Wakeups
 from skep.controller.repository.records import RecordRepository
 from skep.model.engine import StaticCluster

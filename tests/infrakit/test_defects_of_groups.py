@@ -6,7 +6,7 @@ test_defects_of_groups_over_time.py.
 
 import asyncio
 
-from skep.controller.control_plane import Options
+from skep.controller.features.dependencies import Options
 from skep.model.machine import InstanceDescription
 from skep.model.state import Health
 from tests.fakes.foreign import tagged

@@ -6,7 +6,7 @@ test_defects_of_groups.py.
 
 import pytest
 
-from skep.controller.control_plane import Options
+from skep.controller.features.dependencies import Options
 from skep.model.errors import RejectedError
 from skep.model.state import Health
 from tests.fakes.foreign import tagged

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from skep.controller.control_plane import Options
+from skep.controller.features.dependencies import Options
 from skep.controller.groups.backend import ROUND_S
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.infrakit.rpc_server import flavor_methods, rpc_app

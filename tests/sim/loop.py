@@ -6,10 +6,13 @@ time ends at once, with the list of tasks that wait and where.
 
 import asyncio
 import selectors
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, TypeVar
 
 from skep.controller import off_loop
+from skep.controller.loop.supervisor import UNEXPECTED
+from skep.system.logs import log
 
 T = TypeVar("T")
 
@@ -96,12 +99,30 @@ def run(main: Callable[[], Awaitable[T]], max_virtual_s: float = 3600.0, loop: t
     async def entry() -> T:
         return await main()
 
-    with asyncio.Runner(loop_factory=lambda: loop(max_virtual_s)) as runner:
+    with _no_bugs(), asyncio.Runner(loop_factory=lambda: loop(max_virtual_s)) as runner:
         try:
             return runner.run(entry())
         finally:
             # Clean-up of cancelled tasks may take its own time.
             runner.get_loop()._virtual.limit_s = float("inf")  # type: ignore[attr-defined]
+
+
+@contextmanager
+def _no_bugs() -> Iterator[None]:
+    """The server survives a bug in its background work, but a test fails, unless `main` captures the log."""
+    write, tracebacks = log.write, []
+
+    def watch(line: dict[str, Any]) -> None:
+        if line["event"] == UNEXPECTED:
+            tracebacks.append(line["exception"])
+        write(line)
+
+    log.write = watch
+    try:
+        yield
+    finally:
+        log.write = write
+    assert not tracebacks, tracebacks[0]
 
 
 class SimClock:

@@ -12,7 +12,8 @@ from typing import Any, TypeVar, cast
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
-from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.control_plane import ControlPlane
+from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.leadership.election import Election
 from skep.controller.leadership.term import Term, TermStore
 from skep.controller.loop.wakeups import Wakeups

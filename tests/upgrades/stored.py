@@ -46,7 +46,7 @@ KINDS: Mapping[str, type | None] = {
     documents.event_path(1): Event,
     documents.pin_path("prod", "data"): Pin,
     documents.runs_path("web"): StoredRuns,
-    documents.transfers_path("prod", "data"): StoredTransfers,
+    documents.TRANSFERS_PATH + "prod/data": StoredTransfers,
     documents.host_path("prod", "10.0.0.1"): HostRecord,
     documents.SCHEDULES_PATH: ScheduleStart,
     documents.BACKUP_SCHEDULES_PATH: ScheduleStart,
@@ -62,6 +62,7 @@ KINDS: Mapping[str, type | None] = {
     documents.CLOSED_PATH: documents.Closed,
     **dict.fromkeys((documents.SWARMS_PATH, documents.PROBES_PATH, LATE_PATH, MARK, LABEL_MARK, RESTORED_PATH)),
     **dict.fromkeys((KEY_DOCUMENT, PEERS_DOCUMENT, HOST_KEYS, CERTIFICATES_PATH, LINKS_PATH)),
+    documents.WRITE_TEST_PATH: None,
 }
 """The type of each document, by a path or prefix that today's code builds. None stands for plain bytes."""
 

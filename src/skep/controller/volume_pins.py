@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from skep.controller.clusters import service_pages
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.repository.events import EventLog
+from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.repository.transfers import TransferRecords
@@ -49,7 +50,7 @@ from skep.planner.volumes.pins import (
     service_pins,
 )
 from skep.planner.volumes.sites import SwarmData, must_be_closed, pin_to, site_of, sites, successor
-from skep.ports import Engine, Store
+from skep.ports import Engine
 from skep.service_updates import send_update
 from skep.store.documents import decode, encode, pin_path, spec_of
 
@@ -99,7 +100,7 @@ class Pins:
 
     def __init__(
         self,
-        store: Store,
+        store: LeaderStore,
         catalog: SpecCatalog,
         clusters: ClusterRegistry,
         event_log: EventLog,
@@ -110,7 +111,6 @@ class Pins:
         self._store, self._catalog, self._clusters, self._event_log = store, catalog, clusters, event_log
         self._engine_of, self._machine_of, self.shared = engine_of, machine_of, shared
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self.term: int | None = None
         self.transfers = TransferRecords(store)
 
     # --- Reading
@@ -192,10 +192,10 @@ class Pins:
 
     async def _record(self, cluster: str, volume: str, pin: Pin | None) -> None:
         if pin is None:
-            await self._store.delete(pin_path(cluster, volume), term=self.term)
+            await self._store.delete(pin_path(cluster, volume), term=self._store.term)
         else:
             await self._store.put(
-                pin_path(cluster, volume), encode(await self._with_machine(cluster, pin)), term=self.term
+                pin_path(cluster, volume), encode(await self._with_machine(cluster, pin)), term=self._store.term
             )
 
     async def _with_machine(self, cluster: str, pin: Pin) -> Pin:

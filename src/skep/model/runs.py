@@ -102,10 +102,12 @@ class RunHistory:
     """The active and the kept runs of a workload, newest first.
 
     last_due_s: the latest due time that was ever started, missed or skipped, or 0. It outlasts the run itself.
+    suspended_s: the latest due time at which the schedule was paused or stopped, or 0.
     """
 
     runs: tuple[Run, ...] = ()
     last_due_s: float = 0.0
+    suspended_s: float = 0.0
 
     @property
     def of_job(self) -> tuple[Run, ...]:
@@ -234,10 +236,11 @@ class StoredRuns:
     stack: str = ""
     runs: tuple[StoredRun, ...] = ()
     last_due_s: float = 0.0
+    suspended_s: float = 0.0
 
     @property
     def history(self) -> RunHistory:
-        return RunHistory(tuple(one.run for one in self.runs), self.last_due_s)
+        return RunHistory(tuple(one.run for one in self.runs), self.last_due_s, self.suspended_s)
 
     def named(self, name: str) -> StoredRun | None:
         return next((one for one in self.runs if one.run.name == name), None)

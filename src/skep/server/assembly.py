@@ -11,7 +11,8 @@ from pathlib import Path
 from skep import __version__
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
-from skep.controller.control_plane import ControlPlane, Dependencies, Options, Server
+from skep.controller.control_plane import ControlPlane
+from skep.controller.features.dependencies import Dependencies, Options, Server
 from skep.controller.loop.wakeups import Wakeups
 from skep.docker import data_volumes
 from skep.docker.endpoints import Access, check_for_machines, check_permission, docker_folder, find_engine, host_tls

@@ -226,11 +226,7 @@ def runs_path(workload: str) -> str:
 
 
 TRANSFERS_PATH = "transfers/"
-
-
-def transfers_path(cluster: str, volume: str) -> str:
-    """The store path of a volume's `StoredTransfers`."""
-    return f"{TRANSFERS_PATH}{cluster}/{volume}"
+"""Followed by `cluster/volume`: its `StoredTransfers`."""
 
 
 def host_path(cluster: str | None = None, address: str = "") -> str:
@@ -290,6 +286,9 @@ OUTBOXES_PATH = "outbox/"
 """Followed by the name of a receiver of alerts. The document is its `Outbox`."""
 
 
+WRITE_TEST_PATH = "write-test"
+"""Has no content. The leader writes it to see whether it can."""
+
 CLOSED_PATH = "closed"
 
 
@@ -327,8 +326,8 @@ def event_path(seq: int) -> str:
     return f"event/{seq:020d}"
 
 
-def encode(
-    document: SpecDocument
+Document = (
+    SpecDocument
     | AdoptedContainers
     | CheckupRecord
     | ClusterState
@@ -345,8 +344,11 @@ def encode(
     | Maintenance
     | StoredRuns
     | StoredTransfers
-    | Closed,
-) -> bytes:
+    | Closed
+)
+
+
+def encode(document: Document) -> bytes:
     """The bytes that `decode` reads."""
     if isinstance(document, SpecDocument):
         values = {field.name: getattr(document, field.name) for field in fields(document)}

@@ -96,7 +96,7 @@ async def test_the_workload_keeps_the_deadline_even_if_the_transfer_hangs(shop):
     source, _ = await shop.open()
     await shop.start(BACKUP)
     await shop.reach(Step.BACKUP)
-    [task] = [one for one in asyncio.all_tasks() if one.get_name().startswith("transfer ")]
+    [task] = [one for one in asyncio.all_tasks() if one.get_name().startswith("transfers ")]
     shop.core.transfers.records.listeners.pop(0)  # the driver's, which would give it a new task
     task.cancel()
     await shop.sim.clock.sleep(50)

@@ -107,7 +107,7 @@ async def test_three_successes_and_one_failure_are_kept(shop):
     assert list((await shop.core.runs.history(JOB)).runs) == kept
     assert jobs(shop) == {run.name for run in kept}
     assert reasons(shop) == ["RunFailed"] * 2 + ["RunSucceeded"] * 5
-    assert [task for task in asyncio.all_tasks() if task.get_name().startswith("run ")] == []  # so no engine is called
+    assert [task for task in asyncio.all_tasks() if task.get_name().startswith("runs ")] == []  # so no engine is called
 
 
 @with_database

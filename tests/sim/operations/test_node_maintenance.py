@@ -8,7 +8,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from skep.controller.control_plane import ControlPlane, Options
+from skep.controller.control_plane import ControlPlane
+from skep.controller.features.dependencies import Options
 from skep.model.engine import StaticCluster, Task
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.model.service_drain import leaving, nodes_left, returned

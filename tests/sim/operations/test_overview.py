@@ -385,12 +385,12 @@ def test_the_fault_scenarios_pass_with_the_overview(kind: type[Scenario | Contai
 @pytest.mark.parametrize("part", ["summarise", "cluster_summary", "Causes"])
 def test_a_failure_in_the_overview_stops_nothing_else(part: str, error: Exception) -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
-        with patch.object(monitor, part, side_effect=error), patch.object(monitor, "log") as log:
+        with patch.object(monitor, part, side_effect=error), capture_logs() as lines:
             await sim.apply(workload(count=2))
             await core.status.problems()
             await sim.converged(60)
             await sim.clock.sleep(40)
-        assert len(log.method_calls) == 1
+        assert len([line for line in lines if line.get("task") == monitor.OVERVIEW]) == 1
         await sim.clock.sleep(40)
         assert [(s.ready, s.desired) for s in (await until(sim, within_s=0)).services] == [(2, 2)]
 

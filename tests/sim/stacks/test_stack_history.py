@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.controller.control_plane import Options
+from skep.controller.features.dependencies import Options
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.images import unaliased
 from skep.model.views import Caller, DryRun

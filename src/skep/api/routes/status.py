@@ -7,7 +7,8 @@ from fastapi import APIRouter, Response
 from skep.api.errors import COMMON_ERRORS, json_line, problems
 from skep.api.listing import Listing, only
 from skep.api.schemas import answer, json_array
-from skep.controller.control_plane import ControlPlane, Server
+from skep.controller.control_plane import ControlPlane
+from skep.controller.features.dependencies import Server
 from skep.model.images import ImageName
 from skep.model.overview import ProblemView
 from skep.model.spec import Kind

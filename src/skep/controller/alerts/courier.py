@@ -9,10 +9,12 @@ from dataclasses import dataclass, replace
 from itertools import count
 
 from skep.controller.alerts.results import Results
+from skep.controller.alerts.server_health import ALERTS, ServerHealth
+from skep.controller.loop.supervisor import RETRY_S, Supervisor
 from skep.controller.repository.events import EventLog
 from skep.controller.status.overview.monitor import Monitor
 from skep.model.alerts import Message, Outbox, Receiver, ReceiverAnswer, ReceiverKind, Topic
-from skep.model.errors import SkepError, StaleTermError, UnavailableError
+from skep.model.errors import SkepError, StaleTermError
 from skep.planner.alerts.outbox import (
     RECEIVER,
     Findings,
@@ -44,6 +46,8 @@ class CourierParts:
     event_log: EventLog
     results: Results
     controller: str
+    supervisor: Supervisor
+    health: ServerHealth
 
 
 class Courier:
@@ -58,15 +62,17 @@ class Courier:
 
     async def run(self, outbox: Outbox, newest_event: int) -> None:
         """Continue a stored outbox. A crash frees the numbers of unstored events, and new topics have no past."""
-        cursor = min(outbox.cursor, newest_event) if outbox.on == self.receiver.on else newest_event
-        self._outbox = replace(outbox, on=self.receiver.on, cursor=cursor)
+        if self._stored is None:  # after a restart of this task, the outbox in memory is newer
+            cursor = min(outbox.cursor, newest_event) if outbox.on == self.receiver.on else newest_event
+            self._outbox = replace(outbox, on=self.receiver.on, cursor=cursor)
         async with asyncio.TaskGroup() as group:
             group.create_task(self._deliver_all())
             while True:
-                with suppress(UnavailableError):  # the cursor has not moved, so the next tick repeats it
+                with self._parts.supervisor.guard(ALERTS, f"results for {self.receiver.name}"):
                     await self._collect_results()
-                self._decide()
-                await self._save()
+                with self._parts.supervisor.guard(ALERTS, self.receiver.name):
+                    self._decide()
+                    await self._save()
                 if self._outbox.message:
                     self._has_message.set()
                 await self._clock.sleep(TICK_S)
@@ -135,6 +141,9 @@ class Courier:
         failures = 0
         while True:
             began_s = self._clock.monotonic_s()
+            if not await self._parts.health.is_well():
+                await self._clock.sleep(RETRY_S)
+                continue
             answer = await self._attempt(None)
             failures = 0 if answer.accepted else failures + 1
             pause_s = retry_after_s(failures) if failures else began_s + HEARTBEAT_S - self._clock.monotonic_s()

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from skep.controller.automation.scheduler import WHO, Schedule, Scheduler
+from skep.controller.automation.scheduler import WHO, Schedule, Scheduler, Schedules
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.transfers import Transfers
 from skep.model.schedules import ScheduleStart
@@ -11,10 +11,10 @@ from skep.planner.schedules import PassOver, Rewind, Start, Step
 from skep.store.documents import BACKUP_SCHEDULES_PATH
 
 
-class BackupSchedules:
-    """Implements `Schedules`, by `cluster/volume`. `Transfers` skips overlaps, and nothing suspends a backup."""
+class BackupSchedules(Schedules):
+    """They go by `cluster/volume`. `Transfers` skips overlaps, and nothing suspends a backup."""
 
-    path = BACKUP_SCHEDULES_PATH
+    path, title = BACKUP_SCHEDULES_PATH, "backup schedules"
 
     def __init__(self, policies: Policies, transfers: Transfers) -> None:
         self._policies, self._transfers = policies, transfers

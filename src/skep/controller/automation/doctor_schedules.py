@@ -1,10 +1,9 @@
 """The schedules of clusters, whose due times start checkups."""
 
 import math
-from collections.abc import Collection
 from dataclasses import replace
 
-from skep.controller.automation.scheduler import Schedule, Scheduler
+from skep.controller.automation.scheduler import Schedule, Scheduler, Schedules
 from skep.controller.doctor.doctor import Doctor
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.schedules import ScheduleStart
@@ -13,10 +12,10 @@ from skep.planner.schedules import Cancel, Rewind, Start, Step
 from skep.store.documents import DOCTOR_SCHEDULES_PATH
 
 
-class DoctorSchedules:
-    """Implements `Schedules`, by cluster. A checkup can be repeated, so its due time is stored after it."""
+class DoctorSchedules(Schedules):
+    """They go by cluster. A checkup can be repeated, so its due time is stored after it."""
 
-    path = DOCTOR_SCHEDULES_PATH
+    path, title = DOCTOR_SCHEDULES_PATH, "checkups"
 
     def __init__(self, doctor: Doctor) -> None:
         self._doctor, self._records = doctor, doctor.records
@@ -25,9 +24,6 @@ class DoctorSchedules:
         """The settings do not change while the server runs."""
         for cluster in self._records.schedules:
             scheduler.wake(cluster)
-
-    async def unannounced(self) -> Collection[str]:
-        return ()
 
     async def find(self, name: str) -> Schedule | None:
         if (schedule := self._records.schedules.get(name)) is None:

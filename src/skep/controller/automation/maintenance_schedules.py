@@ -4,12 +4,13 @@ A cluster has one round at a time. So a due time is first stored as waiting, and
 """
 
 import math
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from skep.controller.automation.scheduler import RETRY_S, WHO, Schedule, Scheduler
+from skep.controller.automation.scheduler import WHO, Schedule, Scheduler, Schedules
 from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.loop.alarm import Alarm
+from skep.controller.loop.supervisor import RETRY_S
 from skep.controller.maintenance.rounds import Rounds
 from skep.controller.repository.revisions import paused_by
 from skep.controller.repository.specs import SpecCatalog
@@ -22,7 +23,6 @@ from skep.planner.maintenance.reports import passed_over, with_due
 from skep.planner.schedules import PassOver, Rewind, Start, Step
 from skep.ports import Clock
 from skep.store.documents import MAINTENANCE_SCHEDULES_PATH, SpecDocument, spec_of
-from skep.system.logs import log
 
 TOGETHER_S = 1.0
 """Groups that are due at the same time have all been stored by then, so the managers can go first."""
@@ -36,17 +36,17 @@ class _Declared:
     role: Role
 
 
-class MaintenanceSchedules:
-    """Implements `Schedules`, by group. As a leader task, it starts the rounds of the waiting due times."""
+class MaintenanceSchedules(Schedules):
+    """They go by group. As a leader task, it starts the rounds of the waiting due times."""
 
-    path = MAINTENANCE_SCHEDULES_PATH
+    path, title = MAINTENANCE_SCHEDULES_PATH, "maintenance schedules"
 
     def __init__(self, catalog: SpecCatalog, hosts: HostGroups, rounds: Rounds, clock: Clock) -> None:
         self._catalog, self._hosts, self._rounds, self._clock = catalog, hosts, rounds, clock
-        self._records, self._alarm = rounds.records, Alarm(clock)
+        self._records, self.alarm = rounds.records, Alarm(clock)
         self._errors: dict[str, str] = {}
         """Why the round of each waiting group could not be planned."""
-        self._records.listeners.append(self._alarm.ring)
+        self._records.listeners.append(self.alarm.ring)
 
     def attach(self, scheduler: Scheduler) -> None:
         def changed(key: Key, document: SpecDocument | None) -> None:
@@ -54,9 +54,6 @@ class MaintenanceSchedules:
                 scheduler.wake(key.name)
 
         self._catalog.listeners.append(changed)
-
-    async def unannounced(self) -> Collection[str]:
-        return ()
 
     async def _declared(self, name: str) -> _Declared | None:
         document = await self._catalog.get(Key(Kind.GROUP, name))
@@ -99,18 +96,11 @@ class MaintenanceSchedules:
     def _waiting(self) -> Iterator[tuple[str, Due]]:
         return ((one.cluster, due) for one in self._records.all().values() for due in one.dues if due.is_waiting)
 
-    async def run(self) -> None:
-        while True:
-            if any(self._waiting()):
-                await self._clock.sleep(TOGETHER_S)
-                try:
-                    await self._start_waiting()
-                except StaleTermError:
-                    raise
-                except Exception as error:
-                    report = log.warning if isinstance(error, SkepError) else log.exception
-                    report("cannot start a scheduled round of maintenance", error=str(error))
-            await self._alarm.wait(self._clock.wall_s() + RETRY_S if any(self._waiting()) else math.inf)
+    async def step(self) -> float:
+        if any(self._waiting()):
+            await self._clock.sleep(TOGETHER_S)
+            await self._start_waiting()
+        return self._clock.wall_s() + RETRY_S if any(self._waiting()) else math.inf
 
     async def _start_waiting(self) -> None:
         found = [(cluster, due, await self._declared(due.group)) for cluster, due in list(self._waiting())]

@@ -1,27 +1,28 @@
-"""The schedules of workloads, whose due times start runs."""
+"""The schedules of workloads, whose due times start runs, and the problems of their jobs."""
 
 import math
-from collections.abc import Collection
 
-from skep.controller.automation.scheduler import WHO, Schedule, Scheduler
+from skep.controller.automation.scheduler import WHO, Schedule, Scheduler, Schedules
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.runs import Runs
 from skep.controller.status.schedule_views import scheduled_spec, suspension
 from skep.controller.status.status import Status
-from skep.model.runs import RunRequest
+from skep.model.runs import RunRequest, RunState
 from skep.model.schedules import ScheduleStart
 from skep.model.spec import Key, Kind
+from skep.planner.runs.reports import job_overdue_s, overdue_problem, run_problem
 from skep.planner.schedules import Cancel, PassOver, Rewind, Start, Step
+from skep.ports import Clock
 from skep.store.documents import SCHEDULES_PATH, SpecDocument
 
 
-class RunSchedules:
-    """Implements `Schedules`, by the name of the workload."""
+class RunSchedules(Schedules):
+    """They go by the name of the workload."""
 
-    path = SCHEDULES_PATH
+    path, title = SCHEDULES_PATH, "job schedules"
 
-    def __init__(self, catalog: SpecCatalog, runs: Runs, status: Status) -> None:
-        self._catalog, self._runs, self._status = catalog, runs, status
+    def __init__(self, catalog: SpecCatalog, runs: Runs, status: Status, clock: Clock) -> None:
+        self._catalog, self._runs, self._status, self._clock = catalog, runs, status, clock
 
     def attach(self, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
@@ -40,9 +41,6 @@ class RunSchedules:
         if workload in self._scheduler.names:
             self._status.cache.changed(Key(Kind.WORKLOAD, workload))
             self._scheduler.wake(workload)
-
-    async def unannounced(self) -> Collection[str]:
-        return ()
 
     async def find(self, name: str) -> Schedule | None:
         document = await self._catalog.get(Key(Kind.WORKLOAD, name))
@@ -63,8 +61,27 @@ class RunSchedules:
             case Start(due_s):
                 await self._runs.start(RunRequest(name, WHO, due_s=due_s))
             case PassOver(state, due_s, message, count):
+                if state is RunState.SKIPPED and await self._is_suspended(name):
+                    await self._runs.excuse(name, due_s)
                 await self._runs.pass_over(name, state, due_s, message, count)
             case Cancel(run):
                 await self._runs.cancel(name, run, WHO, "the next run replaces it")
             case Rewind(to_s):
                 await self._runs.rewind(name, to_s)
+
+    async def _is_suspended(self, name: str) -> bool:
+        document = await self._catalog.get(Key(Kind.WORKLOAD, name))
+        return document is not None and bool((await suspension(self._catalog, document)).state)
+
+    async def review(self, name: str, start: ScheduleStart | None) -> float:
+        """A failure explains why a job is overdue, so it has one of the two problems."""
+        problem, late_s = None, math.inf
+        if start:
+            history = await self._runs.history(name)
+            problem = run_problem(history.runs)
+            if not (problem or await self._is_suspended(name)):
+                late_s = job_overdue_s(history, start)
+            if late_s <= self._clock.wall_s():
+                problem, late_s = overdue_problem(name, history, late_s), math.inf
+        self._status.monitor.set_problems(f"runs of {name}", [problem] if problem else [])
+        return late_s

@@ -12,19 +12,18 @@ from dataclasses import dataclass, replace
 from typing import Protocol
 
 from skep.controller.loop.alarm import Alarm
-from skep.controller.loop.observations import Observations
-from skep.model.errors import NotFoundError, RefusedError, SkepError, StaleTermError
+from skep.controller.loop.supervisor import RETRY_S, Supervisor
+from skep.controller.repository.documents import Documents
+from skep.controller.repository.leader_store import LeaderStore
+from skep.model.errors import NotFoundError
 from skep.model.schedules import ScheduleStart
 from skep.model.stack import Overlap
 from skep.model.timetable import timetable
-from skep.planner.schedules import Rewind, ScheduleFacts, Step, decide, next_run_s
-from skep.ports import Clock, Store
-from skep.store.documents import decode, encode
+from skep.planner.schedules import LATE_MAX_S, Rewind, ScheduleFacts, Step, decide, next_run_s
+from skep.ports import Clock
 from skep.system.logs import log
 
 WHO = "schedule"
-
-RETRY_S = 5.0
 
 OBSERVED_AFTER_S = 15.0
 """The time that a new leader gets to find out which runs have ended."""
@@ -45,26 +44,33 @@ class Schedule:
 
 
 class Schedules(Protocol):
-    """All schedules of one kind, by name. `path` is the store prefix of their starts."""
+    """All schedules of one kind, by name. `path` is the store prefix of their starts, and `title` is for users."""
 
     path: str
+    title: str
 
     def attach(self, scheduler: "Scheduler") -> None:
         """Wake the scheduler after each change from now on."""
 
     async def unannounced(self) -> Collection[str]:
         """The schedules that have changed since the last call, and for which `wake` was not called."""
+        return ()
 
     async def find(self, name: str) -> Schedule | None: ...
 
     async def take(self, name: str, step: Step) -> None: ...
 
+    async def review(self, name: str, start: ScheduleStart | None) -> float:
+        """Called once the due times so far are dealt with, or the schedule is gone. Returns when to call it again."""
+        return math.inf
+
 
 class Scheduler:
     """A leader task. Between due times, it reads nothing and calls no engine."""
 
-    def __init__(self, store: Store, schedules: Schedules, observations: Observations, clock: Clock) -> None:
-        self._store, self._schedules, self._observations, self._clock = store, schedules, observations, clock
+    def __init__(self, store: LeaderStore, schedules: Schedules, supervisor: Supervisor, clock: Clock) -> None:
+        self._schedules, self._supervisor, self._clock = schedules, supervisor, clock
+        self._starts = Documents(store, schedules.path, ScheduleStart, is_disposable=True)
         self._wake_s: dict[str, float] = {}
         """The wall time at which each schedule is looked at again."""
         self._observed_s = math.inf
@@ -75,19 +81,19 @@ class Scheduler:
     def names(self) -> Collection[str]:
         return self._wake_s.keys()
 
-    @property
-    def _term(self) -> int:
-        return self._observations.records().term
-
     def wake(self, name: str) -> None:
         self._wake_s[name] = -math.inf
         self.alarm.ring()
 
+    def start(self) -> None:
+        self._supervisor.start(self._schedules.title, self.run)
+
     async def run(self) -> None:
         """Handle each schedule when it is due, and after each change."""
         self._observed_s = self._clock.monotonic_s() + OBSERVED_AFTER_S
-        for stored in await self._store.list(self._schedules.path):
-            self.wake(stored.key.removeprefix(self._schedules.path))
+        await self._starts.load()
+        for name in self._starts.known:
+            self.wake(name)
         before_s = -math.inf
         while True:
             retry_s = await self._note_changes()
@@ -100,25 +106,18 @@ class Scheduler:
 
     async def _note_changes(self) -> float:
         """Returns the time to try again, or infinity."""
-        try:
+        with self._supervisor.guard(self._schedules.title):
             self._wake_s |= dict.fromkeys(await self._schedules.unannounced(), -math.inf)
-        except StaleTermError:
-            raise
-        except SkepError as error:
-            log.warning("cannot read the schedules", error=str(error))
-            return self._clock.wall_s() + RETRY_S
-        return math.inf
+            return math.inf
+        return self._clock.wall_s() + RETRY_S
 
     async def _handle(self, name: str) -> None:
         """A failure delays only this schedule. A wake-up that arrives meanwhile is kept."""
         self._wake_s[name] = math.inf
-        try:
-            wake_s = await self._advance(name)
-        except StaleTermError:
-            raise
-        except Exception as error:
-            report = log.warning if isinstance(error, SkepError) else log.exception
-            report("cannot follow a schedule", schedule=name, error=str(error))
+        with self._supervisor.guard(self._schedules.title, name) as attempt:
+            async with asyncio.timeout(LATE_MAX_S):
+                wake_s = await self._advance(name)
+        if attempt.error:
             wake_s = self._clock.wall_s() + RETRY_S
         if self._wake_s[name] == math.inf:
             if wake_s is None:
@@ -130,7 +129,8 @@ class Scheduler:
         """Deal with the due times so far. Returns the time to look again, or None if there is no schedule."""
         schedule = await self._schedules.find(name)
         if schedule is None:
-            await self._store.delete(self._schedules.path + name, term=self._term)
+            await self._schedules.review(name, None)
+            await self._starts.put(name, None)
             return None
         start = await self._start_of(name, schedule.start)
         facts = ScheduleFacts(
@@ -145,7 +145,7 @@ class Scheduler:
         with suppress(NotFoundError):  # deleted meanwhile
             for step in decide(facts, now_s):
                 await self._take(name, step, start)
-        wake_s = next_run_s(facts.timetable, facts.done_s, now_s)
+        wake_s = min(next_run_s(facts.timetable, facts.done_s, now_s), await self._schedules.review(name, start))
         if facts.active and not facts.is_observed:
             return min(wake_s, now_s + self._observed_s - self._clock.monotonic_s())
         return wake_s
@@ -153,20 +153,15 @@ class Scheduler:
     async def _start_of(self, name: str, declared: ScheduleStart) -> ScheduleStart:
         """A new or changed schedule starts with its revision. It is stored, because revisions are pruned."""
         new = replace(declared, since_s=min(self._clock.wall_s(), declared.since_s))
-        if stored := await self._store.get(self._schedules.path + name):
-            with suppress(RefusedError):
-                known = decode(ScheduleStart, stored.value)
-                if replace(known, since_s=new.since_s) == new:
-                    return known
-        await self._store.put(self._schedules.path + name, encode(new), term=self._term)
+        if (known := await self._starts.get(name)) and replace(known, since_s=new.since_s) == new:
+            return known
+        await self._starts.put(name, new)
         return new
 
     async def _take(self, name: str, step: Step, start: ScheduleStart) -> None:
         if isinstance(step, Rewind):
             log.warning("the clock was set back, so a schedule starts anew", schedule=name)
-            await self._store.put(
-                self._schedules.path + name, encode(replace(start, since_s=step.to_s)), term=self._term
-            )
+            await self._starts.put(name, replace(start, since_s=step.to_s))
         await self._schedules.take(name, step)
         if isinstance(step, Rewind):
             self.wake(name)

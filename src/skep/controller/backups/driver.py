@@ -6,17 +6,17 @@ Every turn starts from the store, so a new leader just continues. A transfer has
 import asyncio
 import math
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
 from skep.controller.backups.places import Places
 from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.late_calls import LATE_S
-from skep.controller.loop.tasks import start_task
+from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.transfers import Progress, TransferRecords
-from skep.model.errors import NotReadyError, RejectedError, SkepError, StaleTermError, UnavailableError, shortened
+from skep.model.errors import NotReadyError, RejectedError, UnavailableError
 from skep.model.restic import Cause, Failure, JobState
 from skep.model.spec import Key, Kind
 from skep.model.transfers import Step, StoredJob, StoredTransfer, Transfer
@@ -36,26 +36,24 @@ SIGHT_S = 2.0
 CLEANUP_MAX_S = 30.0
 """The longest pause between attempts to remove the jobs of a transfer that has ended."""
 
-MESSAGE_MAX = 1000
-
 
 @dataclass(slots=True)
 class _Work:
     """This server's work on one transfer. Times are monotonic.
 
+    stored: its state at the start of the present turn.
     stage, done_bytes: how far the transfer had come at `stage_s` and `progress_s`.
     doubted: by job, when a request to create it may last have been sent without a response.
     refused: the jobs that could not be created, with their outcomes.
     """
 
-    woken: asyncio.Event = field(default_factory=asyncio.Event)
+    stored: StoredTransfer
     stage: object = None
     stage_s: float = 0.0
     done_bytes: int = 0
     progress_s: float = 0.0
     sight_s: float = -math.inf
     doubted: dict[str, float] = field(default_factory=dict)
-    error: str = ""
     refused: dict[str, JobState] = field(default_factory=dict)
 
 
@@ -70,11 +68,11 @@ class Driver:
         event_log: EventLog,
         clock: Clock,
         wake: Callable[[Key], None],
+        supervisor: Supervisor,
     ) -> None:
         self._records, self._places, self._jobs = records, places, jobs
         self._event_log, self._clock, self._wake = event_log, clock, wake
-        self._work: dict[tuple[str, str, str], tuple[_Work, StoredTransfer]] = {}
-        self._tasks: asyncio.TaskGroup | None = None
+        self._tasks = KeyedTasks(supervisor, "transfers", self._step, self._after_error)
         self._is_shared = False
         records.listeners.append(lambda cluster, volume: self._attend())
 
@@ -94,78 +92,45 @@ class Driver:
         await self._records.change_transfer(transfer, lambda now: steps.abandoned(now, why, self._clock.wall_s()))
 
     async def run(self) -> None:
-        try:
-            async with asyncio.TaskGroup() as self._tasks:
-                self._attend()
-                await asyncio.Event().wait()
-        finally:
-            self._tasks = None
+        self._attend()
 
     def _attend(self) -> None:
-        """Give each transfer a task, and wake it if its state has changed. During a shutdown, it is left alone."""
-        for stored in self._records.unfinished() if self._tasks else ():
-            key = (stored.transfer.cluster, stored.transfer.volume, stored.transfer.id)
-            work, known = self._work.get(key) or (_Work(), None)
-            if known is None and self._tasks:
+        """Give each transfer a task, and wake it if its state has changed."""
+        for stored in self._records.unfinished():
+            key = _key(stored.transfer)
+            if (work := self._tasks.get(key)) is None:
                 inherited = (*stored.jobs, *stored.spent) if self._is_shared else ()
-                work.doubted = {job.name: self._clock.monotonic_s() for job in inherited}
-                if not start_task(self._tasks, self._follow(key, work), f"transfer {' '.join(key)}"):
-                    return
-            if known != stored:
-                work.woken.set()
-            self._work[key] = (work, stored)
+                doubted = {job.name: self._clock.monotonic_s() for job in inherited}
+                self._tasks.start(key, _Work(stored, doubted=doubted))
+            elif work.stored != stored:
+                self._tasks.wake(key)
 
     # --- The task of a transfer
 
-    async def _follow(self, key: tuple[str, str, str], work: _Work) -> None:
-        cluster, volume, id = key
-        try:
-            while stored := self._records.document(cluster, volume).named(id):
-                if not (stored.transfer.is_active or stored.spent):
-                    return
-                work.woken.clear()
-                if (stage := (stored.transfer.step, stored.transfer.state, stored.serial)) != work.stage:
-                    work.stage, work.done_bytes = stage, 0
-                    work.stage_s = work.progress_s = self._clock.monotonic_s()
-                await self._try_turn(stored, work)
-                most_s = POLL_MAX_S if stored.transfer.is_active else CLEANUP_MAX_S
-                least_s = POLL_MAX_S / 4 if work.error else POLL_MIN_S
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(min(most_s, max(least_s, self._since(work.stage_s) / 20))):
-                        await work.woken.wait()
-        finally:
-            del self._work[key]
+    async def _step(self, work: _Work) -> float | None:
+        transfer = work.stored.transfer
+        stored = self._records.document(transfer.cluster, transfer.volume).named(transfer.id)
+        if stored is None or not (stored.transfer.is_active or stored.spent):
+            return None
+        work.stored = stored
+        if (stage := (stored.transfer.step, stored.transfer.state, stored.serial)) != work.stage:
+            work.stage, work.done_bytes = stage, 0
+            work.stage_s = work.progress_s = self._clock.monotonic_s()
+        async with asyncio.timeout(steps.STALL_S):
+            await self._turn(stored, work)
+        return self._pause_s(work, POLL_MIN_S)
+
+    async def _after_error(self, work: _Work, error: str) -> float:
+        if work.stored.transfer.is_active:
+            await self._decide(work.stored, work, Facts(0.0, error=error))
+        return self._pause_s(work, POLL_MAX_S / 4)
+
+    def _pause_s(self, work: _Work, least_s: float) -> float:
+        most_s = POLL_MAX_S if work.stored.transfer.is_active else CLEANUP_MAX_S
+        return min(most_s, max(least_s, self._since(work.stage_s) / 20))
 
     def _since(self, then_s: float) -> float:
         return self._clock.monotonic_s() - then_s
-
-    async def _try_turn(self, stored: StoredTransfer, work: _Work) -> None:
-        """No error of one transfer may end the term."""
-        try:
-            async with asyncio.timeout(steps.STALL_S):
-                await self._turn(stored, work)
-        except StaleTermError:
-            raise
-        except Exception as error:
-            is_expected = isinstance(error, SkepError | TimeoutError)
-            text = str(error) or "no response" if is_expected else "internal error; the log has the details"
-            if not work.error:
-                log.warning(
-                    "transfer will be retried", volume=stored.transfer.volume, error=text, exc_info=not is_expected
-                )
-            work.error = shortened(text, MESSAGE_MAX)
-            await self._after_error(stored, work)
-        else:
-            work.error = ""
-
-    async def _after_error(self, stored: StoredTransfer, work: _Work) -> None:
-        try:
-            if stored.transfer.is_active:
-                await self._decide(stored, work, Facts(0.0, error=work.error))
-        except StaleTermError:
-            raise
-        except SkepError as error:
-            log.debug("cannot store the state of a transfer", volume=stored.transfer.volume, error=str(error))
 
     async def _turn(self, stored: StoredTransfer, work: _Work) -> None:
         transfer = stored.transfer
@@ -203,7 +168,7 @@ class Driver:
 
     def _completed(self, stored: StoredTransfer, work: _Work, facts: Facts) -> Facts:
         others = [one for one in self._records.unfinished() if one.transfer != stored.transfer]
-        idle_s, term = self._since(work.progress_s), self._records.term or 0
+        idle_s, term = self._since(work.progress_s), self._records.term
         return replace(facts, now_s=self._clock.wall_s(), term=term, idle_s=idle_s, others=others)
 
     async def _decide(self, stored: StoredTransfer, work: _Work, facts: Facts) -> bool:
@@ -242,7 +207,7 @@ class Driver:
                 self._wake(Key(Kind.WORKLOAD, user.name))
         if pins := steps.due_pins(stored, self._completed(stored, work, facts)):
             await self._places.pin(stored.transfer.cluster, pins)
-            work.woken.set()
+            self._tasks.wake(_key(stored.transfer))
         elif stored.transfer.step is Step.CONSTRAIN:
             await self._places.constrain(stored.transfer.cluster, stored.transfer.volumes)
 
@@ -279,6 +244,10 @@ class Driver:
         except RejectedError as error:  # its engine has left the settings
             log.warning("cannot remove a job", job=job.name, error=str(error))
         return None
+
+
+def _key(transfer: Transfer) -> str:
+    return f"{transfer.cluster}/{transfer.volume} {transfer.id}"
 
 
 def _progress(stored: StoredTransfer, wait: Wait, jobs: Mapping[str, JobState | None]) -> Progress:

@@ -8,14 +8,13 @@ from skep.controller.backups.policies import Policies
 from skep.controller.loop.alarm import CLOCK_CHECK_S, Alarm
 from skep.controller.repository.transfers import TransferRecords
 from skep.model.backup_policy import CoveredVolume, full_name
-from skep.model.errors import RefusedError, SkepError, StaleTermError
+from skep.model.errors import RefusedError
 from skep.model.overview import ProblemView
 from skep.model.schedules import ScheduleStart
 from skep.model.transfers import Transfer
 from skep.planner.backups.problems import volume_problems
 from skep.ports import Clock, Store
 from skep.store.documents import BACKUP_SCHEDULES_PATH, decode
-from skep.system.logs import log
 
 PAUSE_S = 0.5
 """The least time between two updates."""
@@ -33,27 +32,19 @@ class BackupProblems:
         publish: Callable[[str, Sequence[ProblemView]], None],
     ) -> None:
         self._store, self._policies, self._records, self._clock = store, policies, records, clock
-        self._publish, self._alarm = publish, Alarm(clock)
-        policies.listeners.append(self._alarm.ring)
-        records.listeners.append(self._alarm.ring)
+        self._publish, self.alarm = publish, Alarm(clock)
+        policies.listeners.append(self.alarm.ring)
+        records.listeners.append(self.alarm.ring)
 
     def last_good(self, cluster: str) -> Mapping[str, Transfer]:
         """The last good backup of each volume of a cluster."""
         return {one.volume: one.last_good for one in self._records.all() if one.cluster == cluster and one.last_good}
 
-    async def run(self) -> None:
+    async def step(self) -> float:
         """Update after each change, and each minute while time alone can begin or end a problem."""
-        while True:
-            is_timed = True
-            try:
-                is_timed = await self._update()
-            except StaleTermError:
-                raise
-            except Exception as error:
-                report = log.warning if isinstance(error, SkepError) else log.exception
-                report("cannot update the problems of backups", error=str(error))
-            await self._alarm.wait(self._clock.wall_s() + CLOCK_CHECK_S if is_timed else math.inf)
-            await self._clock.sleep(PAUSE_S)
+        is_timed = await self._update()
+        await self._clock.sleep(PAUSE_S)
+        return self._clock.wall_s() + CLOCK_CHECK_S if is_timed else math.inf
 
     async def _update(self) -> bool:
         covered = await self._policies.all()

@@ -3,29 +3,28 @@
 Each of these jobs can be repeated, so only its outcome is stored.
 """
 
-import asyncio
 import math
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.loop.alarm import Alarm
-from skep.controller.loop.observations import Observations
+from skep.controller.loop.supervisor import Supervisor
+from skep.controller.repository.documents import Documents
 from skep.controller.repository.events import EventLog
+from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.transfers import TransferRecords
 from skep.model.backup_policy import CoveredVolume
-from skep.model.errors import RefusedError, SkepError, StaleTermError
 from skep.model.overview import ProblemView
 from skep.model.restic import Failure, Order, Outcome, Repository
 from skep.model.upkeep import UpkeepRecord
 from skep.planner.backups import upkeep
 from skep.planner.backups.problems import REPOSITORY, repository_problems, upkeep_event
 from skep.planner.backups.upkeep import Task, Use
-from skep.ports import Clock, Store
-from skep.store.documents import UPKEEP_PATH, decode, encode
+from skep.ports import Clock
+from skep.store.documents import UPKEEP_PATH
 from skep.system.logs import log
-
-RETRY_S = 5.0
 
 YIELD_MAX_S = 6 * 3600.0
 """Upkeep waits for the repository's transfers, because its lock would lengthen their outages. But not for ever."""
@@ -36,41 +35,28 @@ class Upkeep:
 
     def __init__(
         self,
-        store: Store,
+        store: LeaderStore,
         policies: Policies,
         records: TransferRecords,
         jobs: ResticJobs,
         event_log: EventLog,
-        observations: Observations,
+        supervisor: Supervisor,
         clock: Clock,
         publish: Callable[[str, Sequence[ProblemView]], None],
     ) -> None:
-        self._store, self._policies, self._records, self._jobs = store, policies, records, jobs
-        self._event_log, self._observations, self._clock, self._publish = event_log, observations, clock, publish
-        self._known: dict[str, UpkeepRecord | None] = {}
-        self._unsaved: set[str] = set()
+        self._policies, self._records, self._jobs = policies, records, jobs
+        self._event_log, self._supervisor, self._clock, self._publish = event_log, supervisor, clock, publish
+        self._documents = Documents(store, UPKEEP_PATH, UpkeepRecord)
+        self._unsaved: dict[str, UpkeepRecord | None] = {}
         self._yielding_s: dict[str, float] = {}
 
-    async def run(self) -> None:
-        async with asyncio.TaskGroup() as group:
-            for name, repository in self._jobs.repositories.items():
-                group.create_task(self._keep_up(repository), name=f"upkeep of {name}")
-
-    async def _keep_up(self, repository: Repository) -> None:
-        """A failure delays only this repository."""
-        alarm = Alarm(self._clock)
-        self._policies.listeners.append(alarm.ring)
-        self._records.listeners.append(alarm.ring)
-        while True:
-            try:
-                wake_s = await self._advance(repository)
-            except StaleTermError:
-                raise
-            except Exception as error:
-                report = log.warning if isinstance(error, SkepError) else log.exception
-                report("cannot keep up a repository", repository=repository.name, error=str(error))
-                wake_s = self._clock.wall_s() + RETRY_S
-            await alarm.wait(wake_s)
+    def start(self) -> None:
+        """A failure delays only its repository."""
+        for name, repository in self._jobs.repositories.items():
+            alarm = Alarm(self._clock)
+            self._policies.listeners.append(alarm.ring)
+            self._records.listeners.append(alarm.ring)
+            self._supervisor.repeat("retention and checks", partial(self._advance, repository), alarm, name)
 
     async def _advance(self, repository: Repository) -> float:
         """Do the task that is due, if any. Returns the time to look again."""
@@ -121,22 +107,11 @@ class Upkeep:
     # --- Records
 
     async def _read(self, name: str) -> UpkeepRecord | None:
-        if name not in self._known:
-            stored = await self._store.get(UPKEEP_PATH + name)
-            try:
-                self._known[name] = decode(UpkeepRecord, stored.value) if stored else None
-            except RefusedError as error:
-                log.warning("cannot read the upkeep of a repository", repository=name, error=str(error))
-                self._known[name] = UpkeepRecord(name, checked_s=0.0)
-        return self._known[name]
+        return self._unsaved[name] if name in self._unsaved else await self._documents.get(name)
 
     async def _write(self, name: str, record: UpkeepRecord | None, *, is_in_use: bool = True) -> None:
-        """The next call repeats a write that has failed."""
-        if record != self._known[name]:
-            self._unsaved.add(name)
-        self._known[name] = record
+        """The next call repeats a write that has failed, so that no job is repeated for it."""
+        self._unsaved[name] = record
         self._publish(f"{REPOSITORY}/{name}", repository_problems(record) if record and is_in_use else [])
-        if name in self._unsaved:
-            path, term = UPKEEP_PATH + name, self._observations.records().term
-            await (self._store.put(path, encode(record), term=term) if record else self._store.delete(path, term=term))
-            self._unsaved.discard(name)
+        await self._documents.put(name, record)
+        del self._unsaved[name]

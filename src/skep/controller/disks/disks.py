@@ -9,6 +9,7 @@ from functools import partial
 
 from skep.controller.disks.gauge import Gauge
 from skep.controller.disks.sweeps import Registries, Site, Sweeps
+from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.model.cleaning import CleaningView, ImageView, NodeCleaningView
@@ -33,6 +34,9 @@ FIRST_LOOK_S = 20.0
 SOON_S = 30.0
 """The delay of the first measurement if a disk may need it. Groups have listed their machines by then."""
 
+DISKS = "disks"
+"""The name of this work."""
+
 _AUTOMATIC = Caller("skep", "the disk was nearly full")
 
 
@@ -47,6 +51,7 @@ class DiskParts:
     clock: Clock
     publish: Callable[[str, Sequence[ProblemView]], None]
     login_for: Callable[[str], str | None]
+    supervisor: Supervisor
 
 
 class Disks:
@@ -144,21 +149,18 @@ class Disks:
         is_awaited = self._problems or self._automatic
         await self._clock.sleep(min(self._interval_s, SOON_S) if is_awaited else self._interval_s)
         while True:
-            with suppress(SkepError):
+            with self._parts.supervisor.guard(DISKS):
                 names = await self._parts.sweeps.clusters.names()
-                self._set([one for one in self._problems if one.cluster in names])
+                self._set([problem for problem in self._problems if problem.cluster in names])
+                for gone in set(self._parts.supervisor.failing(DISKS)).difference(names):
+                    self._parts.supervisor.forget(DISKS, gone)
                 await asyncio.gather(*map(self._watch, names))
             await self._clock.sleep(self._interval_s)
 
     async def _watch(self, cluster: str) -> None:
-        """An unreachable cluster has a problem of its own."""
-        try:
+        with self._parts.supervisor.guard(DISKS, cluster):
             async with self._turns[cluster]:
                 await self._check(cluster)
-        except SkepError as error:
-            log.debug("cannot check the disks", cluster=cluster, error=str(error))
-        except Exception:
-            log.exception("checking the disks failed with an unexpected error", cluster=cluster)
 
     async def _check(self, cluster: str) -> None:
         sites, now_s = await self._parts.sweeps.sites(cluster), self._clock.monotonic_s()

@@ -8,9 +8,9 @@ from skep.controller.admission.preview import OBSERVE_S, Worlds
 from skep.controller.admission.volume_checks import DataRequest
 from skep.controller.kinds.handler import SWARM_CONTINUES, Candidate, KindHandler, Update, Write
 from skep.controller.kinds.members import KindParts
-from skep.controller.loop.observations import STARTING
 from skep.controller.loop.reconciler import Actions
 from skep.controller.operations.logs.stream import WorkloadLogs
+from skep.controller.repository.leader_store import STARTING
 from skep.controller.repository.records import RecordRepository
 from skep.controller.repository.stack_history import retried, rollback_target, rotated_objects
 from skep.controller.stacks.cluster import StackClusters

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from skep.controller.loop.reconciler import Drains, LastReconcile, Reconciler
 from skep.controller.loop.wakeups import Wakeups
+from skep.controller.repository.leader_store import STARTING
 from skep.controller.repository.records import RecordRepository
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import OwnedWorkloads
@@ -21,8 +22,6 @@ FRESH_S = 1.0
 
 TOGETHER_MIN = 20
 """A request for the fresh status of this many objects lists whole engines, instead of each object."""
-
-STARTING = "skep is starting; try again in a moment"
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,12 +3,10 @@
 Every turn starts from the store, so a new leader just continues, also if the old one was on the host that reboots.
 """
 
-import asyncio
 import math
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from skep.controller.loop.tasks import start_task
+from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.maintenance.records import MaintenanceRecords
 from skep.controller.maintenance.sight import MaintenanceParts, error_text, observe, with_rivals
 from skep.model.engine import Node
@@ -44,8 +42,7 @@ class Driver:
     def __init__(self, records: MaintenanceRecords, parts: MaintenanceParts) -> None:
         self._records, self._parts, self._clock = records, parts, parts.clock
         self._stages: dict[str, _Stage] = {}
-        self._woken: dict[str, asyncio.Event] = {}
-        self._tasks: asyncio.TaskGroup | None = None
+        self._tasks = KeyedTasks(parts.supervisor, "maintenance", self._step, self._after_error)
         self.restored_s = -math.inf
         """The wall time at which a term has begun on a restored store. Rounds before it may be unknown."""
         records.listeners.append(self._attend)
@@ -60,13 +57,8 @@ class Driver:
                 await self._records.replace_round(stored, steps.stopped(stored, RESTORED, self._clock.wall_s()))
 
     async def run(self) -> None:
-        try:
-            async with asyncio.TaskGroup() as self._tasks:
-                for cluster in self._records.all():
-                    self._attend(cluster)
-                await asyncio.Future()
-        finally:
-            self._tasks = None
+        for cluster in self._records.all():
+            self._attend(cluster)
 
     def shown(self, stored: StoredRound) -> Round:
         """The round with its progress, which is not stored."""
@@ -81,55 +73,41 @@ class Driver:
 
     def _attend(self, cluster: str) -> None:
         """Publish the round's claim on its cluster, and give it a task. During a shutdown, it is left alone."""
-        if self._tasks is None:
+        if not self._parts.supervisor.is_running:
             return
         stored, turns = self._running(cluster), self._parts.observations.drains().maintained
         if turn := stored and steps.turn_of(stored.round):
             turns[cluster] = turn
         elif turns.pop(cluster, None):
             self._parts.clusters.announce(cluster)
-        if stored is None:
-            return
-        if cluster in self._woken or start_task(self._tasks, self._follow(cluster), f"maintenance of {cluster}"):
-            self._woken.setdefault(cluster, asyncio.Event()).set()
+        if stored:
+            self._tasks.start(cluster, cluster)
+            self._tasks.wake(cluster)
 
     # --- The task of a round
 
-    async def _follow(self, cluster: str) -> None:
-        woken = self._woken[cluster]
-        try:
-            while stored := self._running(cluster):
-                woken.clear()
-                if cluster not in self._stages or self._stages[cluster].stored != stored:
-                    self._stages[cluster] = _Stage(stored, self._clock.monotonic_s())
-                stage = self._stages[cluster]
-                await self._try_turn(stage)
-                pause_s = min(POLL_MAX_S, max(POLL_MIN_S, (self._clock.monotonic_s() - stage.since_s) / 20))
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(pause_s):
-                        await woken.wait()
-        finally:
-            del self._woken[cluster]
+    async def _step(self, cluster: str) -> float | None:
+        """After an unexpected error, a round stops, and so frees its cluster."""
+        if (stored := self._running(cluster)) is None:
             self._stages.pop(cluster, None)
-
-    async def _try_turn(self, stage: _Stage) -> None:
-        """No error of one round may end the term. A round that cannot be followed stops, and so frees its cluster."""
-        stored = stage.stored
+            return None
+        if cluster not in self._stages or self._stages[cluster].stored != stored:
+            self._stages[cluster] = _Stage(stored, self._clock.monotonic_s())
         try:
-            try:
-                await self._turn(stage)
-            except SkepError:
-                raise
-            except Exception:
-                log.exception("cannot follow a round of maintenance", cluster=stored.round.cluster)
-                error = "internal error; the log has the details"
-                await self._records.replace_round(stored, steps.stopped(stored, error, self._clock.wall_s()))
-        except StaleTermError:
+            await self._turn(self._stages[cluster])
+        except Exception as error:
+            if not isinstance(error, SkepError):
+                why = "internal error; the log has the details"
+                await self._records.replace_round(stored, steps.stopped(stored, why, self._clock.wall_s()))
             raise
-        except SkepError as error:
-            if stage.message != error_text(error):
-                log.warning("maintenance will be retried", cluster=stored.round.cluster, error=str(error))
-            stage.message = error_text(error)
+        return self._pause_s(cluster)
+
+    async def _after_error(self, cluster: str, error: str) -> float:
+        self._stages[cluster].message = error
+        return self._pause_s(cluster)
+
+    def _pause_s(self, cluster: str) -> float:
+        return min(POLL_MAX_S, max(POLL_MIN_S, (self._clock.monotonic_s() - self._stages[cluster].since_s) / 20))
 
     async def _turn(self, stage: _Stage) -> None:
         stored, parts = stage.stored, self._parts

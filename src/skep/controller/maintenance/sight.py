@@ -8,6 +8,7 @@ from random import Random
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.observations import Observations
+from skep.controller.loop.supervisor import Supervisor
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.operations.node_engines import NodeEngines
 from skep.controller.operations.nodes import LIST_S
@@ -51,6 +52,7 @@ class MaintenanceParts:
     can_probe: Callable[[str], Awaitable[bool]]
     clock: Clock
     rng: Random
+    supervisor: Supervisor
 
     @property
     def hosts(self) -> HostControl:

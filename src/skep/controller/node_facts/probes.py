@@ -10,15 +10,18 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 
 from skep.controller.loop.alarm import Alarm
-from skep.controller.loop.observations import Observations
+from skep.controller.loop.supervisor import Supervisor
+from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.runs.jobs import JobDriver, Jobs
 from skep.model.doctor import PROBE_LABEL
-from skep.model.errors import ConflictError, SkepError, StaleTermError
+from skep.model.errors import ConflictError
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.runs.progress import is_stopping
-from skep.ports import Clock, Store
+from skep.ports import Clock
 from skep.store.documents import PROBES_PATH
-from skep.system.logs import log
+
+PROBES = "the removal of probes"
+"""The name of this work."""
 
 LATE_S = 120.0
 """A request without a response, or one of the previous leader, may create a probe for this long."""
@@ -33,8 +36,8 @@ STOP_S, POLL_S = 20.0, 0.5
 class Probes:
     """A leader task that calls no engine unless probes may be left."""
 
-    def __init__(self, store: Store, jobs: Jobs, observations: Observations, clock: Clock) -> None:
-        self._store, self._jobs, self._observations, self._clock = store, jobs, observations, clock
+    def __init__(self, store: LeaderStore, jobs: Jobs, supervisor: Supervisor, clock: Clock) -> None:
+        self._store, self._jobs, self._supervisor, self._clock = store, jobs, supervisor, clock
         self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._left: dict[str, float] = {}
         """The clusters that may have probes, each with the monotonic time until which more may appear."""
@@ -49,7 +52,7 @@ class Probes:
         """The block may create probes, whose names begin with the text that it gets. A Swarm has one turn at a time."""
         async with self._turns[cluster]:
             try:
-                await self._store.put(PROBES_PATH + cluster, b"{}", term=self._observations.records().term)
+                await self._store.put(PROBES_PATH + cluster, b"{}", term=self._store.term)
                 yield f"skep-doctor-{int(self._clock.wall_s() * 1000):x}"
             except BaseException:
                 self._left[cluster] = self._clock.monotonic_s() + LATE_S
@@ -77,16 +80,12 @@ class Probes:
     async def _sweep(self, cluster: str) -> None:
         """The mark stays until a removal has succeeded after the last late request."""
         is_last = self._clock.monotonic_s() >= self._left.get(cluster, -math.inf)
-        try:
+        with self._supervisor.guard(PROBES, cluster):
             if cluster in await self._jobs.clusters.names():
                 await self._remove_all(cluster)
             if is_last:
-                await self._store.delete(PROBES_PATH + cluster, term=self._observations.records().term)
+                await self._store.delete(PROBES_PATH + cluster, term=self._store.term)
                 self._left.pop(cluster, None)
-        except StaleTermError:
-            raise
-        except SkepError as error:
-            log.warning("cannot remove the probes of a checkup yet", cluster=cluster, error=str(error))
 
     async def _remove_all(self, cluster: str) -> None:
         own = {PROBE_LABEL: "probe", CONTROLLER_LABEL: self._jobs.controller}

@@ -14,14 +14,17 @@ from dataclasses import replace
 from skep.controller.backups.transfers import Transfers
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.groups.move_advice import departing_nodes
+from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.observations import Observations
-from skep.controller.loop.tasks import start_task
+from skep.controller.loop.supervisor import Supervisor
 from skep.controller.operations.drain_queue import RETRY_S, DrainQueue
+from skep.controller.repository.documents import Documents
 from skep.controller.repository.events import EventLog
+from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.revisions import attribution
 from skep.controller.volume_pins import Pins
 from skep.model.engine import Node
-from skep.model.errors import NotFoundError, RefusedError, SkepError, StaleTermError
+from skep.model.errors import NotFoundError, RefusedError, SkepError
 from skep.model.nodes import DataDrain, Drain, DrainMove, drain_of
 from skep.model.overview import ProblemView
 from skep.model.spec import Key
@@ -31,17 +34,16 @@ from skep.planner.backups.targets import after_move, movable, targets
 from skep.planner.explain.drain_effects import harm
 from skep.planner.explain.problems import data_drain_problem
 from skep.planner.volumes.changes import Survey, survey_of
-from skep.ports import Clock, Store
-from skep.store.documents import DATA_DRAINS_PATH, decode, encode
-from skep.system.logs import log
+from skep.ports import Clock
+from skep.store.documents import DATA_DRAINS_PATH
 
 
 class DataDrains:
-    """Runs one background task for each node whose data moves. It takes requests only while it `run`s."""
+    """Runs one background task for each node whose data moves."""
 
     def __init__(
         self,
-        store: Store,
+        store: LeaderStore,
         clusters: ClusterRegistry,
         pins: Pins,
         transfers: Transfers,
@@ -51,11 +53,15 @@ class DataDrains:
         event_log: EventLog,
         clock: Clock,
         publish: Callable[[str, Sequence[ProblemView]], None],
+        supervisor: Supervisor,
     ) -> None:
-        self._store, self._clusters, self._pins, self._transfers = store, clusters, pins, transfers
+        self._clusters, self._pins, self._transfers = clusters, pins, transfers
         self._queue, self._groups_on, self._observations = queue, groups_on, observations
         self._event_log, self._clock, self._publish = event_log, clock, publish
-        self._drains: dict[str, DataDrain] = {}
+        self._tasks = KeyedTasks(supervisor, "data drains", self._work, self._after_error)
+        self._documents = Documents(store, DATA_DRAINS_PATH, DataDrain, is_disposable=True)
+        self._documents.listeners.append(self._attend)
+        self._drains = self._documents.known
         """By node ID, as are the fields below."""
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._waits: dict[str, str] = {}
@@ -63,22 +69,13 @@ class DataDrains:
 
     async def begin(self, *, is_restored: bool) -> None:
         """The requests in a restored store may have been cancelled or finished since, so they are dropped."""
-        for stored in await self._store.list(DATA_DRAINS_PATH):
-            if is_restored:
-                await self._delete(stored.key.removeprefix(DATA_DRAINS_PATH))
-                continue
-            try:
-                drain = decode(DataDrain, stored.value)
-            except RefusedError as error:
-                log.warning("cannot read a drain", path=stored.key, error=str(error))
-            else:
-                self._remember(drain.node_id, drain)
+        await self._documents.load()
+        for node_id in list(self._drains) if is_restored else ():
+            await self._delete(node_id)
 
     async def run(self) -> None:
-        async with asyncio.TaskGroup() as self._tasks:
-            for node_id in self._drains:
-                self._start_worker(node_id)
-            await asyncio.Future()
+        for node_id in self._drains:
+            self._attend(node_id)
 
     def of(self, node_id: str) -> DataDrain | None:
         return self._drains.get(node_id)
@@ -149,7 +146,6 @@ class DataDrains:
                 with suppress(SkepError):  # a write without a response may have succeeded
                     await self._delete(node.id)
                 raise
-            self._start_worker(node.id)
         names = ", ".join(f"{' and '.join(move.volumes)} to {move.target}" for move in moves)
         await self._announce(new, "MovingData", f"is being drained {attribution(drain.who, drain.why)}; moving {names}")
 
@@ -173,25 +169,18 @@ class DataDrains:
 
     # --- The worker of a node
 
-    def _start_worker(self, node_id: str) -> None:
-        if node_id not in self._waits:
-            self._waits[node_id] = ""
-            start_task(self._tasks, self._work(node_id), f"data of node {node_id}")
+    def _attend(self, node_id: str) -> None:
+        self._publish("data drains", [*map(data_drain_problem, self._drains.values())])
+        self._tasks.start(node_id, node_id)
 
-    async def _work(self, node_id: str) -> None:
-        while node_id in self._drains:
-            pause_s = POLL_S
-            try:
-                async with self._locks[node_id]:
-                    self._waits[node_id] = await self._advance(node_id)
-            except StaleTermError:
-                raise
-            except Exception as error:
-                expected = isinstance(error, SkepError)
-                log.warning("drain will be retried", node=node_id, error=str(error), exc_info=not expected)
-                self._waits[node_id], pause_s = f"retrying: {error if expected else 'internal error'}", RETRY_S
-            await self._clock.sleep(pause_s)
-        del self._waits[node_id]
+    async def _work(self, node_id: str) -> float | None:
+        async with self._locks[node_id]:
+            self._waits[node_id] = await self._advance(node_id)
+        return POLL_S if node_id in self._drains else None
+
+    async def _after_error(self, node_id: str, error: str) -> float:
+        self._waits[node_id] = f"retrying: {error}"
+        return RETRY_S
 
     async def _advance(self, node_id: str) -> str:
         """Take the steps that need no waiting. Returns what the next one waits for, if not for its move."""
@@ -269,19 +258,10 @@ class DataDrains:
     # --- Records
 
     async def _save(self, drain: DataDrain) -> None:
-        await self._store.put(DATA_DRAINS_PATH + drain.node_id, encode(drain), term=self._observations.records().term)
-        self._remember(drain.node_id, drain)
+        await self._documents.put(drain.node_id, drain)
 
     async def _delete(self, node_id: str) -> None:
-        await self._store.delete(DATA_DRAINS_PATH + node_id, term=self._observations.records().term)
-        self._remember(node_id, None)
-
-    def _remember(self, node_id: str, drain: DataDrain | None) -> None:
-        if drain is None:
-            self._drains.pop(node_id, None)
-        else:
-            self._drains[node_id] = drain
-        self._publish("data drains", [*map(data_drain_problem, self._drains.values())])
+        await self._documents.put(node_id, None)
 
     async def _announce(self, drain: DataDrain, reason: str, text: str) -> None:
         await self._event_log.announce(f"cluster/{drain.cluster}", reason, f"node {drain.node} {text}")

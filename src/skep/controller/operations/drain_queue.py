@@ -15,13 +15,14 @@ from random import Random
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.backend import DrainScope
+from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.observations import Observations
-from skep.controller.loop.tasks import start_task
+from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.controller.volume_pins import Pins
 from skep.model.engine import Node
-from skep.model.errors import RefusedError, SkepError, StaleTermError
+from skep.model.errors import RefusedError
 from skep.model.nodes import (
     DRAIN_LABEL,
     Availability,
@@ -78,7 +79,7 @@ def _unaccepted(effects: Sequence[DrainEffectView], drain: Drain) -> list[DrainE
 
 
 class DrainQueue:
-    """Runs one background task for each cluster with unfinished drains. It takes requests only while it `run`s."""
+    """Runs one background task for each cluster with unfinished drains."""
 
     def __init__(
         self,
@@ -90,13 +91,15 @@ class DrainQueue:
         scope: Callable[[str], Awaitable[DrainScope]],
         pins: Pins,
         observations: Observations,
+        supervisor: Supervisor,
     ) -> None:
         self._observations = observations
         self._store, self._clusters, self._event_log = store, clusters, event_log
         self._clock, self._rng, self._scope, self._pins = clock, rng, scope, pins
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._current: dict[str, _Attempt] = {}
-        self._nodes_changed: dict[str, asyncio.Event] = {}
+        self._workers = KeyedTasks(supervisor, "drains", self._work, self._after_error)
+        self._label_watches = KeyedTasks(supervisor, "drain labels", self._watch_labels)
         self._failures: dict[str, tuple[str, str]] = {}
         """By node ID: the availability in which a failed drain left the node, and the message."""
 
@@ -105,17 +108,15 @@ class DrainQueue:
         self._marks = [stored.key for prefix in (MARK, LABEL_MARK) for stored in await self._store.list(prefix)]
 
     async def run(self) -> None:
-        async with asyncio.TaskGroup() as self._tasks:
-            for mark in self._marks:
-                if mark.startswith(MARK):
-                    self._start_worker(mark.removeprefix(MARK))
-                else:
-                    self._start_label_watch(mark.removeprefix(LABEL_MARK))
-            await asyncio.Future()
+        for mark in self._marks:
+            cluster = mark.partition("/")[2]
+            if mark.startswith(MARK):
+                self._start_worker(cluster)
+            else:
+                self._label_watches.start(cluster, cluster)
 
     def cluster_changed(self, cluster: str) -> None:
-        if cluster in self._nodes_changed:
-            self._nodes_changed[cluster].set()
+        self._label_watches.wake(cluster)
 
     def _is_busy(self, cluster: str) -> bool:
         return self._observations.is_draining(cluster)
@@ -183,7 +184,7 @@ class DrainQueue:
             await self._mark(cluster)
             await self._store.put(LABEL_MARK + cluster, b"{}", term=self._observations.records().term)
             self._start_worker(cluster)
-            self._start_label_watch(cluster)
+            self._label_watches.start(cluster, cluster)
             self._failures.pop(node.id, None)
             await steps.update(
                 node,
@@ -227,27 +228,10 @@ class DrainQueue:
 
     # --- Stale labels
 
-    def _start_label_watch(self, cluster: str) -> None:
-        if cluster not in self._nodes_changed:
-            self._nodes_changed[cluster] = asyncio.Event()
-            start_task(self._tasks, self._watch_labels(cluster), f"drain labels of {cluster}")
-
-    async def _watch_labels(self, cluster: str) -> None:
+    async def _watch_labels(self, cluster: str) -> float | None:
         """Remove the labels that `docker node update` has overruled, so that a later drain does not revive them."""
-        changed = self._nodes_changed[cluster]
-        while True:
-            changed.clear()
-            try:
-                if not await self._sweep_labels(cluster):
-                    return
-            except StaleTermError:
-                raise
-            except Exception as error:
-                log.debug("cannot check drain labels", cluster=cluster, error=str(error))
-            await self._clock.sleep(POLL_S)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(LABEL_RESYNC_S):
-                    await changed.wait()
+        await self._clock.sleep(POLL_S)
+        return LABEL_RESYNC_S if await self._sweep_labels(cluster) else None
 
     async def _sweep_labels(self, cluster: str) -> bool:
         """Remove the stale labels, and return whether any label remains. If none does, clear the cluster's mark."""
@@ -262,32 +246,25 @@ class DrainQueue:
             if any(map(drain_of, nodes)):
                 return True
             await self._store.delete(LABEL_MARK + cluster, term=self._observations.records().term)
-            del self._nodes_changed[cluster]
             return False
 
     # --- The worker of a cluster
 
     def _start_worker(self, cluster: str) -> None:
-        if not self._is_busy(cluster):
-            self._observations.drains().requested.add(cluster)
-            start_task(self._tasks, self._work(cluster), f"drains of {cluster}")
+        self._observations.drains().requested.add(cluster)
+        self._workers.start(cluster, cluster)
 
-    async def _work(self, cluster: str) -> None:
-        while True:
-            try:
-                attempt = await self._next(cluster)
-                if attempt is None:
-                    return
-                await self._drain(cluster, attempt)
-            except StaleTermError:
-                raise
-            except Exception as error:
-                expected = isinstance(error, SkepError)
-                log.warning("drain will be retried", cluster=cluster, error=str(error), exc_info=not expected)
-                if cluster in self._current:
-                    self._current[cluster].progress = f"retrying: {error if expected else 'internal error'}"
-                self._clusters.doubt(cluster)
-                await self._clock.sleep(RETRY_S)
+    async def _work(self, cluster: str) -> float | None:
+        if (attempt := await self._next(cluster)) is None:
+            return None
+        await self._drain(cluster, attempt)
+        return 0.0
+
+    async def _after_error(self, cluster: str, error: str) -> float:
+        if cluster in self._current:
+            self._current[cluster].progress = f"retrying: {error}"
+        self._clusters.doubt(cluster)
+        return RETRY_S
 
     async def _next(self, cluster: str) -> "_Attempt | None":
         """Return the next drain. If there is none, clear the cluster's mark."""

@@ -4,11 +4,11 @@ import asyncio
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
-from skep.model.errors import RefusedError, SkepError
+from skep.controller.repository.documents import Documents
+from skep.controller.repository.leader_store import LeaderStore
+from skep.model.backup_policy import full_name
 from skep.model.transfers import Step, StoredTransfer, StoredTransfers, Transfer, TransferRecord
-from skep.ports import Store, Versioned
-from skep.store.documents import TRANSFERS_PATH, decode, encode, transfers_path
-from skep.system.logs import log
+from skep.store.documents import TRANSFERS_PATH
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,33 +24,26 @@ class Progress:
 class TransferRecords:
     """`listeners` are called with the cluster and the volume after each change, also of a transfer's progress."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: LeaderStore) -> None:
         self._store, self._lock = store, asyncio.Lock()
-        self._known: dict[tuple[str, str], tuple[int, StoredTransfers]] = {}
-        self._open: dict[tuple[str, str], StoredTransfers] = {}
+        self._documents = Documents(store, TRANSFERS_PATH, StoredTransfers)
+        self._open: dict[str, StoredTransfers] = {}
         self._progress: dict[tuple[str, str, str], Progress] = {}
         self.listeners: list[Callable[[str, str], None]] = []
-        self.term: int | None = None
+        self.load = self._documents.load
+        self._documents.listeners.append(self._note)
 
-    async def load(self) -> None:
-        """Catch up with the store. A follower does this before each read."""
-        for stored in await self._store.list(TRANSFERS_PATH):
-            try:
-                self._note(stored)
-            except RefusedError as error:
-                log.warning("cannot read the transfers of a volume", path=stored.key, error=str(error))
+    @property
+    def term(self) -> int:
+        return self._store.term
 
-    def _note(self, stored: Versioned) -> None:
-        cluster, _, volume = stored.key.removeprefix(TRANSFERS_PATH).rpartition("/")
-        key = (cluster, volume)
-        if key in self._known and self._known[key][0] == stored.version:
-            return
-        document = decode(StoredTransfers, stored.value)
-        self._known[key] = (stored.version, document)
-        if document.damage or any(one.transfer.is_active or one.spent for one in document.transfers):
-            self._open[key] = document
+    def _note(self, name: str) -> None:
+        cluster, _, volume = name.rpartition("/")
+        document = self.document(cluster, volume)
+        if document.damage or any(stored.transfer.is_active or stored.spent for stored in document.transfers):
+            self._open[name] = document
         else:
-            self._open.pop(key, None)
+            self._open.pop(name, None)
         self._tell(cluster, volume)
 
     def _tell(self, cluster: str, volume: str) -> None:
@@ -63,22 +56,11 @@ class TransferRecords:
         self, cluster: str, volume: str, change: Callable[[StoredTransfers], StoredTransfers]
     ) -> StoredTransfers:
         """Store a change, and return the document. While `change` runs, no other document is about to change."""
-        path = transfers_path(cluster, volume)
         async with self._lock:
-            if stored := await self._store.get(path):
-                self._note(stored)
-            before = self.document(cluster, volume)
-            if (after := change(before)) == before:
-                return before
-            value = encode(after)
-            try:
-                version = await self._store.put(path, value, version=stored.version if stored else 0, term=self.term)
-            except SkepError:  # a write without a response may have succeeded
-                if stored := await self._store.get(path):
-                    self._note(stored)
-                raise
-            self._note(Versioned(path, value, version))
-            return after
+            _, after = await self._documents.update(
+                full_name(cluster, volume), StoredTransfers(cluster, volume), change
+            )
+        return after
 
     async def change_transfer(
         self, transfer: Transfer, change: Callable[[StoredTransfer], StoredTransfer]
@@ -102,8 +84,7 @@ class TransferRecords:
     # --- Reading
 
     def document(self, cluster: str, volume: str) -> StoredTransfers:
-        known = self._known.get((cluster, volume))
-        return known[1] if known else StoredTransfers(cluster, volume)
+        return self._documents.known.get(full_name(cluster, volume)) or StoredTransfers(cluster, volume)
 
     def open(self, cluster: str = "") -> list[StoredTransfers]:
         """The documents that have an active transfer, a job or a damage."""
@@ -142,10 +123,13 @@ class TransferRecords:
         )
 
     def all(self) -> list[TransferRecord]:
-        return [self.of(*key) for key in sorted(self._known)]
+        return [self.of(*key) for key in sorted(self._keys())]
 
     def clusters_of(self, volume: str) -> set[str]:
-        return {cluster for cluster, name in self._known if name == volume}
+        return {cluster for cluster, name in self._keys() if name == volume}
+
+    def _keys(self) -> Iterator[tuple[str, str]]:
+        return ((document.cluster, document.volume) for document in self._documents.known.values())
 
     def busy_nodes(self, cluster: str) -> dict[str, Transfer]:
         """An active transfer for each node that one needs, by the node's ID."""

@@ -2,10 +2,8 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 
 from skep.controller.loop.backend import Backend, Resolved
-from skep.controller.runs.problems import RunProblems
 from skep.controller.runs.records import RunRecords
 from skep.controller.runs.runner import Runner
 from skep.model.spec import WorkloadSpec
@@ -23,27 +21,17 @@ class RunGuard:
     backend: Backend
     records: RunRecords
     runner: Runner
-    problems: RunProblems
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
         spec = spec_of(document.spec)
         assert isinstance(spec, WorkloadSpec)
         resolved = await self.backend.resolve(document, record, world)
-        if self.problems.is_scheduled(spec.name) != (is_scheduled := bool(spec.schedule) and not document.removed):
-            note = partial(self._note_schedule, resolved, spec.name, is_scheduled=is_scheduled)
-            resolved = replace(resolved, before_acting=note)
         if document.removed:
             why = await self.runner.clean_up(document.key.name) if self.records.known(document.key.name) else ""
             return replace(resolved, lingers=resolved.lingers or why, poll_s=POLL_S) if why else resolved
         claims = [one for one in self.records.claims() if one.run.cluster in ("", resolved.cluster)]
         hold = "" if resolved.desired.hold or resolved.desired.stopped else awaited_run(spec, claims)
         return replace(resolved, desired=replace(resolved.desired, hold=hold), poll_s=POLL_S) if hold else resolved
-
-    async def _note_schedule(self, resolved: Resolved, workload: str, *, is_scheduled: bool) -> None:
-        """A dry run does not get here."""
-        self.problems.note_schedule(workload, is_scheduled=is_scheduled)
-        if resolved.before_acting:
-            await resolved.before_acting()
 
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
         await self.backend.forgotten(document, world)

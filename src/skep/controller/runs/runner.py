@@ -10,7 +10,8 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
-from skep.controller.loop.tasks import start_task
+from skep.controller.loop.keyed_tasks import KeyedTasks
+from skep.controller.loop.supervisor import MESSAGE_MAX, Supervisor
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.jobs import Jobs
@@ -20,8 +21,6 @@ from skep.model.errors import (
     NotReadyError,
     RefusedError,
     RejectedError,
-    SkepError,
-    StaleTermError,
     shortened,
 )
 from skep.model.runs import Job, JobPart, Run, RunFailure, RunState, Stage, StoredRun, StoredRuns, Verdict
@@ -32,7 +31,6 @@ from skep.planner.runs.history import earlier_writers, surplus
 from skep.planner.runs.reports import end_event
 from skep.ports import Clock
 from skep.specs.hidden_values import HiddenValues, SpecValues
-from skep.system.logs import log
 
 POLL_MIN_S, POLL_MAX_S = 0.05, 2.0
 """A run is observed after a tenth of its age, within these limits. No event reports the end of a Swarm's task."""
@@ -46,7 +44,8 @@ STOP_S = 120.0
 RESYNC_S = 60.0
 """Interval of a look at the store for runs whose workload was freed."""
 
-MESSAGE_MAX = 1000
+RUNS = "runs"
+"""The name of this work."""
 
 
 class _Fate(Enum):
@@ -63,9 +62,11 @@ class _Work:
     """This server's work on one run. Times are monotonic.
 
     is_fresh: its job certainly does not exist yet.
-    waiting: the wait that ends early when the run is changed from outside.
+    waiting: the pull of its image, which ends early when the run is changed from outside.
     """
 
+    workload: str
+    name: str
     is_fresh: bool
     since_s: float
     stopping_s: float = math.inf
@@ -90,22 +91,18 @@ class Runner:
         catalog: SpecCatalog,
         event_log: EventLog,
         clock: Clock,
+        supervisor: Supervisor,
     ) -> None:
         self._records, self._jobs, self._make_job, self._hold = records, jobs, make_job, hold
         self._catalog, self._event_log, self._clock = catalog, event_log, clock
-        self._work: dict[tuple[str, str], _Work] = {}
-        self._tasks: asyncio.TaskGroup | None = None
+        self._supervisor, self._tasks = supervisor, KeyedTasks(supervisor, RUNS, self._advance, self._after_error)
 
     async def run(self) -> None:
-        try:
-            async with asyncio.TaskGroup() as self._tasks:
-                while True:
-                    for workload in self._records.workloads():
-                        with suppress(SkepError):
-                            await self.review(workload)
-                    await self._clock.sleep(RESYNC_S)
-        finally:
-            self._tasks = None
+        while True:
+            for workload in self._records.workloads():
+                with self._supervisor.guard(RUNS, workload):
+                    await self.review(workload)
+            await self._clock.sleep(RESYNC_S)
 
     async def review(self, workload: str) -> None:
         """Start the work that the workload's runs need."""
@@ -116,19 +113,17 @@ class Runner:
                 self.attend(one.run)
         if fate is not _Fate.EXISTS and not runs.runs:
             await self._records.erase_if_empty(workload)
+            self._supervisor.forget(RUNS, workload)
 
     def attend(self, run: Run, *, is_fresh: bool = False) -> None:
         """Give the run a task, unless it has one. During a shutdown, it is left to the next leader."""
-        if (run.workload, run.name) in self._work or self._tasks is None:
-            return
-        work = _Work(is_fresh, self._clock.monotonic_s())
-        if start_task(self._tasks, self._follow(run.workload, run.name, work), f"run {run.name}"):
-            self._work[run.workload, run.name] = work
+        self._tasks.start(run.name, _Work(run.workload, run.name, is_fresh, self._clock.monotonic_s()))
 
     def wake(self, run: Run) -> None:
         """Take the run's next step at once."""
         self.attend(run)
-        if work := self._work.get((run.workload, run.name)):
+        self._tasks.wake(run.name)
+        if work := self._tasks.get(run.name):
             work.is_woken = True
             if work.waiting and not work.waiting.expired():
                 work.waiting.reschedule(0)
@@ -143,7 +138,7 @@ class Runner:
         is_deleted = await self._fate(runs) is _Fate.DELETED
         awaited = []
         for run in (one.run for one in runs.runs if is_deleted or not one.run.state.is_active):
-            work = self._work.get((workload, run.name))
+            work = self._tasks.get(run.name)
             if work is None or now_s - work.failing_s < STOP_S:
                 self.wake(run)
                 awaited.append(run.name)
@@ -151,7 +146,7 @@ class Runner:
 
     async def parts(self, stored: StoredRun) -> Sequence[JobPart]:
         """The containers of a run. Those of an active run are as last observed."""
-        work = self._work.get((stored.run.workload, stored.run.name))
+        work = self._tasks.get(stored.run.name)
         if work and work.parts is not None and stored.run.state.is_active:
             return work.parts
         return await (await self._jobs.of(stored)).observe() or ()
@@ -167,15 +162,6 @@ class Runner:
 
     # --- The task of a run
 
-    async def _follow(self, workload: str, name: str, work: _Work) -> None:
-        try:
-            while (rest_s := await self._try_step(workload, name, work)) is not None:
-                if rest_s and not work.is_woken:
-                    async with self._interruptible(work, None):
-                        await self._clock.sleep(rest_s)
-        finally:
-            del self._work[workload, name]
-
     @asynccontextmanager
     async def _interruptible(self, work: _Work, limit_s: float | None) -> AsyncIterator[None]:
         try:
@@ -185,31 +171,22 @@ class Runner:
         finally:
             work.waiting = None
 
-    async def _try_step(self, workload: str, name: str, work: _Work) -> float | None:
-        """Return the pause before the next step, or None if there is none. No error of one run may end the term."""
+    async def _advance(self, work: _Work) -> float | None:
+        """Return the pause before the next step, or None if there is none."""
         work.is_woken = False
-        try:
-            runs = await self._records.get(workload)
-            if (stored := runs.named(name)) is None:
-                return None
-            command = HiddenValues(lambda: [SpecValues(("secret", word) for word in stored.command)])
-            with (self._catalog.hidden_values(Key(Kind.WORKLOAD, workload)) | command).removed_from_errors():
-                rest_s = await self._step(stored, runs, work)
-        except StaleTermError:
-            raise
-        except Exception as error:
-            now_s, is_expected = self._clock.monotonic_s(), isinstance(error, SkepError)
-            text = shortened(str(error), MESSAGE_MAX) if is_expected else "internal error; the log has the details"
-            if work.failing_s > now_s and not isinstance(error, NotReadyError):
-                log.warning("run will be retried", run=name, error=text, exc_info=not is_expected)
-            work.failing_s = min(work.failing_s, now_s)
-            return await self._after_error(workload, name, work, text)
+        runs = await self._records.get(work.workload)
+        if (stored := runs.named(work.name)) is None:
+            return None
+        command = HiddenValues(lambda: [SpecValues(("secret", word) for word in stored.command)])
+        with (self._catalog.hidden_values(Key(Kind.WORKLOAD, work.workload)) | command).removed_from_errors():
+            pause_s = await self._step(stored, runs, work)
         work.failing_s = math.inf
-        return rest_s
+        return pause_s
 
-    async def _after_error(self, workload: str, name: str, work: _Work, error: str) -> float:
+    async def _after_error(self, work: _Work, error: str) -> float:
         now_s, wall_s = self._clock.monotonic_s(), self._clock.wall_s()
-        silent_s, stored = now_s - work.failing_s, None
+        work.failing_s = min(work.failing_s, now_s)
+        silent_s = now_s - work.failing_s
 
         def noted(stored: StoredRun) -> StoredRun:
             if not stored.run.state.is_active:
@@ -219,12 +196,7 @@ class Runner:
             verdict = progress.verdict_in_outage(stored, error, silent_s, wall_s)
             return progress.ended(replace(stored, run=replace(stored.run, message=error), verdict=verdict), wall_s)
 
-        try:
-            stored = await self._change(workload, name, noted)
-        except StaleTermError:
-            raise
-        except SkepError as failure:
-            log.debug("cannot store the state of a run", run=name, error=str(failure))
+        stored = await self._change(work.workload, work.name, noted)
         return _pause_s(silent_s, POLL_MAX_S if stored and stored.run.state.is_active else CLEANUP_MAX_S)
 
     async def _step(self, stored: StoredRun, runs: StoredRuns, work: _Work) -> float | None:

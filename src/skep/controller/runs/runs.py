@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.controller.runs.copies import Copies
@@ -29,10 +30,11 @@ class Runs:
         jobs: Jobs,
         hold: Callable[[Run], Awaitable[str]],
         event_log: EventLog,
+        supervisor: Supervisor,
     ) -> None:
         self._records, self._copies, self._event_log = records, copies, event_log
         self._catalog, self._clock = copies.catalog, copies.clock
-        self.runner = Runner(records, jobs, copies.job, hold, self._catalog, event_log, self._clock)
+        self.runner = Runner(records, jobs, copies.job, hold, self._catalog, event_log, self._clock, supervisor)
         self.listeners = records.listeners
         self._changed = asyncio.Event()
         self.listeners.append(self._note_change)
@@ -72,6 +74,10 @@ class Runs:
         await self._add(
             spec, lambda _: history.passed_over(workload, state, due_s, message, count, self._clock.wall_s())
         )
+
+    async def excuse(self, workload: str, due_s: float) -> None:
+        """Note that the schedule was suspended at this due time, so that no success is owed for it."""
+        await self._records.change(workload, lambda runs: replace(runs, suspended_s=due_s))
 
     async def rewind(self, workload: str, to_s: float) -> None:
         """Accept due times after `to_s` again, as is needed after a clock was far ahead."""

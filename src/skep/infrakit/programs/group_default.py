@@ -16,7 +16,8 @@ import click
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
-from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.control_plane import ControlPlane
+from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.loop.wakeups import Wakeups
 from skep.infrakit.group_plugin import CommittedGroups
 from skep.infrakit.plugin_server import Application

@@ -1,30 +1,24 @@
 """Derives the problems of backups and repositories, and the advice for volumes whose node is gone."""
 
-import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from functools import lru_cache
-from itertools import chain, islice, repeat, takewhile
+from itertools import takewhile
 
 from skep.model.backup_policy import BackupPolicy, full_name
 from skep.model.durations import age_text, time_text
 from skep.model.overview import Attention, ProblemView
 from skep.model.restic import Cause, Failure, Outcome
-from skep.model.timetable import timetable
 from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState
 from skep.model.upkeep import Chore, Setback, UpkeepRecord
 from skep.planner.backups.upkeep import DAY_S, Task, retry_s
 from skep.planner.explain.object_problems import NAMES_SHOWN, listing
-from skep.planner.schedules import LATE_MAX_S
+from skep.planner.overdue import Recurrence, overdue_s
 
 VOLUME, REPOSITORY = "volume", "repository"
 """The kinds of these problems."""
 
 SHOWN_S = DAY_S
 """How long a failure is a problem if no policy asks for a success, and the services were not harmed."""
-
-STARTING_S = 5.0
-"""The time in which a backup that is due gets started."""
 
 LOCKED_S = 3600.0
 """A lock is a problem after this long. It may be another cluster's, and a stale one is removed after 30 minutes."""
@@ -94,7 +88,7 @@ def _backup_problem(
     if failures and (policy or _is_recent(failures[0], now_s)):
         problem = _on_volume(record, "Backup", "BackupFailed", f"its last backup failed; {last}", advice)
         return replace(problem, error=failures[0].error, since_s=failures[-1].ended_s)
-    if policy and policy.schedule and now_s >= (late_s := overdue_s(record, policy, since_s)):
+    if policy and policy.schedule and now_s >= (late_s := overdue_s(_recurrence(record, policy, since_s))):
         passed = (one for one in record.transfers[:1] if one.state in (TransferState.MISSED, TransferState.SKIPPED))
         problem = _on_volume(record, "Backup", "BackupOverdue", f"its backup is overdue; {last}", advice)
         return replace(problem, error=next((one.error or one.message for one in passed), ""), since_s=late_s)
@@ -111,21 +105,11 @@ def failed_backups(record: TransferRecord) -> list[Transfer]:
     return [one for one in transfers if one.kind is TransferKind.BACKUP and one.state is TransferState.FAILED]
 
 
-def overdue_s(record: TransferRecord, policy: BackupPolicy, since_s: float) -> float:
-    """When a second due time has passed without a good backup. On a regular schedule, that is twice the interval.
-
-    The backup of that due time gets some time to succeed.
-    """
+def _recurrence(record: TransferRecord, policy: BackupPolicy, since_s: float) -> Recurrence:
     base_s = max(since_s, taken_s(record.last_good) if record.last_good else 0.0)
-    _, second_s, third_s = _next_three(policy.schedule, policy.timezone, base_s)
-    active = record.active
-    is_catching_up = active is not None and active.kind is not TransferKind.RESTORE
-    return min(third_s, second_s + (LATE_MAX_S if is_catching_up else STARTING_S))
-
-
-@lru_cache(maxsize=4096)
-def _next_three(schedule: str, timezone: str, time_s: float) -> tuple[float, ...]:
-    return tuple(islice(chain(timetable(schedule, timezone).after(time_s), repeat(math.inf)), 3))
+    missed = tuple((due.due_s, due.ended_s) for due in record.transfers if due.state is TransferState.MISSED)
+    is_catching_up = record.active is not None and record.active.kind is not TransferKind.RESTORE
+    return Recurrence(policy.schedule, policy.timezone, base_s, missed, is_catching_up)
 
 
 def taken_s(backup: Transfer) -> float:

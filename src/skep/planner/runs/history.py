@@ -84,7 +84,8 @@ def with_run(runs: StoredRuns, new: StoredRun) -> StoredRuns:
 def rewound(runs: StoredRuns, to_s: float) -> StoredRuns:
     """Move the times after `to_s` back to it. Runs that have ended in the future would outlast all later ones."""
     moved = (replace(one, run=replace(one.run, ended_s=min(one.run.ended_s, to_s))) for one in runs.runs)
-    return replace(runs, runs=tuple(moved), last_due_s=min(runs.last_due_s, to_s))
+    last_due_s, suspended_s = min(runs.last_due_s, to_s), min(runs.suspended_s, to_s)
+    return replace(runs, runs=tuple(moved), last_due_s=last_due_s, suspended_s=suspended_s)
 
 
 def crowding(runs: StoredRuns) -> str:

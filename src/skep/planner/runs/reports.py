@@ -3,11 +3,14 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
-from skep.model.durations import duration_text
+from skep.model.durations import duration_text, time_text
 from skep.model.overview import Attention, ProblemView
-from skep.model.runs import Run, RunFailure, RunState
+from skep.model.runs import Run, RunFailure, RunHistory, RunState
+from skep.model.schedules import ScheduleStart
 from skep.model.spec import Key, Kind
+from skep.planner.overdue import Recurrence, overdue_s
 from skep.planner.runs.history import standing_failure
+from skep.planner.schedules import LATE_MAX_S
 
 HIDDEN = "(hidden)"
 
@@ -41,19 +44,51 @@ def run_problem(runs: Iterable[Run]) -> ProblemView | None:
     """The problem of a scheduled workload whose last result is a failure."""
     if (run := standing_failure(runs)) is None:
         return None
-    name = run.workload
+    problem = _problem(run.workload, run.cluster, "RunFailed", "its last run failed", run.ended_s)
+    command = f"skep job logs {run.workload} --failed" if run.started_s else problem.command
+    return replace(problem, error=run.message, command=command)
+
+
+def job_overdue_s(history: RunHistory, start: ScheduleStart) -> float:
+    """A job may take longer than its interval, unless its runs are being replaced before they end."""
+    good, runs = _last_success(history), history.of_job
+    since_s = max(start.since_s, history.suspended_s, good.ended_s if good else 0.0)
+    missed = tuple((run.due_s, run.created_s) for run in runs if run.state is RunState.MISSED)
+    is_replaced = any(run.state is RunState.CANCELLED and run.started_s > since_s for run in runs)
+    usual_s = good.ended_s - good.created_s if good else 0.0
+    grace_s = max(LATE_MAX_S, 2 * usual_s) if history.active and not is_replaced else 0.0
+    return overdue_s(Recurrence(start.schedule, start.timezone, since_s, missed, bool(history.active), grace_s))
+
+
+def overdue_problem(workload: str, history: RunHistory, since_s: float) -> ProblemView:
+    """The problem of a scheduled workload whose runs neither succeed nor fail."""
+    good, runs = _last_success(history), history.of_job
+    success = f"it last succeeded at {time_text(good.ended_s)}" if good else "it has never succeeded"
+    cause = f"its job is overdue; {success}"
+    last = max((run for run in runs if not run.state.is_active), key=lambda run: run.ended_s, default=None)
+    waiting = next((f"run {run.name} has not ended" for run in history.active[::-1]), "")
+    problem = _problem(workload, next((run.cluster for run in runs if run.cluster), ""), "RunOverdue", cause, since_s)
+    return replace(problem, error=end_event(last)[1] if last and last is not good else waiting)
+
+
+def _last_success(history: RunHistory) -> Run | None:
+    successes = (run for run in history.of_job if run.state is RunState.SUCCEEDED)
+    return max(successes, key=lambda run: run.ended_s, default=None)
+
+
+def _problem(name: str, cluster: str, reason: str, cause: str, since_s: float) -> ProblemView:
+    """Both reasons share an ID, so that an overdue run that then fails is one alert."""
     return ProblemView(
         id=f"{Key(Kind.WORKLOAD, name)}/RunFailed",
         attention=Attention.NEEDS_YOU,
         kind=Kind.WORKLOAD,
         subject=name,
         name=name,
-        reason="RunFailed",
-        cause="its last run failed",
-        cluster=run.cluster,
-        error=run.message,
-        since_s=run.ended_s,
+        reason=reason,
+        cause=cause,
+        cluster=cluster,
+        since_s=since_s,
         advice=f"Fix the cause. The next success ends this problem. To run it now: `skep job run {name}`.",
-        command=f"skep job logs {name} --failed" if run.started_s else f"skep job history {name}",
+        command=f"skep job history {name}",
         services=(name,),
     )

@@ -4,12 +4,12 @@ import asyncio
 from collections.abc import Callable, Mapping
 
 from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import RejectedError
 from skep.model.hosts import HostRecord
 from skep.model.spec import Key, Kind
 from skep.model.state import ClusterManager, Role
-from skep.ports import Store
 from skep.store.documents import decode, encode, host_path
 
 Change = Callable[[HostRecord | None], HostRecord | None]
@@ -19,10 +19,9 @@ Change = Callable[[HostRecord | None], HostRecord | None]
 class Roster:
     """One record for each host, so that a host changes its group with one write. A record ends with its group."""
 
-    def __init__(self, store: Store, catalog: SpecCatalog, clusters: ClusterRegistry) -> None:
+    def __init__(self, store: LeaderStore, catalog: SpecCatalog, clusters: ClusterRegistry) -> None:
         self._store, self._catalog, self._clusters = store, catalog, clusters
         self._writing = asyncio.Lock()
-        self.term: int | None = None
 
     async def of(self, cluster: str) -> Mapping[str, HostRecord]:
         """The records of a cluster's hosts, by address."""
@@ -40,9 +39,9 @@ class Roster:
             if after is not None and not await self._exists(after.group):
                 raise RejectedError(f"group {after.group} was freed")
             if after is None and before is not None:
-                await self._store.delete(path, term=self.term)
+                await self._store.delete(path, term=self._store.term)
             elif after is not None and after != before:
-                await self._store.put(path, encode(after), term=self.term)
+                await self._store.put(path, encode(after), term=self._store.term)
             return after
 
     async def publish(self, cluster: str) -> None:
@@ -58,4 +57,4 @@ class Roster:
         async with self._writing:
             for stored in await self._store.list(host_path()):
                 if decode(HostRecord, stored.value).group == group:
-                    await self._store.delete(stored.key, term=self.term)
+                    await self._store.delete(stored.key, term=self._store.term)

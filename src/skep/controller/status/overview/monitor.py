@@ -6,11 +6,12 @@ clusters, so it never waits for an engine.
 
 import asyncio
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import TypeVar
 
 from skep.controller.loop.observations import Observations
+from skep.controller.loop.supervisor import Attempt
 from skep.controller.repository.events import EventLog
 from skep.controller.status.overview.feed import Feed
 from skep.controller.status.overview.nodes import cluster_nodes, cluster_summary, group_nodes
@@ -41,7 +42,9 @@ from skep.planner.explain.problems import (
 )
 from skep.ports import Store
 from skep.store.documents import PROBLEMS_PATH, ReportedProblems, decode, encode
-from skep.system.logs import log
+
+OVERVIEW = "the overview"
+"""The name of this work."""
 
 WATCHED_DELAY_S = 0.05
 """How long changes are collected before an update for watchers."""
@@ -97,7 +100,8 @@ class Monitor:
         self._problems: dict[str, ProblemView] = {}
         self._unmanaged = unmanaged
         self._unmanaged_stacks: tuple[UnmanagedStackView, ...] = ()
-        self._failing: set[Key | str] = set()
+        self._supervisor = supervisor = sources.supervisor
+        supervisor.listeners.append(lambda: self.set_problems("supervisor", [*supervisor.problems.values()]))
         self._unseen: set[Key] = set()
         self._has_looked = False
         self._other_problems: dict[str, Sequence[ProblemView]] = {}
@@ -111,7 +115,7 @@ class Monitor:
     async def problems(self) -> tuple[ProblemView, ...]:
         """Return the current problems, most urgent first. If the update fails, return the last known ones."""
         await self._update_all()
-        return by_urgency(self._problems.values())
+        return by_urgency(self.known_problems.values())
 
     async def overview(self, since: str, wait_s: float) -> Overview:
         """Return the changes after the version `since`, or else a snapshot. Waits up to `wait_s` for a change."""
@@ -159,11 +163,16 @@ class Monitor:
     @property
     def known_problems(self) -> Mapping[str, ProblemView]:
         """The problems of the last update, by ID. At the start of a term, some are missing."""
-        return self._problems
+        own = self._supervisor.problems.get(OVERVIEW)
+        return self._problems | {own.id: own} if own else self._problems
+
+    def has_outage(self) -> bool:
+        """Whether a cluster or a node is known to be out of reach."""
+        return bool(self._down) or any(cluster.stale for cluster in self._clusters)
 
     def rules_out(self, id: str, kind: str, name: str, cluster: str) -> bool:
         """Whether a problem is known to be over: it is absent, although its subject and its cluster can be seen."""
-        if not self._has_looked or id in self._problems:
+        if not self._has_looked or id in self.known_problems:
             return False
         if any(problem.id == id for _, problem in self._events.reported().problems):
             return False  # a wider problem covers it, or it may be found again
@@ -183,9 +192,9 @@ class Monitor:
         self._initial, self._unseen = keys, set(keys)
 
     async def run(self) -> None:
-        """Update after each change. A failure must not stop the controller."""
+        """Update after each change."""
         self._apply_watch()
-        with self._isolated("stored problems"):
+        with suppress(SkepError):
             if stored := await self._store.get(PROBLEMS_PATH):
                 self._events.restore(decode(ReportedProblems, stored.value), self._clock.monotonic_s())
         async with asyncio.TaskGroup() as group:
@@ -201,18 +210,8 @@ class Monitor:
                     await self._record_events()
                 await self._rest(self._clock.monotonic_s() - began_s)
 
-    @contextmanager
-    def _isolated(self, part: Key | str) -> Iterator[None]:
-        """Keep a failure from stopping the other parts. It is logged once, until the part succeeds again."""
-        try:
-            yield
-        except Exception as error:
-            if part not in self._failing:
-                report = log.warning if isinstance(error, SkepError) else log.exception
-                report("cannot update the overview", part=str(part), error=str(error))
-            self._failing.add(part)
-        else:
-            self._failing.discard(part)
+    def _isolated(self, part: Key | str) -> Attempt:
+        return self._supervisor.guard(OVERVIEW, str(part))
 
     async def _rest(self, took_s: float) -> None:
         """Wait for the next change, or until time alone may have changed something."""
@@ -221,7 +220,8 @@ class Monitor:
         self._apply_watch()
         if not self._is_watched():
             self._poll_failed_nodes()
-        is_moving = self._events.pending or any(map(can_become_overdue, self._problems.values()))
+        is_unfinished = self._events.pending or self._supervisor.failing(OVERVIEW)
+        is_moving = is_unfinished or any(map(can_become_overdue, self._problems.values()))
         with suppress(TimeoutError):
             async with asyncio.timeout(self._rest_s if is_moving or self._is_watched() else None):
                 await self._changes.due.wait()
@@ -266,7 +266,7 @@ class Monitor:
         """A reconcile that found the same counts may have found other tasks."""
         keys, self._changes.rechecked = self._changes.rechecked, {}
         async for key in self._paced(keys):
-            if key in self._failing:
+            if str(key) in self._supervisor.failing(OVERVIEW):
                 self._changes.keys[key] = None
             elif summary := self._objects.get(key):
                 tasks = tasks_of(self._observations.seen(key))

@@ -11,6 +11,7 @@ from functools import partial
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import SILENT_MAX_PERCENT, StaticClusters
+from skep.controller.loop.supervisor import Supervisor
 from skep.controller.status.overview.unmanaged import UnmanagedStacks
 from skep.controller.workloads.backend import CONTAINERS
 from skep.model.engine import ENDED, LIVE, NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Container, Node
@@ -38,6 +39,9 @@ NODES_PER_LISTING = 20
 NODES_MEASURED, CONTAINERS_MEASURED = 8, 24
 """Concurrent measurements in a cluster."""
 
+READINGS = "the reading of clusters"
+"""The name of this work."""
+
 
 def node_id(cluster: str, name: str) -> str:
     """The overview's ID for a Swarm node's ID or an engine's name. Empty for an empty name."""
@@ -53,6 +57,7 @@ class Sources:
     engine_of: Callable[[str, Node], Awaitable[Engine]]
     clock: Clock
     resync_s: float
+    supervisor: Supervisor
 
 
 RunningTasks = Mapping[str, set[str]]
@@ -101,20 +106,22 @@ class ClusterReader:
             self.used = {}
 
     async def run(self) -> None:
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._follow_nodes())
-            group.create_task(self._follow_reservations())
-            group.create_task(self._follow_use())
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._follow_nodes())
+                group.create_task(self._follow_reservations())
+                group.create_task(self._follow_use())
+        finally:
+            self._sources.supervisor.forget(READINGS, self.name)
 
     async def _timed(self, read: Callable[[], Awaitable[None]]) -> float:
-        """Run one reading, and return the pause that it has earned. A failure must not stop the controller."""
+        """Run one reading, and return the pause that it has earned."""
         began_s = self._clock.monotonic_s()
-        try:
-            await read()
-        except SkepError as error:
-            log.debug("cannot read a cluster", cluster=self.name, error=str(error))
-        except Exception:
-            log.exception("reading a cluster failed with an unexpected error", cluster=self.name)
+        with self._sources.supervisor.guard(READINGS, self.name):
+            try:
+                await read()
+            except SkepError as error:
+                log.debug("cannot read a cluster", cluster=self.name, error=str(error))
         self._changed()
         return min(self._sources.resync_s, REST_FACTOR * (self._clock.monotonic_s() - began_s))
 

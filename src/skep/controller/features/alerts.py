@@ -1,0 +1,26 @@
+"""Builds the parts that send alerts and heartbeats."""
+
+from skep.controller.alerts.alerts import Alerts
+from skep.controller.alerts.courier import CourierParts
+from skep.controller.alerts.results import Results
+from skep.controller.alerts.server_health import ALERTS, ServerHealth
+from skep.controller.features.core import Core, Feature
+from skep.controller.loop.supervisor import Supervisor
+
+
+class AlertFeature(Feature):
+    """Alerts come from the overview, so they need it."""
+
+    def __init__(self, core: Core) -> None:
+        store, clock, supervisor, monitor = core.store, core.clock, core.supervisor, core.status.monitor
+        self._is_on, name = core.options.overview, core.options.controller
+        self._health = health = ServerHealth(store, supervisor, clock, name, core.publish)
+        supervisor.has_outage = lambda: health.is_store_failing or monitor.has_outage()
+        results, senders = Results(core.catalog, core.observations), core.world.senders
+        parts = CourierParts(store, clock, senders, monitor, core.event_log, results, name, supervisor, health)
+        self.alerts = Alerts(core.options.receivers, parts)
+
+    def start(self, supervisor: Supervisor) -> None:
+        if self._is_on:
+            supervisor.start(ALERTS, self.alerts.run)
+            supervisor.start("the store", self._health.run)

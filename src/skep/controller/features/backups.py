@@ -1,0 +1,49 @@
+"""Builds the parts that back up, restore and move volumes, and those that follow their policies."""
+
+from collections.abc import Awaitable, Callable
+
+from skep.controller.automation.backup_schedules import BackupSchedules
+from skep.controller.backups.driver import Driver
+from skep.controller.backups.places import Places
+from skep.controller.backups.policies import Policies
+from skep.controller.backups.problems import BackupProblems
+from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.backups.transfers import Transfers
+from skep.controller.backups.upkeep import Upkeep
+from skep.controller.features.core import Core, Feature
+from skep.controller.loop.supervisor import Supervisor
+
+
+class BackupFeature(Feature):
+    """`node_id` finds a node by its name and cluster."""
+
+    def __init__(self, core: Core, node_id: Callable[[str, str], Awaitable[str]]) -> None:
+        world, options, clock, events = core.world, core.options, core.clock, core.event_log
+        self._is_shared, records = options.host is not None, core.pins.transfers
+        self.places = places = Places(
+            core.catalog,
+            core.observations,
+            world.clusters,
+            world.static,
+            core.pins,
+            core.run_records,
+            node_id,
+            core.node_engines.if_known,
+        )
+        self.jobs = jobs = ResticJobs(core.jobs, options.repositories, options.backup_image, clock)
+        self._driver = Driver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)
+        self.transfers = Transfers(places, jobs, events, clock, world.rng)
+        policies = Policies(core.catalog, core.topology)
+        self._problems = BackupProblems(core.store, policies, records, clock, core.publish)
+        core.status.monitor.last_backups = self._problems.last_good
+        self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers))
+        self._upkeep = Upkeep(core.store, policies, records, jobs, events, core.supervisor, clock, core.publish)
+
+    async def begin(self, *, is_restored: bool) -> None:
+        await self._driver.begin(is_restored=is_restored, is_shared=self._is_shared)
+
+    def start(self, supervisor: Supervisor) -> None:
+        supervisor.start("transfers", self._driver.run)
+        self._scheduler.start()
+        supervisor.repeat("backup problems", self._problems.step, self._problems.alarm)
+        self._upkeep.start()

@@ -1,0 +1,36 @@
+"""Builds the parts that examine a Swarm, and measure and clean its disks."""
+
+from skep.controller.automation.doctor_schedules import DoctorSchedules
+from skep.controller.disks.disks import DISKS, DiskParts, Disks
+from skep.controller.disks.gauge import Gauge
+from skep.controller.disks.needs import StoredNeeds
+from skep.controller.disks.sweeps import Sweeps
+from skep.controller.doctor.doctor import Doctor
+from skep.controller.doctor.records import CheckupRecords
+from skep.controller.features.core import Core, Feature
+from skep.controller.loop.supervisor import Supervisor
+
+
+class CheckupFeature(Feature):
+    """Both work on request, and by themselves if the settings say so."""
+
+    def __init__(self, core: Core) -> None:
+        world, options, clock = core.world, core.options, core.clock
+        self._watches_disks = bool(options.disk_check_s)
+        self.doctor = Doctor(
+            core.node_facts, CheckupRecords(core.store, options.doctor, core.publish), core.pins, clock
+        )
+        self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
+        needs = StoredNeeds(core.catalog, core.observations, (options.backup_image, *options.helper_images))
+        sweeps, gauge = Sweeps(world.clusters, world.static, core.node_engines, needs), Gauge(core.node_facts)
+        login_for = core.client_logins.for_image
+        parts = DiskParts(sweeps, gauge, core.store, core.event_log, clock, core.publish, login_for, core.supervisor)
+        self.disks = Disks(parts, options.disk_check_s, options.clean_images)
+
+    async def begin(self, *, is_restored: bool) -> None:
+        await self.doctor.records.begin()
+
+    def start(self, supervisor: Supervisor) -> None:
+        self._scheduler.start()
+        if self._watches_disks:
+            supervisor.start(DISKS, self.disks.run)

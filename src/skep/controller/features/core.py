@@ -1,0 +1,146 @@
+"""Builds the parts that all features share: the stored objects, their clusters, jobs and the status."""
+
+from functools import partial
+from typing import Protocol
+
+from skep.controller.automation.run_schedules import RunSchedules
+from skep.controller.automation.scheduler import Scheduler, Schedules
+from skep.controller.backups.guard import hold_of_run
+from skep.controller.clusters.topology import Topology
+from skep.controller.features.dependencies import Dependencies, Options
+from skep.controller.groups.homes import GroupHomes
+from skep.controller.groups.hosts.backend import HostGroups
+from skep.controller.groups.hosts.group import HostParts
+from skep.controller.groups.hosts.roster import Roster
+from skep.controller.groups.machine_reach import MachineReach
+from skep.controller.kinds.handler import KindHandler
+from skep.controller.loop.backend import DrainScope
+from skep.controller.loop.observations import Observations
+from skep.controller.loop.supervisor import Supervisor
+from skep.controller.node_facts.facts import NodeFacts
+from skep.controller.node_facts.probes import PROBES, Probes
+from skep.controller.operations.exec_sessions import ExecSessions
+from skep.controller.operations.logs.connections import LogConnections
+from skep.controller.operations.logs.run_logs import RunLogs
+from skep.controller.operations.logs.stream import WorkloadLogs
+from skep.controller.operations.node_engines import NodeEngines, Replicas
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.runs.copies import Copies
+from skep.controller.runs.jobs import Jobs
+from skep.controller.runs.records import RunRecords
+from skep.controller.runs.runner import RUNS
+from skep.controller.runs.runs import Runs
+from skep.controller.status.overview.monitor import OVERVIEW
+from skep.controller.status.overview.readers import Sources
+from skep.controller.status.schedule_views import ScheduleViews
+from skep.controller.status.status import Status
+from skep.controller.volume_pins import Pins
+from skep.controller.workloads.swarm.group_images import GroupImages
+from skep.controller.workloads.swarm.stack_services import ClientLogins
+from skep.model.spec import Key, Kind
+
+
+class Feature(Protocol):
+    """Followers build a feature too, for its queries. Only a leader calls these methods."""
+
+    async def begin(self, *, is_restored: bool) -> None:
+        """Load what must be known before the first reconcile. `is_restored`: the store has gone back in time."""
+        return
+
+    def start(self, supervisor: Supervisor) -> None:
+        """Start the background work, which ends with the term."""
+
+
+class Core(Feature):
+    """Use `store`, and not that of `world`. `publish` replaces the problems of a source in the overview."""
+
+    def __init__(self, world: Dependencies, options: Options) -> None:
+        self.world, self.options, self.store, self.clock = world, options, LeaderStore(world.store), world.clock
+        self.supervisor = Supervisor(world.clock, options.controller)
+        self.kinds: dict[Kind, KindHandler] = {}
+        self._build_state(world, options)
+        self._build_jobs(world, options)
+        self._build_status(world, options)
+
+    def _build_state(self, world: Dependencies, options: Options) -> None:
+        store, clock, clusters = self.store, world.clock, world.clusters
+        self.catalog = catalog = SpecCatalog(store, options.history)
+        self.event_log = EventLog(store, clock, options.events_kept)
+        self.observations = observations = Observations(catalog, world.wakeups, clock, world.fence)
+        self.topology = topology = Topology(world.plugins, clusters.standing, observations.made_in)
+        clusters.attach(self._formed_clusters, lambda group: observations.made_in(Key(Kind.GROUP, group)))
+        self.homes = GroupHomes(store, world.plugins, options.host, catalog, topology)
+        clusters.elsewhere = self.homes.of_cluster
+        roster, endpoints = Roster(store, catalog, clusters), world.node_endpoints
+        parts = HostParts(roster, clusters, world.engines, self.event_log, clock, world.rng, world.wakeups.wake)
+        self.hosts = HostGroups(catalog, topology, parts)
+        self.group_images = GroupImages(catalog, topology, world.plugins, observations)
+        self.client_logins = ClientLogins()
+        self.reach = (
+            MachineReach(world.plugins, world.engines, world.logins, endpoints, clock) if world.logins else None
+        )
+        self.node_engines = engines = NodeEngines(
+            catalog, world.plugins, world.static, world.engines, endpoints, roster, observations, self.reach
+        )
+        self.pins = Pins(
+            store, catalog, clusters, self.event_log, engines.if_known, engines.machine_of, world.shared_volumes
+        )
+
+    def _build_jobs(self, world: Dependencies, options: Options) -> None:
+        catalog, clusters, static, clock = self.catalog, world.clusters, world.static, world.clock
+        self.run_records, name = RunRecords(self.store), options.controller
+        copies = Copies(catalog, self.observations, clusters, static, self.pins, self.client_logins, clock, name)
+        self.jobs, hold = Jobs(clusters, static, name), partial(hold_of_run, self.pins.transfers, catalog)
+        self.runs = Runs(self.run_records, copies, self.jobs, hold, self.event_log, self.supervisor)
+        probes = Probes(self.store, self.jobs, self.supervisor, clock)
+        self.node_facts = NodeFacts(self.jobs, probes, self.group_images, options.backup_image, clock)
+
+    def _build_status(self, world: Dependencies, options: Options) -> None:
+        catalog, clusters, clock, engines = self.catalog, world.clusters, world.clock, self.node_engines
+        self.schedules = ScheduleViews(catalog, self.runs, clock)
+        self.status = Status(
+            self.store,
+            catalog,
+            self.observations,
+            self.kinds,
+            self.event_log,
+            Sources(clusters, world.static, engines.of_node, clock, options.resync_s, self.supervisor),
+            world.engines,
+            world.secrets,
+            world.wakeups,
+            self.schedules,
+        )
+        self.publish = self.status.monitor.set_problems
+        self._scheduler = self.scheduler(RunSchedules(catalog, self.runs, self.status, clock))
+        self.replicas = Replicas(catalog, clusters, self.observations)
+        connections = LogConnections(engines.of_replica, clusters.manager)
+        self.logs = WorkloadLogs(self.replicas, connections, clock)
+        self.run_logs = RunLogs(self.runs, connections, clock)
+        self.exec = ExecSessions(self.replicas, engines, self.event_log, clock, world.rng)
+
+    async def begin(self, *, is_restored: bool) -> None:
+        await self.run_records.load()
+        await self.node_facts.probes.begin()
+
+    def start(self, supervisor: Supervisor) -> None:
+        if self.options.overview:
+            supervisor.start(OVERVIEW, self.status.monitor.run)
+        supervisor.start("hosts", self.hosts.run)
+        supervisor.start(RUNS, self.runs.runner.run)
+        supervisor.start(PROBES, self.node_facts.probes.run)
+        self._scheduler.start()
+
+    def scheduler(self, schedules: Schedules) -> Scheduler:
+        return Scheduler(self.store, schedules, self.supervisor, self.clock)
+
+    async def groups_on(self, cluster: str) -> tuple[Key, ...]:
+        places = self.topology.places(await self.catalog.list(Kind.GROUP))
+        return tuple(place.key for place in places if place.cluster == cluster and place.role is not None)
+
+    async def drain_scope(self, cluster: str) -> DrainScope:
+        return DrainScope(cluster, await self.groups_on(cluster), self.options.drain_wait_s)
+
+    async def _formed_clusters(self) -> frozenset[str]:
+        return self.topology.formed(await self.catalog.list(Kind.GROUP))

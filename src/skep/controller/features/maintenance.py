@@ -1,0 +1,49 @@
+"""Builds the parts that patch and reboot hosts."""
+
+from skep.controller.automation.maintenance_schedules import MaintenanceSchedules
+from skep.controller.features.core import Core, Feature
+from skep.controller.features.drains import DrainFeature
+from skep.controller.loop.supervisor import Supervisor
+from skep.controller.maintenance.problems import MaintenanceProblems
+from skep.controller.maintenance.records import MaintenanceRecords
+from skep.controller.maintenance.rounds import Rounds
+from skep.controller.maintenance.sight import MaintenanceParts
+from skep.controller.workloads.swarm.group_readiness import GroupReadiness
+
+
+class MaintenanceFeature(Feature):
+    """Rounds start on request, or by a group's schedule."""
+
+    def __init__(self, core: Core, drains: DrainFeature) -> None:
+        world, clock = core.world, core.clock
+        parts = MaintenanceParts(
+            core.catalog,
+            core.observations,
+            world.clusters,
+            world.engines,
+            core.node_engines,
+            world.host_control,
+            drains.queue,
+            core.pins.transfers,
+            GroupReadiness(core.topology, core.observations, clock),
+            core.drain_scope,
+            core.node_facts.overlay_of,
+            core.node_facts.has_image,
+            clock,
+            world.rng,
+            core.supervisor,
+        )
+        records = MaintenanceRecords(core.store, core.event_log)
+        self.rounds = Rounds(records, parts, drains.nodes, core.hosts, core.event_log)
+        self._schedules = MaintenanceSchedules(core.catalog, core.hosts, self.rounds, clock)
+        self._scheduler = core.scheduler(self._schedules)
+        self._problems = MaintenanceProblems(records, world.clusters, clock, core.publish)
+
+    async def begin(self, *, is_restored: bool) -> None:
+        await self.rounds.driver.begin(is_restored=is_restored)
+
+    def start(self, supervisor: Supervisor) -> None:
+        supervisor.start("maintenance", self.rounds.driver.run)
+        supervisor.repeat("maintenance problems", self._problems.step, self._problems.alarm)
+        self._scheduler.start()
+        supervisor.repeat("scheduled maintenance", self._schedules.step, self._schedules.alarm)

@@ -1,0 +1,182 @@
+"""Builds the kinds of objects, their backends, and the commands that change their specs."""
+
+from skep.controller.admission.checks import Checks
+from skep.controller.admission.conflicts import ConflictCheck
+from skep.controller.admission.preview import EffectPredictor, Preview
+from skep.controller.admission.subnet_checks import SubnetChecks
+from skep.controller.admission.swarm_safety import SafetyCheck
+from skep.controller.admission.validation import ClusterKinds, Validator
+from skep.controller.admission.volume_checks import VolumeChecks
+from skep.controller.backups.guard import TransferGuard
+from skep.controller.commands.clusters import ClusterCommands
+from skep.controller.commands.commands import Commands
+from skep.controller.commands.dry_runs import DryRuns
+from skep.controller.commands.intake import Intake
+from skep.controller.commands.lifecycle import Lifecycle
+from skep.controller.commands.writer import SpecWriter
+from skep.controller.features.core import Core
+from skep.controller.features.dependencies import Dependencies
+from skep.controller.features.drains import DrainFeature
+from skep.controller.groups.backend import GroupBackend
+from skep.controller.groups.data_guard import DataGuard
+from skep.controller.groups.hosts.backend import HostBackend
+from skep.controller.groups.move_advice import MoveAdviser
+from skep.controller.kinds.group import GroupKind
+from skep.controller.kinds.members import KindParts
+from skep.controller.kinds.stack import StackKind
+from skep.controller.kinds.workload import WorkloadKind
+from skep.controller.loop.backend import Backend
+from skep.controller.loop.late_calls import LateCalls
+from skep.controller.runs.guard import RunGuard
+from skep.controller.stacks.images import StackImages
+from skep.controller.stacks.object_drivers import ObjectDrivers
+from skep.controller.stacks.objects import StackObjects
+from skep.controller.stacks.service_changes import ServiceChanges
+from skep.controller.stacks.survey import Surveyor
+from skep.controller.workloads.backend import WorkloadBackend
+from skep.controller.workloads.containers.adoption import Adoptions
+from skep.controller.workloads.containers.backend import ContainerBackend
+from skep.controller.workloads.ownership import OwnerProbes
+from skep.controller.workloads.swarm.actuator import Timers
+from skep.controller.workloads.swarm.backend import ServiceBackend
+from skep.controller.workloads.swarm.group_readiness import GroupReadiness
+from skep.controller.workloads.swarm.memory_kills import MemoryKills
+from skep.controller.workloads.swarm.stack_services import RecentImages, StackServices
+from skep.model.spec import Kind
+
+
+class Objects:
+    """Fills the core's `kinds`. Their work is the reconcile loop, which `control_plane.py` starts."""
+
+    def __init__(self, core: Core, drains: DrainFeature) -> None:
+        self._core, world = core, core.world
+        self.late_calls = LateCalls(core.store, world.clock)
+        self.owner_probes = OwnerProbes(world.clock, core.options.controller, self._managed_uids)
+        catalog, observations, event_log, clock = core.catalog, core.observations, core.event_log, world.clock
+        checks, predictor = self._checks(core, world), EffectPredictor(core.topology, observations, core.hosts)
+        preview = Preview(catalog, observations, predictor)
+        parts = KindParts(
+            catalog,
+            event_log,
+            observations,
+            checks,
+            predictor,
+            preview,
+            drains.nodes,
+            self.late_calls,
+            clock,
+            world.rng,
+        )
+        core.kinds[Kind.GROUP] = GroupKind(parts, self._group_backend, core.homes, core.hosts)
+        core.kinds[Kind.WORKLOAD] = WorkloadKind(parts, self._workload_backend)
+        core.kinds[Kind.STACK] = stacks = self._stack_kind(core, world, parts)
+        self.stacks, self.service_changes = stacks.requests, ServiceChanges(catalog)
+        intake = Intake(core.kinds, checks, core.hosts)
+        writer = SpecWriter(catalog, event_log, observations, predictor, clock, world.rng, core.status.spec_changed)
+        self.commands = Commands(intake, writer, core.homes, drains.volumes)
+        self.lifecycle = Lifecycle(core.kinds, writer, core.runs)
+        self.dry_runs = DryRuns(intake, writer, core.homes, preview, self.lifecycle)
+        self.clusters = ClusterCommands(
+            catalog,
+            world.clusters,
+            world.static,
+            world.engines,
+            world.node_endpoints,
+            core.hosts,
+            drains.nodes,
+            self.commands,
+            core.status,
+            observations,
+            event_log,
+            world.wakeups,
+        )
+
+    def _checks(self, core: Core, world: Dependencies) -> Checks:
+        catalog, topology, elsewhere = core.catalog, core.topology, core.homes.elsewhere
+        plugins, clusters, static = world.plugins, world.clusters, world.static
+        return Checks(
+            catalog,
+            Validator(plugins, ClusterKinds(catalog, topology, static), elsewhere),
+            ConflictCheck(catalog, topology, plugins, static),
+            SafetyCheck(catalog, topology, plugins, clusters, static, core.observations, elsewhere, core.reach),
+            VolumeChecks(catalog, topology, clusters, static, core.pins, core.options.repositories, world.clock),
+            SubnetChecks(catalog, topology, clusters, static),
+        )
+
+    def _stack_kind(self, core: Core, world: Dependencies, parts: KindParts) -> StackKind:
+        catalog, clusters, static = core.catalog, world.clusters, world.static
+        drivers = ObjectDrivers(clusters, static, core.node_engines.if_known)
+        objects = StackObjects(catalog, drivers, world.secrets, core.event_log)
+        surveyor = Surveyor(catalog, core.topology, clusters, static, objects, core.options.controller)
+        images = StackImages(core.observations, core.client_logins, RecentImages(world.clock, core.group_images))
+        return StackKind(parts, surveyor, images, core.status, core.logs)
+
+    def _group_backend(self, term: int) -> Backend:
+        core, world, options = self._core, self._core.world, self._core.options
+        machines = GroupBackend(
+            core.topology,
+            world.plugins,
+            world.clusters,
+            core.homes,
+            world.clock,
+            options.limits,
+            options.drain_wait_s,
+            options.poll_s,
+            options.burst,
+            options.own_machine,
+            core.group_images.still_needed,
+            core.reach,
+        )
+        groups = HostBackend(core.hosts, machines, options.limits, options.drain_wait_s, options.poll_s)
+        adviser = MoveAdviser(core.pins, world.clusters, core.observations)
+        return DataGuard(groups, core.pins, world.clusters, world.clock, adviser)
+
+    def _workload_backend(self, term: int) -> Backend:
+        core, world, options = self._core, self._core.world, self._core.options
+        name, limits = options.controller, options.limits
+        groups = GroupReadiness(core.topology, core.observations, world.clock, core.group_images, world.wakeups.wake)
+        timers = Timers()
+        stack_services = StackServices(
+            world.clusters,
+            world.secrets,
+            world.clock,
+            world.rng,
+            world.mark_of_login,
+            core.client_logins,
+            core.catalog,
+            timers,
+        )
+        services = ServiceBackend(
+            core.topology,
+            world.clusters,
+            world.secrets,
+            world.clock,
+            world.rng,
+            name,
+            limits,
+            groups,
+            stack_services.prepare,
+            timers,
+            world.mark_of_login,
+            self.owner_probes,
+            core.logs.keep_canary,
+            core.group_images,
+            MemoryKills(core.node_engines.of_node),
+            core.pins,
+        )
+        containers = ContainerBackend(
+            world.static,
+            Adoptions(core.store, term, self.owner_probes),
+            world.secrets,
+            name,
+            limits,
+            options.call_limit,
+            options.classic_age_s,
+        )
+        workloads = WorkloadBackend(core.topology, world.static, services, containers)
+        guarded = TransferGuard(workloads, core.pins.transfers, core.topology, world.clock, world.wakeups.wake)
+        return RunGuard(guarded, core.run_records, core.runs.runner)
+
+    async def _managed_uids(self) -> frozenset[str]:
+        """The UIDs of all managed objects, including predecessors that are still being deleted."""
+        return frozenset(uid for d in await self._core.catalog.list() for uid in (d.uid, *d.lives))

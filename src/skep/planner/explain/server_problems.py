@@ -1,0 +1,65 @@
+"""Words the problems of skep's own server: background work that keeps failing, and a store that takes no writes."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from skep.model.overview import Attention, ProblemView
+from skep.planner.explain.object_problems import listing
+
+SERVER = "server"
+"""The kind of these problems. Their subject is the name of the controller."""
+
+LASTING_S = 60.0
+"""Work that has failed for this long needs a user."""
+
+
+@dataclass(frozen=True, slots=True)
+class TaskFailure:
+    """A step that has failed at each attempt from `since_s` to `last_s`. `error` is the last one."""
+
+    subject: str
+    error: str
+    is_bug: bool
+    since_s: float
+    last_s: float
+
+    @property
+    def is_lasting(self) -> bool:
+        return self.last_s - self.since_s >= LASTING_S
+
+
+def task_problem(controller: str, task: str, failures: Iterable[TaskFailure], since_s: float) -> ProblemView | None:
+    """One problem for all subjects of a task. An expected error is none until it lasts."""
+    if not (shown := [failure for failure in failures if failure.is_bug or failure.is_lasting]):
+        return None
+    first, subjects = shown[0], listing(sorted(failure.subject for failure in shown if failure.subject))
+    cause = f"its work on {task} is failing{f' ({subjects})' if subjects else ''}"
+    bug = "This is a bug in skep. Report it with the traceback in the leader's log. A restart of the server may help."
+    return replace(
+        _problem(controller, task.replace(" ", "-"), "WorkFailing", cause, first.error, since_s),
+        attention=Attention.NEEDS_YOU if any(failure.is_lasting for failure in shown) else Attention.UNDER_WAY,
+        advice=bug if first.is_bug else "Fix the error. The next success ends this problem.",
+    )
+
+
+def store_problem(controller: str, error: str, since_s: float) -> ProblemView:
+    """The problem of a leader whose writes keep failing."""
+    cause = "it cannot write to its store, so it starts no job, backup or repair, and sends no heartbeat"
+    problem = _problem(controller, "writes", "StoreNotWritable", cause, error, since_s)
+    return replace(problem, advice="Check that the store's disk has free space, and is not read-only.")
+
+
+def _problem(controller: str, topic: str, reason: str, cause: str, error: str, since_s: float) -> ProblemView:
+    return ProblemView(
+        id=f"{SERVER}/{controller}/{topic}",
+        attention=Attention.NEEDS_YOU,
+        kind=SERVER,
+        subject=controller,
+        name=controller,
+        reason=reason,
+        cause=cause,
+        error=error,
+        since_s=since_s,
+        next="skep retries",
+        command="skep leader",
+    )
