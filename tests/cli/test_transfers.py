@@ -64,7 +64,8 @@ def test_a_wait_shows_few_lines_and_outlasts_a_change_of_leader(shell: Shell, fr
         "Note: a note",
         "Volume shop_data is moved from node worker-1 to node worker-2.",
         "The outage of shop_db lasted 4.2s.",
-        "The old copy stays on node worker-1. To delete it, run: skep volume rm shop_data --node worker-1 --yes",
+        "The old copy stays on node worker-1, unless a group removes it. To delete it, run: "
+        "skep volume rm shop_data --node worker-1 --yes",
     ]
     [request] = front.transfers.started
     assert (result.code, request.node, request.repository, request.why) == (0, "worker-2", "offsite", "disk")

@@ -14,6 +14,7 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.repository.transfers import TransferRecords
 from skep.model import service_stop
+from skep.model.copy_marks import Mark, labels_with, marks_on
 from skep.model.engine import Node, Service, Volume
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, SkepError, UnavailableError
 from skep.model.json import JsonObject
@@ -400,11 +401,21 @@ async def constrain(manager: Engine, service: Service, volumes: Sequence[str]) -
 
 
 async def _relabel(manager: Engine, node: Node, volume: str, *, is_pinned: bool) -> None:
+    own = {volume} if is_pinned else set()
+    await _set_labels(manager, node, lambda now: with_volumes(now, {*volumes_on(now)} - {volume} | own).labels)
+
+
+async def change_mark(manager: Engine, node_id: str, volume: str, change: Callable[[Mark | None], Mark | None]) -> None:
+    """Change the mark of a node's copy. A node that has left the Swarm has none."""
+    for node in await manager.nodes({"id": [node_id]}):
+        await _set_labels(manager, node, lambda now: labels_with(now, volume, change(marks_on(now).get(volume))))
+
+
+async def _set_labels(manager: Engine, node: Node, labels_of: Callable[[Node], Mapping[str, str]]) -> None:
     for _ in range(TRIES):
-        others = set(volumes_on(node)) - {volume}
         try:
-            labels = with_volumes(node, others | {volume} if is_pinned else others).labels
-            await manager.update_node(node.id, node.version, labels=labels)
+            if (labels := labels_of(node)) != node.labels:
+                await manager.update_node(node.id, node.version, labels=labels)
         except ConflictError:
             node = next((one for one in await manager.nodes() if one.id == node.id), node)
             continue

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from skep.model.copy_marks import CopyState, marked
 from skep.model.engine import Node
 from skep.model.volumes import volumes_on
 
@@ -82,7 +83,7 @@ class DataDrain:
 class MachineNode:
     """The Swarm node of a machine. `drain` is None unless the node was drained with `skep drain`.
 
-    `volumes` are those whose label it has.
+    `volumes` are those whose label it has. `fallbacks` have left it, and may still need its copies.
     """
 
     id: str
@@ -91,12 +92,14 @@ class MachineNode:
     availability: Availability
     drain: Drain | None = None
     volumes: tuple[str, ...] = ()
+    fallbacks: tuple[str, ...] = ()
 
 
 def summary_of(node: Node) -> MachineNode:
     """Omit the fields that change often, so that an idle group needs no new plan."""
+    fallbacks = tuple(volume for volume in marked(node, CopyState.FALLBACK) if volume not in volumes_on(node))
     return MachineNode(
-        node.id, node.hostname, address_of(node), availability_of(node), drain_of(node), volumes_on(node)
+        node.id, node.hostname, address_of(node), availability_of(node), drain_of(node), volumes_on(node), fallbacks
     )
 
 

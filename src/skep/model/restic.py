@@ -16,6 +16,9 @@ HELPER_IMAGE = "restic/restic:0.18.1"
 HELPER_LABEL = "skep.restic"
 """On a job's service or container, beside the label of a run. Its mounts make it no user of a volume."""
 
+VOLUME_LABEL, TARGET_LABEL = "skep.restic.volume", "skep.restic.target"
+"""On a transfer's job: its volume, and only if it writes that, its node. The latter is empty on a plain Engine."""
+
 CACHE_VOLUME = "skep-restic-cache"
 """restic's cache on each node. It may be removed at any time."""
 

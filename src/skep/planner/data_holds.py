@@ -3,6 +3,8 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
+from skep.model.copy_marks import TRIAL_S
+from skep.model.durations import duration_text
 from skep.model.state import Desired, Life, Member, Observed
 
 
@@ -11,12 +13,19 @@ def holds_data(desired: Desired, member: Member) -> bool:
     return bool(member.volumes) and member.life is not Life.GONE and not desired.removed and not member.moves_to
 
 
+def is_fallback(member: Member) -> bool:
+    """Whether the member has only old copies, which stay until their services have run well elsewhere."""
+    return bool(member.volumes) and member.node is not None and {*member.volumes} <= {*member.node.fallbacks}
+
+
 def in_surplus_order(desired: Desired, members: Sequence[Member]) -> list[Member]:
     """Move healthy machines with data to the end of a removal order, and the other ones with data to its start.
 
-    The latter stay, and count as the surplus. So no replacement is removed in their place.
+    The latter stay, and count as the surplus. So no replacement is removed in their place. A fallback keeps its place,
+    since it is free soon.
     """
-    return sorted(members, key=lambda one: (1 if one.healthy else -1) if holds_data(desired, one) else 0)
+    ranks = {m.id: 1 if m.healthy else -1 for m in members if holds_data(desired, m) and not is_fallback(m)}
+    return sorted(members, key=lambda member: ranks.get(member.id, 0))
 
 
 def without_advice(observed: Observed) -> Observed:
@@ -42,6 +51,27 @@ def explain_hold(members: Sequence[Member], noun: str = "machine", way_to_room: 
 
     `way_to_room` says how to get a node if none fits. Without it, the members' advice is not used.
     """
+    holders = [_without_fallbacks(member) for member in members if not is_fallback(member)]
+    trials = [_explain_trial(member, noun) for member in members if is_fallback(member)]
+    return "; ".join([_explain_pins(holders, noun, way_to_room), *trials] if holders else trials)
+
+
+def _without_fallbacks(member: Member) -> Member:
+    fallbacks = member.node.fallbacks if member.node else ()
+    return replace(member, volumes=tuple(volume for volume in member.volumes if volume not in fallbacks))
+
+
+def _explain_trial(member: Member, noun: str) -> str:
+    assert member.node is not None
+    volume, node = _only({*member.volumes}), member.node.hostname or member.node.id
+    return (
+        f"{noun} {_name(member)} keeps the old copy of {', '.join(member.volumes)} until the services have run on the "
+        f"new one for {duration_text(TRIAL_S)}. To return to it, run `skep volume pin {volume} {node} --force`. To "
+        f"give it up, run `skep volume rm {volume} --node {node} --yes`"
+    )
+
+
+def _explain_pins(members: Sequence[Member], noun: str, way_to_room: str) -> str:
     volume = _only({volume for one in members for volume in one.volumes})
     ways = [_way_to_move([one for one in members if one.healthy], way_to_room)]
     if sick := {volume for one in members if not one.healthy for volume in one.volumes}:

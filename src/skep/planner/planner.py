@@ -13,7 +13,7 @@ from skep.model.spec import Kind
 from skep.model.state import EVERYTHING, Desired, Ledger, Life, Member, Observed, Phase
 from skep.model.views import EffectView
 from skep.planner import health, hosts, replicas, rollout
-from skep.planner.data_holds import explain_hold, holds_data, in_surplus_order
+from skep.planner.data_holds import explain_hold, holds_data, in_surplus_order, is_fallback
 from skep.planner.draft import Draft
 from skep.planner.members import (
     ENDED,
@@ -214,7 +214,7 @@ def _note_data(draft: Draft) -> None:
     census = draft.census
     if held := [census.by_id[id] for id in sorted(draft.held)]:
         draft.note(
-            NoteKind.HOLDS_DATA,
+            NoteKind.HELD if all(map(is_fallback, held)) else NoteKind.HOLDS_DATA,
             detail=explain_hold(held, "host" if census.desired.hosts else MACHINE, _way_to_room(draft)),
         )
 
@@ -303,7 +303,8 @@ def _is_at_rest(draft: Draft) -> bool:
     census = draft.census
     is_refused = not census.staying and any(note.kind is NoteKind.ROLL_REFUSED for note in draft.notes)
     size = 0 if census.desired.removed or is_refused else census.desired.size
-    lasting = all(note.kind in _LASTING for note in draft.notes)
+    is_on_trial = any(is_fallback(census.by_id[id]) for id in draft.held)
+    lasting = all(note.kind in _LASTING or (is_on_trial and note.kind is NoteKind.HELD) for note in draft.notes)
     quiet = not census.ledger.entries and not draft.actions and lasting and census.observed.complete
     if census.desired.stopped:
         return quiet and (has_stopped(census.observed) or bool(census.observed.deployed_elsewhere))

@@ -74,6 +74,9 @@ def test_a_held_rollout_names_the_move_and_goes_on_after_it(shop: Shop) -> None:
     assert skep.call("apply", "-f", "-", *WAIT, text=shop.groups).returncode == 1
     eventually(lambda: old & set(shop.world.machines("workers")), {home})
     skep.run(*advised(shop, rf"volume move {VOLUME} (?!NODE)[\w-]+").split(), *WAIT)
+    give_up = advised(shop, rf"volume rm {VOLUME} --node [\w-]+ --yes")
+    shop.verify(old_copies=[home])
+    skep.run(*give_up.split())
     skep.await_converged()
     assert (len(now := shop.world.machines("workers")), old & set(now)) == (2, set())
     shop.verify()

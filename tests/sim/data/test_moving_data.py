@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from skep.model.copy_marks import TRIAL_S
 from skep.model.errors import RefusedError
 from skep.model.overview import Attention
 from skep.model.transfers import Step, TransferKind, TransferRequest, TransferState
@@ -153,8 +154,7 @@ def test_a_drain_does_not_interrupt_a_transfer():
         await shop.until(shop.history, 60)
         with pytest.raises(RefusedError, match=f"{VOLUME}: the move of this volume would fail"):
             await shop.core.nodes.drain(other, "", ANN)
-        shop.restic.pass_s = 200
-        await shop.until(lambda: shop.history()[-1].step is Step.BACKUP, 900)
+        await shop.until(lambda: shop.history()[-1].step is Step.TIDY, 900)
         await shop.core.transfers.start(TransferRequest(TransferKind.BACKUP, "shop_one", "bob"))
         assert (await ended(shop, home, details := set())).availability == "drained"
         assert "waiting for the backup of volume shop_one" in details
@@ -166,6 +166,8 @@ async def follow_the_advice(shop: BackedUp) -> str:
     """Run the move that the hold names. Returns its target."""
     [(volume, node)] = MOVE.findall((await shop.problems(200))["HoldsData"].error)
     assert await shop.transfer(TransferKind.MOVE, volume, node) is GOOD
+    problems = await shop.problems(TRIAL_S - 30)
+    assert ([problem.attention for problem in problems.values()], len(shop.copies())) == ([Attention.UNDER_WAY], 2)
     await shop.sim.converged(200)
     assert (shop.runs_on(), rows(shop)) == ([node], ("row",))
     return node
@@ -215,7 +217,7 @@ def test_a_held_host_names_a_listed_one_and_leaves_after_the_move():
         [problem] = await sim.core.status.problems()
         assert MOVE.findall(problem.error) == [("data", D)]
         await sim.core.transfers.start(TransferRequest(TransferKind.MOVE, "data", "ann", node=D))
-        await sim.converged(300)
+        await sim.converged(300 + TRIAL_S)
         assert site.roles() == {A: "manager", D: "worker"}
 
     on_hosts(body)

@@ -7,6 +7,7 @@ from itertools import count
 import pytest
 
 from skep.controller.repository.records import RESTORED_PATH
+from skep.model.copy_marks import TRIAL_S
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.overview import Attention
 from skep.model.runs import RunRequest
@@ -379,7 +380,7 @@ async def test_a_rollout_spares_both_machines_of_a_move_and_then_takes_the_old_o
     await shop.start(MOVE, node=target.id)
     await shop.sim.apply(workers(2, Note="new"))
     assert (await shop.result()).state == "succeeded"
-    await shop.sim.until(lambda _: source.id not in shop.sim.world.machines, 200)
+    await shop.sim.until(lambda _: source.id not in shop.sim.world.machines, 200 + TRIAL_S)
     assert (shop.runs_on(), (await view(shop)).old_copies) == ([target.id], ())
 
 

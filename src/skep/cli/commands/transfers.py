@@ -68,6 +68,7 @@ def move(client: Client, name: str, node: str, **options: Any) -> None:
 
     The data passes through a repository. skep copies it while the services run, and stops them only to copy the
     changes. Volumes that share a service move together. The old copy stays until `skep volume rm VOLUME --node NODE`.
+    A group may remove its machine once the services have run on the new copy for 5 minutes.
 
     \b
     Examples:
@@ -245,7 +246,8 @@ def _success(ended: View, cluster: str) -> Iterator[str]:
         for volume in ended["volumes"] or [ended["volume"]]:
             command = removal_command(volume, ended["source"], cluster)
             stays = "stays" if ended["kind"] == "move" else "may still be"
-            yield f"The old copy {stays} on node {ended['source']}. To delete it, run: {command}"
+            place = f"on node {ended['source']}, unless a group removes it"
+            yield f"The old copy {stays} {place}. To delete it, run: {command}"
 
 
 def _is_rebuilt(ended: View) -> bool:

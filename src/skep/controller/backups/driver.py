@@ -87,6 +87,7 @@ class Driver:
         for stored in self._records.unfinished() if is_restored else ():
             if stored.transfer.is_active:
                 await self._abandon(stored.transfer, why)
+        self._records.is_leading = True
 
     async def _abandon(self, transfer: Transfer, why: str) -> None:
         await self._records.change_transfer(transfer, lambda now: steps.abandoned(now, why, self._clock.wall_s()))
@@ -134,6 +135,9 @@ class Driver:
 
     async def _turn(self, stored: StoredTransfer, work: _Work) -> None:
         transfer = stored.transfer
+        await self._places.marks.recall(transfer.cluster)
+        if self._records.document(transfer.cluster, transfer.volume).named(transfer.id) != stored:
+            return
         if transfer.is_active and transfer.step is not Step.DONE and not await self._has_cluster(transfer):
             await self._abandon(transfer, f"cluster {transfer.cluster} no longer exists")
             return
@@ -141,6 +145,7 @@ class Driver:
             stored = await self._sweep(stored, work)
         if not transfer.is_active:
             return
+        await self._places.marks.set_due(stored)
         for cargo in stored.cargo:
             document = self._records.document(transfer.cluster, cargo.volume)
             if noted(stored, cargo, document) != document:

@@ -8,39 +8,59 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from skep.controller.backups.marks import Marks
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.backend import Backend, Resolved
 from skep.controller.repository.revisions import must_not_run
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.transfers import TransferRecords
+from skep.model.errors import NotFoundError, NotReadyError, UnavailableError
 from skep.model.lifecycle import Stop
 from skep.model.runs import Run
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import Record
+from skep.model.volumes import is_local
 from skep.planner.backups.records import Halt, halt_of, run_hold
 from skep.planner.backups.steps import expired
 from skep.ports import Clock
 from skep.store.documents import SpecDocument, spec_of
 
+RECALL_S = 2.0
+"""The pause after the marks could not be read."""
+
 
 class TransferGuard:
-    """Implements `Backend` around that of workloads. It reads nothing while no transfer is active."""
+    """Implements `Backend` around that of workloads. While no transfer is active, it reads only each term's marks."""
 
     def __init__(
-        self, backend: Backend, records: TransferRecords, topology: Topology, clock: Clock, wake: Callable[[Key], None]
+        self, backend: Backend, marks: Marks, topology: Topology, clock: Clock, wake: Callable[[Key], None]
     ) -> None:
-        self._backend, self._records, self._topology, self._clock, self._wake = backend, records, topology, clock, wake
+        self._backend, self._topology, self._clock, self._wake = backend, topology, clock, wake
+        self._marks, self._records = marks, marks.records
         self._halted: dict[Key, tuple[str, WorkloadSpec, Halt]] = {}
-        records.listeners.append(self._wake_released)
+        self._records.listeners.append(self._wake_released)
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
+        unknown = await self._recall(document, record, world)
         halt = await self._halt(document, record, world) if self._records.open() else None
         if halt is None:
-            return await self._backend.resolve(document, record, world)
+            resolved = await self._backend.resolve(document, record, world)
+            if not unknown or resolved.desired.hold or resolved.desired.stopped:
+                return resolved
+            return replace(resolved, desired=replace(resolved.desired, hold=unknown), poll_s=RECALL_S)
         resolved = await self._backend.resolve(replace(document, stopped=Stop("", 0.0)), record, world)
         left_s = max(0.0, halt.deadline_s - self._clock.wall_s()) if halt.deadline_s else None
         poll_s = min(left_s, resolved.poll_s or math.inf) if left_s is not None else resolved.poll_s
         return replace(resolved, desired=replace(resolved.desired, halted=halt.why), poll_s=poll_s)
+
+    async def _recall(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> str:
+        """Returns why the workload must wait, or ""."""
+        spec = spec_of(document.spec)
+        if isinstance(spec, WorkloadSpec) and any(map(is_local, spec.mounts)) and not document.removed:
+            try:
+                await self._marks.recall(record.made_in or self._topology.cluster_of(document, world))
+            except (NotFoundError, NotReadyError, UnavailableError) as error:
+                return f"cannot find out whether its volumes are complete: {error}"
+        return ""
 
     async def _halt(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Halt | None:
         """An expiry is stored before the workload starts, so the transfer cannot move the pin after that."""
@@ -68,8 +88,11 @@ class TransferGuard:
         await self._backend.forgotten(document, world)
 
 
-async def hold_of_run(records: TransferRecords, catalog: SpecCatalog, run: Run) -> str:
+async def hold_of_run(marks: Marks, catalog: SpecCatalog, run: Run) -> str:
     """Why the run must not start now, or ""."""
-    document = await catalog.get(Key(Kind.WORKLOAD, run.workload)) if records.open(run.cluster) else None
+    document = await catalog.get(Key(Kind.WORKLOAD, run.workload))
     spec = spec_of(document.spec) if document else None
-    return run_hold(spec, run.created_s, records.open(run.cluster)) if isinstance(spec, WorkloadSpec) else ""
+    if not (isinstance(spec, WorkloadSpec) and spec.mounts):
+        return ""
+    await marks.recall(run.cluster)
+    return run_hold(spec, run.created_s, marks.records.open(run.cluster))

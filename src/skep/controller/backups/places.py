@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, 
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from skep.controller.backups.marks import Marks
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import unplaced
@@ -62,6 +63,7 @@ class Places:
     runs: RunRecords
     find_node: Callable[[str, str], Awaitable[str]]
     engine_of: Callable[[str, Node], Awaitable[Engine | None]]
+    marks: Marks
 
     # --- Requests
 
@@ -92,6 +94,7 @@ class Places:
         return [one for one in declared if self.observations.made_in(one.key) in ("", cluster)]
 
     async def route(self, request: TransferRequest, cluster: str) -> Route:
+        await self.marks.recall(cluster)
         if (engines := await self.engine_volumes(cluster)) is not None:
             return plans.route_on_engines(request, engines, await self.specs(cluster))
         if cluster in self.pins.shared:

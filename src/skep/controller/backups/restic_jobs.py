@@ -12,6 +12,8 @@ from skep.model.errors import NotFoundError, NotReadyError, RejectedError, Unava
 from skep.model.logs import LogLine
 from skep.model.restic import (
     HELPER_LABEL,
+    TARGET_LABEL,
+    VOLUME_LABEL,
     Backup,
     Cause,
     Failure,
@@ -40,7 +42,7 @@ CLEANUP_S = 30.0
 _STORED, _PASSING = "stored", "passing"
 """Values of HELPER_LABEL. No document names a passing job, so the next term removes what a crash has left."""
 
-_DISK = "-disk"
+DISK = "-disk"
 """Ends the name of a measurement's second job."""
 
 _RETRIED = (UnavailableError, NotReadyError)
@@ -68,8 +70,8 @@ class ResticJobs:
         """RejectedError if the job cannot start. On a plain Engine this may have to pull the image."""
         place = await self._place(order)
         for name, driver in self._drivers(order, place).items():
-            kind = _PASSING if order.name in self._passing else _STORED
-            labels = {**self._jobs.labels(name), HELPER_LABEL: kind}
+            own = {HELPER_LABEL: _PASSING} if order.name in self._passing else _stored_labels(order, place)
+            labels = {**self._jobs.labels(name), **own}
             helper = Helper(order, self._repository(order), self._image, place.origin, labels, name == order.name)
             job = await (self._on_engine(helper, place.source) if place.source else self._on_swarm(helper, name))
             await driver.prepare(job)
@@ -165,8 +167,8 @@ class ResticJobs:
         for name in names:
             driver = self._jobs.named(cluster, name, source)
             if any(part.may_run for part in await driver.observe() or ()):
-                is_clean = is_clean and name.removesuffix(_DISK) in self._passing
-            elif name.removesuffix(_DISK) not in self._passing:
+                is_clean = is_clean and name.removesuffix(DISK) in self._passing
+            elif name.removesuffix(DISK) not in self._passing:
                 await driver.remove()
         if is_clean:
             self._swept.add((cluster, source))
@@ -190,7 +192,7 @@ class ResticJobs:
 
     def _drivers(self, order: Order, place: _Place) -> dict[str, JobDriver]:
         """A Swarm cannot be asked whether a node has a volume. If it has none, a second job measures its disk."""
-        more = [order.name + _DISK] if isinstance(order.action, Measure) and not place.source else []
+        more = [order.name + DISK] if isinstance(order.action, Measure) and not place.source else []
         return {name: self._jobs.named(order.cluster, name, place.source) for name in (order.name, *more)}
 
     # --- Requests
@@ -282,6 +284,12 @@ class ResticJobs:
 async def access_of(manager: Engine, repository: Repository) -> tuple[Mapping[str, str], Mapping[str, str]]:
     """The IDs of a Swarm's secrets, and of its networks if the repository needs one, by name."""
     return await manager.secret_ids(), await manager.network_ids() if repository.network else {}
+
+
+def _stored_labels(order: Order, place: _Place) -> dict[str, str]:
+    """By these, `marks.py` knows a job that the store has lost."""
+    target = {TARGET_LABEL: "" if place.source else order.node} if isinstance(order.action, Restore) else {}
+    return {HELPER_LABEL: _STORED, VOLUME_LABEL: order.lane, **target}
 
 
 def _is_lost(state: JobState) -> bool:

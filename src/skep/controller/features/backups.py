@@ -29,6 +29,7 @@ class BackupFeature(Feature):
             core.run_records,
             node_id,
             core.node_engines.if_known,
+            core.marks,
         )
         self.jobs = jobs = ResticJobs(core.jobs, options.repositories, options.backup_image, clock)
         self._driver = Driver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)

@@ -6,6 +6,7 @@ from typing import Protocol
 from skep.controller.automation.run_schedules import RunSchedules
 from skep.controller.automation.scheduler import Scheduler, Schedules
 from skep.controller.backups.guard import hold_of_run
+from skep.controller.backups.marks import Marks
 from skep.controller.clusters.topology import Topology
 from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.groups.homes import GroupHomes
@@ -92,7 +93,9 @@ class Core(Feature):
         catalog, clusters, static, clock = self.catalog, world.clusters, world.static, world.clock
         self.run_records, name = RunRecords(self.store), options.controller
         copies = Copies(catalog, self.observations, clusters, static, self.pins, self.client_logins, clock, name)
-        self.jobs, hold = Jobs(clusters, static, name), partial(hold_of_run, self.pins.transfers, catalog)
+        self.jobs = Jobs(clusters, static, name)
+        self.marks = Marks(self.pins, self.jobs, clock, has_repositories=bool(options.repositories))
+        hold = partial(hold_of_run, self.marks, catalog)
         self.runs = Runs(self.run_records, copies, self.jobs, hold, self.event_log, self.supervisor)
         probes = Probes(self.store, self.jobs, self.supervisor, clock)
         self.node_facts = NodeFacts(self.jobs, probes, self.group_images, options.backup_image, clock)

@@ -174,7 +174,7 @@ class Objects:
             options.classic_age_s,
         )
         workloads = WorkloadBackend(core.topology, world.static, services, containers)
-        guarded = TransferGuard(workloads, core.pins.transfers, core.topology, world.clock, world.wakeups.wake)
+        guarded = TransferGuard(workloads, core.marks, core.topology, world.clock, world.wakeups.wake)
         return RunGuard(guarded, core.run_records, core.runs.runner)
 
     async def _managed_uids(self) -> frozenset[str]:

@@ -1,10 +1,11 @@
-"""Keeps groups from removing a machine or host that holds pinned data.
+"""Keeps groups from removing a machine or host that holds pinned data, or a copy that a move may still need.
 
 The planner learns each machine's volumes from its observation. That may be old or incomplete, so every step of a
 removal asks the Swarm and the store again.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
@@ -12,15 +13,17 @@ from random import Random
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.groups.move_advice import MoveAdviser
 from skep.controller.loop.backend import Backend, NowhereActuator, Resolved
-from skep.controller.volume_pins import Pins
-from skep.model.errors import NotReadyError, RejectedError, SkepError
-from skep.model.nodes import Availability, drain_of
+from skep.controller.volume_pins import Pins, change_mark
+from skep.model.copy_marks import marks_on
+from skep.model.errors import NotFoundError, NotReadyError, RejectedError, SkepError, UnavailableError
+from skep.model.nodes import Availability, drain_of, summary_of
 from skep.model.plan import HostChange
 from skep.model.service_drain import OWN_LABELS
 from skep.model.state import HEALTH, Desired, Entry, Life, Member, Observed, Phase, Record, Role
 from skep.model.transfers import Transfer
 from skep.model.volumes import Pin, VolumeState, volumes_on
 from skep.node_drain import NodeDrain
+from skep.planner.backups.marks import needs_fallback, released
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Actuator, Advance, Clock, Engine
 from skep.store.documents import SpecDocument
@@ -88,7 +91,23 @@ class _Guarded:
         self._is_silent = HEALTH in observed.silent
         busy = self._guard.pins.transfers.busy_nodes(self._cluster)
         members = tuple(_with_volumes(one, pins, busy) for one in observed.members)
+        if on_trial := {volume for member in members if member.node for volume in member.node.fallbacks}:
+            with suppress(NotFoundError, NotReadyError, UnavailableError):
+                await self._end_trials(on_trial)
         return await self._advise(desired, replace(observed, members=members))
+
+    async def _end_trials(self, volumes: set[str]) -> None:
+        """Release the fallbacks of those volumes whose services run well. The next observation shows that."""
+        pins, clusters, cluster = self._guard.pins, self._guard.clusters, self._cluster
+        if not pins.transfers.is_leading:
+            return
+        manager = await clusters.manager(cluster)
+        data = await pins.read(cluster, manager, volumes)
+        for node in data.nodes:
+            for volume in sorted(volumes.intersection(summary_of(node).fallbacks)):
+                if not needs_fallback(data, volume, self._guard.clock.wall_s()):
+                    await change_mark(manager, node.id, volume, partial(released, marks_on(node)[volume]))
+                    clusters.announce(cluster)
 
     async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         """A removal that meets data is undone, and ends without an error. The next plan reports the hold."""
@@ -113,7 +132,7 @@ def _in_transfer(member: Member, busy: Mapping[str, Transfer]) -> Sequence[str]:
 
 def _with_volumes(member: Member, pins: Mapping[str, Pin], busy: Mapping[str, Transfer]) -> Member:
     volumes = _volumes_of(member, pins.values()).union(member.node.volumes if member.node else ())
-    volumes.update(_in_transfer(member, busy))
+    volumes.update(_in_transfer(member, busy), member.node.fallbacks if member.node else ())
     return replace(member, volumes=tuple(sorted(volumes))) if volumes and member.life is not Life.GONE else member
 
 
@@ -154,7 +173,7 @@ class _Removal:
             await self._look(manager)
             self._has_looked = True
         nodes = await manager.nodes({"id": [node.id]}) if node else ()
-        return [volume for one in nodes for volume in volumes_on(one)]
+        return [volume for one in nodes for volume in (*volumes_on(one), *summary_of(one).fallbacks)]
 
     async def _look(self, manager: Engine) -> None:
         """Record the volumes of skep's services that the store lacks, as after an upgrade or a lost state."""

@@ -524,7 +524,7 @@ class Reconciler:
         self._catalog.note_time(newest_ms)
         if any(_may_revert(action, desired) for action in self._checked_plan(desired, observed, ledger).actions):
             return True
-        if is_converged(desired, observed, ledger):
+        if is_converged(desired, observed, ledger) and not (desired.halted and is_behind):  # a halt compares no spec
             await self._records.confirm(desired.key)
             if is_behind:
                 with suppress(ConflictError):  # a new generation has a later time anyway

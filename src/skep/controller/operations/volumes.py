@@ -10,7 +10,8 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
 from skep.controller.operations.nodes import LIST_S, Nodes
 from skep.controller.repository.events import EventLog
-from skep.controller.volume_pins import LOOK_S, Pins, constrain
+from skep.controller.volume_pins import LOOK_S, Pins, change_mark, constrain
+from skep.model.copy_marks import CopyState, marked
 from skep.model.engine import Container, Node
 from skep.model.errors import (
     NotFoundError,
@@ -30,6 +31,7 @@ from skep.model.volumes import (
     is_local,
     kept_volumes,
 )
+from skep.planner.backups.marks import as_whole, last_writer
 from skep.planner.backups.plans import EngineVolumes, busy_refusal
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.problems import failed_backups
@@ -202,6 +204,7 @@ class Volumes:
         return (note,)
 
     async def _survey(self, cluster: str, manager: Engine) -> Survey:
+        await self._places.marks.recall(cluster)
         data = await self._pins.read(cluster, manager)
         specs = () if cluster in self._pins.shared else await self._pins.declared(cluster)
         return changes.survey_of(data, specs, await self._pins.sites(cluster, data))
@@ -237,6 +240,14 @@ class Volumes:
             if active := self._transfers.of(cluster, volume).active:
                 raise RefusedError(busy_refusal(active))
 
+    def _require_no_writer(self, cluster: str, volumes: Iterable[str], node_id: str) -> None:
+        for volume in volumes:
+            if job := last_writer(self._transfers.unfinished(), cluster, volume, node_id):
+                raise RefusedError(
+                    f"job {job} may still write this copy of volume {volume}. skep stops it as soon as its node "
+                    "responds. Try again then"
+                )
+
     # --- Pinning
 
     async def pin(self, request: VolumeRequest, node: str = "") -> VolumeChangeView:
@@ -256,6 +267,7 @@ class Volumes:
             target = survey.data.node(node_id) if node else changes.present_node(survey, site, seen[site.volume])
             if target is None:
                 raise NotFoundError(f"node {node} has just left the Swarm")
+            self._require_no_writer(cluster, volumes, target.id)
             plan = _pin_plan(cluster, survey, seen, target)
             plan = replace(plan, losses=(*self._partial_copies(cluster, survey, volumes, target), *plan.losses))
             if plan.losses and not (request.force or request.dry_run):
@@ -283,12 +295,25 @@ class Volumes:
         plan = VolumeChangeView(volume, cluster, steps=(f"use volume {volume} as it is",), losses=(loss,))
         async with self._pins.lock(cluster):
             self._require_idle(cluster, [volume])
+            pin = (await self._pins.stored(cluster)).get(volume)
+            self._require_no_writer(cluster, [volume], pin.node_id if pin else "")
             if not (request.force or request.dry_run):
                 raise RefusedError(f"{loss}. To go ahead, use --force")
             if not request.dry_run:
+                await self._mark_accepted(cluster, volume)
                 await self._transfers.change(cluster, volume, lambda document: replace(document, damage=""))
                 await self._announce(request, plan, "Pinned", "is used as it is")
         return plan
+
+    async def _mark_accepted(self, cluster: str, volume: str) -> None:
+        """The partial copy in use counts as whole from now on."""
+        if self._places.is_plain(cluster):
+            return
+        manager = await self._clusters.manager(cluster)
+        nodes = await manager.nodes()
+        for node in nodes:
+            if volume in marked(node, CopyState.PARTIAL) and node.id not in self._old_copies(cluster, volume, nodes):
+                await change_mark(manager, node.id, volume, as_whole)
 
     async def _place(self, request: VolumeRequest, node: str) -> tuple[str, str]:
         """The cluster and the ID of the node. The volume need not exist yet."""
@@ -321,6 +346,8 @@ class Volumes:
     async def _pin_all(self, cluster: str, manager: Engine, survey: Survey, volumes: Sequence[str], node: Node) -> None:
         """The labels come first: a constraint without its label stops the service."""
         for volume in volumes:
+            if node.id in self._old_copies(cluster, volume, survey.data.nodes):
+                await change_mark(manager, node.id, volume, as_whole)
             await self._pins.change(cluster, manager, volume, pin_to(volume, node, labelled=True))
             await self._note_pin(cluster, survey, survey.site(volume), node)
         for service in changes.to_constrain(survey, volumes):
@@ -330,7 +357,8 @@ class Volumes:
         """A return to an old copy makes the present one old. So does a pin away from a half-restored one."""
         document, pin = self._transfers.document(cluster, site.volume), site.pin
         old = self._old_copies(cluster, site.volume, survey.data.nodes).get(node.id)
-        if old or (document.damage and changes.moves(site, node)):
+        is_same = site.volume in marked(node, CopyState.PARTIAL)
+        if old or (document.damage and changes.moves(site, node) and not is_same):
             before = OldCopy(pin.node_name, pin.node_id, self._clock.wall_s()) if pin else OldCopy("", "")
             await self._transfers.change(
                 cluster, site.volume, lambda now: pinned(now, old.node_id if old else node.id, before)
@@ -376,6 +404,8 @@ class Volumes:
                 await self._pins.change(cluster, manager, volume, None)
             await self._announce(request, plan, "VolumeRemoved", "is given up")
             error = await self._delete(cluster, holder, volume) if holder else ""
+            if holder and not error:
+                await change_mark(manager, holder.id, volume, lambda _: None)
             await self._transfers.change(
                 cluster, volume, partial(_given_up, site, is_deleted=bool(holder and not error))
             )
@@ -406,6 +436,7 @@ class Volumes:
             raise RefusedError(f"{plan.losses[0]}. To go ahead, use --force")
         if not plan.notes and node.id not in seen.lacks and (error := await self._delete(cluster, node, volume)):
             return replace(plan, error=f"the old copy of volume {volume} is not deleted: {error}")
+        await change_mark(await self._clusters.manager(cluster), node.id, volume, lambda _: None)
         await self._transfers.change(
             cluster, volume, lambda now: without_old_copy(now, old.node_id if old else node.id)
         )

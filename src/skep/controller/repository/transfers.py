@@ -32,6 +32,8 @@ class TransferRecords:
         self.listeners: list[Callable[[str, str], None]] = []
         self.load = self._documents.load
         self._documents.listeners.append(self._note)
+        self.is_leading = False
+        """Whether a leader has loaded them all, and may act on them."""
 
     @property
     def term(self) -> int:

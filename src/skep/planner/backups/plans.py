@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from itertools import count
 
 from skep.model.backup_policy import STOP_DEADLINE_S, BackupPolicy
+from skep.model.copy_marks import TRIAL_S
 from skep.model.durations import duration_text, time_text
 from skep.model.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, did_you_mean
@@ -557,4 +558,7 @@ def _notes(stored: StoredTransfer, sight: Sight) -> Iterator[str]:
         if transfer.kind is MOVE and one.must_save and is_worth_saving(stored, one):
             yield f"{transfer.target} may have an old copy of volume {one.volume}. It is saved, and then replaced"
         if transfer.target_id and one.home_id != transfer.target_id and one.home_id in sight.nodes:
-            yield f"the old copy stays until `skep volume rm {one.volume} --node {one.home}`"
+            yield (
+                f"the old copy stays until `skep volume rm {one.volume} --node {one.home}`, or until a group removes "
+                f"its machine. A group waits until the services have run for {duration_text(TRIAL_S)}"
+            )

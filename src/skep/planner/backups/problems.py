@@ -66,7 +66,7 @@ def _failed_change(record: TransferRecord, now_s: float) -> ProblemView | None:
     last = next((one for one in record.transfers if one.kind is not TransferKind.BACKUP), None)
     if last is None or last.state is not TransferState.FAILED or not _is_recent(last, now_s):
         return None
-    what = f"move to node {last.target}" if last.kind is TransferKind.MOVE else "restore"
+    what = f"move to node {last.target}" if last.kind is TransferKind.MOVE and last.target else last.kind
     advice = f"Fix the cause, and repeat the {last.kind}. This problem ends then, or after a day."
     problem = _on_volume(record, "Change", f"{last.kind.capitalize()}Failed", f"its {what} failed", advice)
     return replace(problem, error=last.error, since_s=last.ended_s)

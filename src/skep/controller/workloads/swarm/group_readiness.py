@@ -17,7 +17,7 @@ from skep.model.images import same_image
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import GroupSpec, Key, Kind
 from skep.model.state import Record
-from skep.planner.data_holds import holds_data
+from skep.planner.data_holds import holds_data, is_fallback
 from skep.planner.members import is_current
 from skep.ports import Clock
 from skep.specs.canonical import to_json
@@ -127,6 +127,7 @@ def _only_data_is_left(seen: LastReconcile) -> bool:
     """Whether the group holds machines for their data, and has finished with all others."""
     others = (member for member in seen.observed.members if not holds_data(seen.desired, member))
     is_held = any(note.kind is NoteKind.HOLDS_DATA for note in seen.plan.notes)
+    is_held = is_held or any(map(is_fallback, seen.observed.members))
     return is_held and all(member.healthy and is_current(seen.desired, member) for member in others)
 
 

@@ -1,0 +1,92 @@
+"""Keeps the facts about partial copies in the cluster, where a restore of skep's state cannot take them back.
+
+`planner/backups/marks.py` decides.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from functools import partial
+
+from skep.controller.backups.restic_jobs import DISK
+from skep.controller.runs.jobs import Jobs
+from skep.controller.volume_pins import Pins, change_mark
+from skep.model.copy_marks import Mark, marks_on
+from skep.model.engine import ClusterKind
+from skep.model.restic import VOLUME_LABEL
+from skep.model.transfers import StoredTransfer
+from skep.planner.backups import marks
+from skep.planner.render.service_spec import CONTROLLER_LABEL
+from skep.planner.volumes.sites import SwarmData
+from skep.ports import Clock
+
+
+class Marks:
+    """UnavailableError and NotReadyError mean that the cluster cannot be seen now."""
+
+    def __init__(self, pins: Pins, jobs: Jobs, clock: Clock, *, has_repositories: bool) -> None:
+        self._pins, self._jobs, self._clock, self._has_repositories = pins, jobs, clock, has_repositories
+        self.records = pins.transfers
+        self._job_labels = {CONTROLLER_LABEL: jobs.controller, VOLUME_LABEL: ""}
+        self._recalled: set[tuple[str, str]] = set()
+        self._locks: defaultdict[tuple[str, str], asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._sent: dict[tuple[str, str], Mark] = {}
+
+    async def set_due(self, stored: StoredTransfer) -> None:
+        """Set the marks of this state of a transfer. Only a new one costs a call."""
+        cluster = stored.transfer.cluster
+        if not (stored.on_swarm and stored.transfer.target_id):
+            return
+        for (node_id, volume), mark in marks.due_marks(stored, await self._pins.declared(cluster)).items():
+            if self._sent.get((node_id, volume)) != mark and cluster in await self._jobs.clusters.names():
+                async with self._jobs.manager(cluster) as manager:
+                    await change_mark(manager, node_id, volume, partial(marks.updated, mark))
+                self._sent[node_id, volume] = mark
+
+    async def recall(self, cluster: str) -> None:
+        """Bring the store up to the cluster's marks and jobs. Call this before anything may use one of its volumes.
+
+        A store goes back in time only between terms, so the cluster is read once in each.
+        """
+        if not self.records.is_leading or (cluster, "") in self._recalled:
+            return
+        for engine in await self._engines(cluster):
+            async with self._locks[cluster, engine]:
+                if (cluster, engine) not in self._recalled:
+                    await (self._recall_engine(cluster, engine) if engine else self._recall_swarm(cluster))
+                    self._recalled.add((cluster, engine))
+
+    async def _engines(self, cluster: str) -> list[str]:
+        """The sources of the plain Engines that respond, or "" for a Swarm."""
+        seen = await self._jobs.static.sight(cluster) if self._jobs.static.has(cluster) else None
+        if seen and seen.kind in (ClusterKind.ENGINE, ClusterKind.CLASSIC):
+            may_have_jobs = self._has_repositories and seen.kind is ClusterKind.ENGINE
+            return [engine.source for engine in seen.engines if may_have_jobs and engine.answers]
+        return [""] if cluster in await self._jobs.clusters.names() else []
+
+    async def _recall_engine(self, cluster: str, engine: str) -> None:
+        containers = await self._jobs.static.engine(cluster, engine).containers(self._job_labels)
+        await self._adopt_orphans(cluster, (container.labels for container in containers), engine)
+
+    async def _recall_swarm(self, cluster: str) -> None:
+        async with self._jobs.manager(cluster) as manager:
+            data = SwarmData(await manager.nodes(), (), (), await self._pins.stored(cluster))
+            volumes = sorted({volume for node in data.nodes for volume in marks_on(node)})
+            labels = [f"{name}={value}" if value else name for name, value in self._job_labels.items()]
+            services = await manager.services({"label": labels}) if volumes or self._has_repositories else ()
+        await self._adopt_orphans(cluster, (service.labels for service in services))
+        checked = partial(marks.unless_outdated, nodes=data.nodes, now_s=self._clock.wall_s())
+        for stored in self.records.unfinished():
+            if stored.transfer.cluster == cluster:
+                await self.records.change_transfer(stored.transfer, checked)
+        documents = (self.records.document(record.cluster, record.volume) for record in self.records.all())
+        transfers = [stored for document in documents for stored in document.transfers]
+        for volume in volumes:
+            await self.records.change(cluster, volume, partial(marks.with_marks, data=data, transfers=transfers))
+
+    async def _adopt_orphans(self, cluster: str, jobs: Iterable[Mapping[str, str]], engine: str = "") -> None:
+        known = {job.name for stored in self.records.unfinished() for job in (*stored.jobs, *stored.spent)}
+        for job in (marks.job_of(labels, engine) for labels in jobs):
+            if job.name.removesuffix(DISK) not in known:
+                adopted = partial(marks.with_orphan, job=job, now_s=self._clock.wall_s(), on_swarm=not engine)
+                await self.records.change(cluster, job.volume, adopted)
