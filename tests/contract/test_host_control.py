@@ -14,7 +14,7 @@ from skep.model.hosts import CommandState, EngineVersions, HostCommand
 from skep.ports import HostControl
 from skep.system.clock import SystemClock
 from skep.system.ssh.connections import Ssh
-from skep.system.ssh.host_control import COMMANDS, OUTPUT_LINES, SshHostControl
+from skep.system.ssh.host_control import COMMANDS, OUTPUT_LINES, SshHostControl, read_boot
 from tests.conditions import until
 from tests.e2e.waiting import WITHIN_S
 from tests.engines.host import HostEngine
@@ -161,7 +161,7 @@ async def test_a_command_runs_once_and_keeps_its_result(bed: Bed, id: str) -> No
 
 async def test_a_reboot_happens_once_and_cuts_off_a_running_command(bed: Bed, id: str) -> None:
     control, endpoint, ended = bed.control, bed.endpoint, HostCommand(CommandState.EXITED, 0, "new kernel")
-    assert not (await control.boot(endpoint)).needs_reboot
+    assert not (await control.boot(endpoint)).reboot_reason
     await control.start(endpoint, f"{id}.1", bed.script(Outcome(0, "new kernel", 0.1, needs_reboot=True)))
     await await_command(bed, f"{id}.1", ended)
     await control.start(endpoint, id, script := bed.script(Outcome(0, "unpacking", None)))
@@ -169,13 +169,13 @@ async def test_a_reboot_happens_once_and_cuts_off_a_running_command(bed: Bed, id
     await await_command(bed, id, HostCommand(CommandState.RUNNING, None, "unpacking"))
 
     before = await control.boot(endpoint)
-    assert before.needs_reboot
+    assert before.reboot_reason == "its packages ask for it"
     await reboot(bed, before.boot_id)
     await control.reboot(endpoint, before.boot_id)
     await control.start(endpoint, id, script)
     assert await control.command(endpoint, id) == HostCommand(CommandState.CUT_OFF, None, "unpacking")
     assert await control.command(endpoint, f"{id}.1") == ended
-    assert not (await control.boot(endpoint)).needs_reboot
+    assert not (await control.boot(endpoint)).reboot_reason
     assert (bed.runs(), bed.reboots()) == (2, 1)
 
 
@@ -195,6 +195,26 @@ async def test_a_login_without_sudo_is_rejected(bed: Bed) -> None:
 
 async def test_engine_versions_are_plain_numbers(bed: Bed) -> None:
     assert await bed.control.engine_versions(bed.endpoint) == EngineVersions("26.1.5", "26.1.5")
+
+
+@pytest.mark.parametrize(
+    ("running", "installed", "is_newer"),
+    [
+        ("6.1.0-9-amd64", "6.1.0-18-amd64", True),
+        ("6.1.0-18-amd64", "6.1.0-9-amd64", False),
+        ("6.1.0-18-amd64", "6.1.0-18-amd64", False),
+        ("6.1.0-37-cloud-amd64", "6.12.38+deb13-cloud-amd64", True),
+        ("6.12.74+deb13-amd64", "6.12.74+deb13+1-amd64", True),
+        ("6.8.0-90-generic", "6.8.0-100-generic", True),
+        ("6.8.0-90-generic", "6.8.0-100-generic.dpkg-tmp", False),
+        ("6.8.0-90-generic", "6.8.0-1021-aws", False),
+        ("6.6.31+rpt-rpi-v8", "6.6.31+rpt-rpi-2712", False),
+        ("6.6.1", "linux", False),
+    ],
+)
+def test_only_a_newer_kernel_of_the_same_flavour_counts(running: str, installed: str, is_newer: bool) -> None:
+    boot = read_boot(f"boot 1\nkernel {running}\ninstalled {installed}\n")
+    assert boot.reboot_reason == f"kernel {running} runs and {installed} is installed" * is_newer
 
 
 @pytest.mark.docker
@@ -252,6 +272,41 @@ class TestOnlyReal:
         """)
         result = await result_of(real, "apt-get -y install /tmp/p2.deb")
         assert (result.exit_code, real.host.run("cat /etc/p.conf")) == (0, "edited"), result.output
+
+    @pytest.mark.parametrize(
+        ("update", "code"),
+        [
+            ("apt-get {} update &&", 100),
+            ("apt {} update;", 100),
+            ("sudo apt-get {} update &&", 100),
+            ("/usr/bin/apt-get {} update;", 0),
+        ],
+    )
+    async def test_an_unreachable_mirror_fails_the_command(self, real: RealBed, update: str, code: int) -> None:
+        real.host.run("echo 'deb [trusted=yes] http://127.0.0.1:9/ ./' >/etc/apt/sources.list.d/down.list")
+        try:
+            result = await result_of(real, f"{update.format('-o Acquire::Retries=0')} sudo -u guest true")
+        finally:
+            real.host.run("rm /etc/apt/sources.list.d/down.list")
+        assert (result.exit_code, "Failed to fetch" in result.output) == (code, True), result.output
+
+    async def test_apt_waits_for_the_lock_of_its_lists(self, real: RealBed, id: str) -> None:
+        hook = f"echo locked; timeout 600 sh -c 'until [ -e /run/{id} ]; do sleep 0.1; done'"
+        await real.control.start(real.endpoint, f"{id}.1", f'apt-get -qq -o "APT::Update::Pre-Invoke::={hook}" update')
+        await await_command(real, f"{id}.1", HostCommand(CommandState.RUNNING, None, "locked"))
+        await real.control.start(real.endpoint, id, "apt-get -qq update")
+        waiting = "skep: waiting for another run of apt"
+        await await_command(real, id, HostCommand(CommandState.RUNNING, None, waiting))
+        real.host.run(f"touch /run/{id}")
+        await await_command(real, id, HostCommand(CommandState.EXITED, 0, waiting))
+
+    @pytest.mark.parametrize(("prefix", "reason"), [("9", "is installed"), ("", "the kernel was upgraded")])
+    async def test_a_new_kernel_needs_a_reboot(self, real: RealBed, prefix: str, reason: str) -> None:
+        real.host.run(f"touch /boot/vmlinuz-{prefix}$(uname -r)")
+        try:
+            assert reason in (await real.control.boot(real.endpoint)).reboot_reason
+        finally:
+            real.host.run("rm /boot/vmlinuz-*")
 
     async def test_a_newer_engine_is_the_candidate_unless_it_is_held(self, real: RealBed) -> None:
         real.host.run("""

@@ -59,7 +59,7 @@ class FakeHostControl:
 
     async def boot(self, endpoint: str) -> HostBoot:
         host, system = await self._log_in(endpoint)
-        return HostBoot(boot_id(host), system.needs_reboot_in == boot_id(host))
+        return HostBoot(boot_id(host), "its packages ask for it" * (system.needs_reboot_in == boot_id(host)))
 
     async def engine_versions(self, endpoint: str) -> EngineVersions:
         return (await self._log_in(endpoint))[1].versions

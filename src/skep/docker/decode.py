@@ -37,7 +37,7 @@ from skep.model.errors import (
     UnavailableError,
     shortened,
 )
-from skep.model.json import JsonObject
+from skep.model.json import JsonObject, value_at
 from skep.model.phrases import failed_on
 from skep.model.runs import RUN_LABEL
 from skep.model.swarm_errors import MANAGER_FAULTS
@@ -127,12 +127,17 @@ class _Peer(Struct, rename="pascal"):
     node_id: str = field(name="NodeID", default="")
 
 
+class _ClusterInfo(Struct, rename="pascal"):
+    id: str = field(name="ID", default="")
+    spec: dict[str, Any] | None = None
+
+
 class _SwarmInfo(Struct, rename="pascal"):
     local_node_state: str = "inactive"
     node_addr: str = ""
     control_available: bool = False
     error: str = ""
-    cluster: _Id | None = None
+    cluster: _ClusterInfo | None = None
     remote_managers: list[_Peer] | None = None
     node_id: str = field(name="NodeID", default="")
 
@@ -187,6 +192,7 @@ def read_info(answer: InfoAnswer, api_version: str) -> EngineInfo:
         managers=len(swarm.remote_managers or ()),
         nodes=read_nodes(answer.system_status or []),
         capacity=Compute(answer.cpus * 10**9, answer.mem_total),
+        autolock=bool(swarm.cluster and value_at(swarm.cluster.spec, "EncryptionConfig", "AutoLockManagers")),
     )
 
 

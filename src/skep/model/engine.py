@@ -30,6 +30,7 @@ class EngineInfo:
     control: the engine is a manager that has a quorum.
     classic: the engine is a classic Swarm manager. `nodes` then lists its engines as (name, reachable).
     managers: the last known number of managers in its Swarm.
+    autolock: it is a manager that needs the Swarm's unlock key after each start.
     """
 
     id: str
@@ -52,6 +53,7 @@ class EngineInfo:
     nodes: tuple[tuple[str, bool], ...] = ()
     managers: int = 0
     capacity: Compute = NO_COMPUTE
+    autolock: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -90,10 +90,15 @@ class HostRecord:
 
 @dataclass(frozen=True, slots=True)
 class HostBoot:
-    """A host's present boot. `needs_reboot`: its packages ask for one, in /var/run/reboot-required."""
+    """A host's present boot.
+
+    reboot_reason: why it needs a reboot, or "".
+    has_live_restore: the next start of its Docker reads that setting, which a Swarm's node must not have.
+    """
 
     boot_id: str
-    needs_reboot: bool = False
+    reboot_reason: str = ""
+    has_live_restore: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -200,6 +200,7 @@ class Visit:
     may_halt_swarm: the managers may have one too.
     attempt: the number of the command's attempts that have failed.
     boot_id: the boot that is to end. It is stored before the reboot is requested.
+    reboot_reason: why the host still needs a reboot after its turn.
     """
 
     is_impatient: bool = False
@@ -216,6 +217,7 @@ class Visit:
     has_run: bool = False
     boot_id: str = ""
     has_rebooted: bool = False
+    reboot_reason: str = ""
 
     @property
     def awaits_command(self) -> bool:

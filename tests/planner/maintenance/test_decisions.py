@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from skep.model.engine import EngineInfo, Node, Service, Task
-from skep.model.hosts import CommandState, HostBoot, HostCommand
+from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
 from skep.model.json import JsonObject
-from skep.model.maintenance import Round, RoundNode, RoundRequest, Step, StoredRound, Visit, Work
+from skep.model.maintenance import Reboot, Round, RoundNode, RoundRequest, Step, StoredRound, Visit, Work
 from skep.model.service_drain import OWN_LABELS
 from skep.planner.explain.drain_effects import drain_effects
 from skep.planner.maintenance import checks, plans, spreading, steps
@@ -89,7 +89,24 @@ def test_only_another_major_version_is_a_warning(before: str, after: str, told: 
     assert (told in warning, bool(warning)) == (True, bool(told))
 
 
+def test_a_plan_names_the_settings_that_keep_a_node_from_returning() -> None:
+    hosts = {id: plans.HostSurvey(HostBoot("1", "", id == "a"), EngineVersions(), id == "b") for id in "abc"}
+    survey = plans.Survey(swarm("abc"), lambda *_: (), "abc", hosts=hosts)
+    live_restore, autolock = plans.plan(RoundRequest("prod", Work("true"), "ann"), survey).warnings
+    assert "on a, because live-restore" in live_restore
+    assert "autolock, so b will not return" in autolock
+
+
 # --- Steps
+
+
+@pytest.mark.parametrize(("reboot", "visit"), [("never", Visit()), ("if-required", Visit(boot_id="0"))])
+def test_a_host_that_still_runs_old_code_gets_a_note(reboot: Reboot, visit: Visit) -> None:
+    before = stored(Step.REBOOT, visit, node_id="a")
+    before = replace(before, round=replace(before.round, work=Work("true", reboot)))
+    visit = steps.advance(before, Facts(0, boot=HostBoot("1", "an old kernel"))).visit
+    done = steps.advance(stored(Step.SETTLE, visit, node_id="a"), Facts(0, swarm=swarm("ab"))).then
+    assert done.round.nodes[0].note.endswith("rebooted; it still needs a reboot: an old kernel")
 
 
 def test_a_flapping_state_never_counts_as_steady_and_still_meets_its_limit() -> None:

@@ -27,7 +27,7 @@ from skep.model.maintenance import (
 from skep.model.nodes import GROUP_LABEL, serves
 from skep.model.views import Caller
 from skep.planner.maintenance import plans, steps
-from skep.planner.maintenance.plans import Survey
+from skep.planner.maintenance.plans import HostSurvey, Survey
 from skep.planner.maintenance.reports import reason_of, with_due, with_round
 
 LOGINS_AT_ONCE = 8
@@ -111,7 +111,7 @@ class Rounds:
         return replace(
             survey,
             faults={id: one for id, one in found.items() if isinstance(one, str)},
-            versions={id: one for id, one in found.items() if not isinstance(one, str)},
+            hosts={id: one for id, one in found.items() if not isinstance(one, str)},
             can_probe=await parts.can_probe(cluster),
         )
 
@@ -136,13 +136,14 @@ class Rounds:
         found = {node.id: seen.get(node.id) or node.engine_labels.get(GROUP_LABEL, "") for node in nodes}
         return {id: group for id, group in found.items() if group in groups}
 
-    async def _examine(self, request: RoundRequest, node: Node, turns: asyncio.Semaphore) -> EngineVersions | str:
-        """The host's versions, or why skep cannot work on it."""
+    async def _examine(self, request: RoundRequest, node: Node, turns: asyncio.Semaphore) -> HostSurvey | str:
+        """The host's state, or why skep cannot work on it."""
         try:
             async with turns, asyncio.timeout(LOGIN_S):
                 endpoint = await self._parts.node_engines.login_of(request.cluster, node)
-                await self._parts.hosts.boot(endpoint)
-                return await self._parts.hosts.engine_versions(endpoint) if request.work.run else EngineVersions()
+                boot, engine = await self._parts.hosts.boot(endpoint), await self._parts.engines.engine(endpoint).info()
+                versions = await self._parts.hosts.engine_versions(endpoint) if request.work.run else EngineVersions()
+                return HostSurvey(boot, versions, engine.autolock)
         except (SkepError, TimeoutError) as error:
             return error_text(error)
 

@@ -108,7 +108,7 @@ async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -
             return replace(facts, endpoint=endpoint, boot=await parts.hosts.boot(endpoint) if endpoint else None)
         case Step.RUN | Step.ACTIVATE if _needs_command(stored):
             return replace(facts, command=await parts.hosts.command(visit.endpoint, command_id(round, visit.attempt)))
-        case Step.REBOOT if round.work.reboot != "never":
+        case Step.REBOOT:
             return replace(facts, boot=await parts.hosts.boot(visit.endpoint))
         case Step.RETURN:
             return replace(facts, engine=await parts.engines.engine(visit.endpoint).info())

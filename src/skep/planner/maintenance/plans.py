@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model.engine import Node, Task
-from skep.model.hosts import EngineVersions
+from skep.model.hosts import EngineVersions, HostBoot
 from skep.model.maintenance import NodeProgress, RoundNode, RoundPlan, RoundRequest
 from skep.model.nodes import is_maintained
 from skep.model.views import DrainEffectView
@@ -25,6 +25,15 @@ NO_PROBE = (
 
 
 @dataclass(frozen=True, slots=True)
+class HostSurvey:
+    """A host before a round."""
+
+    boot: HostBoot
+    versions: EngineVersions
+    autolock: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Survey:
     """A Swarm before a round. All keys are the IDs of nodes.
 
@@ -40,7 +49,7 @@ class Survey:
     ignored: Collection[str] = ()
     machines: Mapping[str, str] = field(default_factory=dict)
     faults: Mapping[str, str] = field(default_factory=dict)
-    versions: Mapping[str, EngineVersions] = field(default_factory=dict)
+    hosts: Mapping[str, HostSurvey] = field(default_factory=dict)
     can_probe: bool = True
 
 
@@ -64,7 +73,9 @@ def plan(request: RoundRequest, survey: Survey) -> RoundPlan:
             strays = {one.service: one.detail for one in effects if one.volumes and one.effect != "stop"} | strays
             swarm = replace(swarm, tasks=_after_drain(node, swarm))
     taken = [one for one in nodes if one.state is NodeProgress.PENDING]
-    warnings = (*(f"{name}: {detail}" for name, detail in strays.items()), *_version_warnings(taken, survey.versions))
+    hosts = {node.name: survey.hosts[node.id] for node in taken if node.id in survey.hosts}
+    warnings = tuple(f"{name}: {detail}" for name, detail in strays.items())
+    warnings += (*_restart_warnings(hosts), *_version_warnings(hosts))
     warnings += (NO_PROBE,) if taken and swarm.nodes[1:] and not survey.can_probe else ()
     obstacles = () if request.group else tuple(_obstacles(request, survey, taken))
     return RoundPlan(request.cluster, tuple(nodes), warnings, obstacles)
@@ -98,10 +109,24 @@ def _after_drain(node: Node, swarm: SwarmData) -> Sequence[Task]:
     return tasks
 
 
-def _version_warnings(nodes: Sequence[RoundNode], versions: Mapping[str, EngineVersions]) -> Iterator[str]:
+def _restart_warnings(hosts: Mapping[str, HostSurvey]) -> Iterator[str]:
+    """Settings that keep a node from returning. They matter without a reboot too: a command may restart Docker."""
+    if names := [name for name, host in hosts.items() if host.boot.has_live_restore]:
+        yield (
+            f"Docker will not start again on {', '.join(names)}, because live-restore does not work in a Swarm. "
+            "Remove it from /etc/docker/daemon.json"
+        )
+    if names := [name for name, host in hosts.items() if host.autolock]:
+        yield (
+            f"the Swarm has autolock, so {', '.join(names)} will not return from a reboot or a restart of Docker "
+            "until you run `docker swarm unlock` there. Have the key ready: `docker swarm unlock-key`"
+        )
+
+
+def _version_warnings(hosts: Mapping[str, HostSurvey]) -> Iterator[str]:
     alike: dict[EngineVersions, list[str]] = {}
-    for node in (one for one in nodes if one.id in versions):
-        alike.setdefault(versions[node.id], []).append(node.name)
+    for name, host in hosts.items():
+        alike.setdefault(host.versions, []).append(name)
     return filter(None, (checks.version_warning(names, one.installed, one.candidate) for one, names in alike.items()))
 
 

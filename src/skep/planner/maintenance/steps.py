@@ -426,10 +426,10 @@ def _reboot(stored: StoredRound, facts: Facts) -> Next:
     round, visit, boot = stored.round, stored.visit, facts.boot
     if visit.boot_id:
         return _follow_reboot(stored, facts)
-    if round.work.reboot == "never" or (round.work.reboot == "if-required" and boot and not boot.needs_reboot):
-        return _at(stored, Step.RETURN)
     if boot is None:
         return _unseen(facts)
+    if round.work.reboot == "never" or (round.work.reboot == "if-required" and not boot.reboot_reason):
+        return _at(_noted(stored, reboot_reason=boot.reboot_reason), Step.RETURN)
     if round.cancelled_by:
         return _noted(_at(stored, Step.RETURN), is_given_up=True)
     return _unsafe(stored, facts) or _noted(stored, boot_id=boot.boot_id)
@@ -442,7 +442,7 @@ def _follow_reboot(stored: StoredRound, facts: Facts) -> Next:
         late = f"node {name} has not returned from its reboot within {duration_text(limit_s)}: {facts.error}"
         return Wait(f"waiting for node {name} to return", limit_s, then=stopped(stored, late, facts.now_s))
     if boot.boot_id != visit.boot_id:
-        return _at(_noted(stored, has_rebooted=True), Step.RETURN)
+        return _at(_noted(stored, has_rebooted=True, reboot_reason=boot.reboot_reason), Step.RETURN)
     late = f"node {name} has not rebooted within {duration_text(limit_s)}"
     wait = Wait(f"rebooting node {name}", limit_s, Act.REBOOT, stopped(stored, late, facts.now_s))
     unsafe = _unsafe(stored, facts)
@@ -512,6 +512,8 @@ def _deeds(visit: Visit) -> list[str]:
 
 def _done(stored: StoredRound, remark: str = "") -> StoredRound:
     deeds = _deeds(stored.visit) + ["not rebooted"] * (not stored.visit.has_rebooted)
+    if reason := stored.visit.reboot_reason:
+        deeds.append(f"it still needs a reboot: {reason}")
     return _left(stored, NodeProgress.DONE, "; ".join(filter(None, (*deeds, remark))))
 
 

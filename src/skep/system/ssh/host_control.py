@@ -6,6 +6,8 @@ begins, and `code` after its end. A folder with `started`, a free lock and no `c
 
 import re
 import shlex
+from collections import defaultdict
+from collections.abc import Iterable
 
 from skep.model.errors import RejectedError, UnavailableError, shortened
 from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
@@ -20,6 +22,7 @@ KEPT_DAYS = 30
 CALL_S = 60.0
 PATIENCE_S = 5.0
 """How long a call waits for the next login to a host whose last login failed."""
+APT_LOCK_S = 600
 OUTPUT_LINES = 20
 OUTPUT_BYTES = 4096
 SIGNALLED = 128
@@ -27,10 +30,34 @@ SIGNALLED = 128
 
 _ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,199}")
 _ESCAPE = re.compile(r"\x1b(\[[0-?]*[ -/]*[@-~]|[78])")
+_FLAVOUR = re.compile(r"-[a-z].*|$")
 _VERSION = re.compile(r"(?:\d+:)?(\d+(?:\.\d+)*)")
 
 # dpkg keeps the files that people have edited, and apt waits for an unattended upgrade that holds its lock.
-_APT_CONFIG = 'Dpkg::Options { "--force-confdef"; "--force-confold"; }; DPkg::Lock::Timeout "600";\n'
+# By default, an unreachable mirror is only a warning, and the upgrade then finds nothing to do.
+_APT_CONFIG = f"""\
+Dpkg::Options {{ "--force-confdef"; "--force-confold"; }};
+DPkg::Lock::Timeout "{APT_LOCK_S}";
+APT::Update::Error-Mode "any";
+"""
+
+# The command finds this as apt-get, apt and sudo. No setting makes apt wait for its lists or downloads, which its daily
+# timer locks. sudo would drop all settings.
+_APT_WRAPPER = f"""\
+#!/bin/sh
+bin=${{0%/*}} name=${{0##*/}}
+case "$name $1" in "sudo apt" | "sudo apt-get") name=$1; shift ;; esac
+PATH=$(echo "$PATH" | tr : '\\n' | grep -vxF "$bin" | paste -sd:)
+[ "$name" != sudo ] || exec sudo "$@"
+for second in $(seq {APT_LOCK_S}); do
+    lslocks -nruo PATH | grep -qx -e /var/lib/apt/lists/lock -e /var/cache/apt/archives/lock || break
+    [ "$second" != 1 ] || echo "skep: waiting for another run of apt" >&2
+    sleep 1
+done
+case " $* " in *" update "*) ;; *) exec "$name" "$@" ;; esac
+: >"$bin/../stale-lists"
+"$name" "$@" && rm -f "$bin/../stale-lists"
+"""
 
 _RUNNER = """\
 exec 9>lock
@@ -38,8 +65,13 @@ flock -w 30 9 && mkdir started || exit
 sync . || sync
 here=$PWD
 export DEBIAN_FRONTEND=noninteractive APT_LISTCHANGES_FRONTEND=none UCF_FORCE_CONFFOLD=1 APT_CONFIG="$here/apt.conf"
-(cd / && umask 022 && exec sh "$here/command") >output 2>&1 9>&-
-echo $? >code.new && { sync output code.new; mv code.new code; }
+(cd / && umask 022 && PATH="$here/bin:$PATH" exec sh "$here/command") >output 2>&1 9>&-
+code=$?
+if [ $code = 0 ] && [ -e stale-lists ]; then
+    echo "skep: apt's update failed, so patches may be missing. To ignore that: /usr/bin/apt-get update" >>output
+    code=100
+fi
+echo $code >code.new && { sync output code.new; mv code.new code; }
 rm -f command
 sync .
 """
@@ -50,7 +82,7 @@ set -e
 umask 077
 export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 has_systemd() {{ [ -d /run/systemd/system ]; }}
-write() {{ printf %s "$2" >"$1.$$"; mv "$1.$$" "$1"; }}
+write() {{ printf %s "$2" >"$1.$$"; chmod "${{3-600}}" "$1.$$"; mv "$1.$$" "$1"; }}
 state() {{
     if [ ! -d "$1/started" ]; then echo {CommandState.ABSENT}
     elif [ ! -e "$1/code" ] && ! flock -sn "$1/lock" true; then echo {CommandState.RUNNING}
@@ -65,10 +97,13 @@ report() {{
 }}
 start() {{
     [ ! -d "$1/started" ] || return 0
-    mkdir -p "$1"
+    mkdir -p "$1/bin"
     cd "$1"
     write command "$2"
     write apt.conf {shlex.quote(_APT_CONFIG)}
+    for name in apt-get apt sudo; do
+        ! command -v $name >/dev/null || write bin/$name {shlex.quote(_APT_WRAPPER)} 700
+    done
     write runner {shlex.quote(_RUNNER)}
     scope=
     ! has_systemd || scope="systemd-run --quiet --scope --unit=skep-${{1##*/}}-$$"
@@ -78,9 +113,20 @@ start() {{
 }}
 """
 
-_BOOT = """\
-cat /proc/sys/kernel/random/boot_id
+# A security update often keeps the Engine's version, and sometimes the kernel's. So replaced files count too.
+_BOOT = r"""
+echo "boot $(cat /proc/sys/kernel/random/boot_id)"
 [ ! -e /var/run/reboot-required ] || echo required
+echo "kernel $(uname -r)"
+ls /boot 2>/dev/null | sed -n 's/^vmlinu[xz]-/installed /p'
+booted=$(sed -n 's/^btime //p' /proc/stat)
+[ "$(stat -c %Z "/boot/vmlinuz-$(uname -r)" 2>/dev/null || echo 0)" -le "$booted" ] || echo "replaced the kernel"
+for name in dockerd containerd; do
+    for file in $(grep -lsx $name /proc/[0-9]*/comm); do
+        case $(readlink "${file%comm}exe") in *" (deleted)") echo "replaced $name" ;; esac
+    done
+done
+! grep -Eqsz '"live-restore"\s*:\s*true' /etc/docker/daemon.json || echo live-restore
 """
 
 _VERSIONS = """\
@@ -103,7 +149,7 @@ done
 
 _FORGET = f"""\
 case $(state "$folder") in
-    {CommandState.EXITED} | '{CommandState.CUT_OFF}') cd "$folder"; rm -f command output errors runner apt.conf ;;
+    {CommandState.EXITED} | '{CommandState.CUT_OFF}') cd "$folder"; rm -rf command output errors runner apt.conf bin ;;
 esac
 """
 
@@ -127,8 +173,7 @@ class SshHostControl:
         self._ssh = ssh
 
     async def boot(self, endpoint: str) -> HostBoot:
-        boot_id, _, required = (await self._run(endpoint, "read the boot ID", _BOOT)).partition("\n")
-        return HostBoot(boot_id, bool(required))
+        return read_boot(await self._run(endpoint, "read the boot ID", _BOOT))
 
     async def engine_versions(self, endpoint: str) -> EngineVersions:
         lines = (await self._run(endpoint, "read the Engine's version", _VERSIONS)).splitlines()
@@ -162,6 +207,25 @@ class SshHostControl:
             why = shortened(_last_lines(done.stderr).replace("\n", "; "), 600) or f"exit code {done.code}"
             raise error(f"cannot {purpose} on {target.host} as root: {why}")
         return done.stdout
+
+
+def read_boot(output: str) -> HostBoot:
+    """Parse the lines of the script that describes a boot."""
+    values: defaultdict[str, list[str]] = defaultdict(list)
+    for key, _, value in (line.partition(" ") for line in output.splitlines()):
+        values[key].append(value)
+    running = "".join(values["kernel"])
+    reasons = [f"{name} was upgraded after its start" for name in dict.fromkeys(values["replaced"])]
+    if (newest := _newest_kernel(running, values["installed"])) != running:
+        reasons.insert(0, f"kernel {running} runs and {newest} is installed")
+    asked = "its packages ask for it" if values["required"] else ""
+    return HostBoot("".join(values["boot"]), ", ".join(reasons) or asked, bool(values["live-restore"]))
+
+
+def _newest_kernel(running: str, installed: Iterable[str]) -> str:
+    """Only the running flavour counts, such as `-cloud-amd64`. The host may be unable to boot the others."""
+    alike = (release for release in installed if _FLAVOUR.findall(release) == _FLAVOUR.findall(running))
+    return max((running, *alike), key=lambda release: [*map(int, re.findall(r"\d+", _FLAVOUR.sub("", release)))])
 
 
 def _folder(id: str) -> str:
