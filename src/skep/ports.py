@@ -34,6 +34,7 @@ from skep.model.json import JsonObject, RawJson
 from skep.model.leadership import Lease
 from skep.model.logs import LogLine, LogOptions
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth, Membership
+from skep.model.maintenance import PortReply
 from skep.model.spec import Allocation
 from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectRef
 from skep.model.state import ClusterState, Desired, Entry, Member, Observed, Phase, Role
@@ -385,6 +386,9 @@ class HostControl(Protocol):
     async def boot(self, endpoint: str) -> HostBoot: ...
     async def engine_versions(self, endpoint: str) -> EngineVersions:
         """Read apt's package lists as they are, without updating them."""
+
+    async def try_ports(self, endpoint: str, address: str, ports: Collection[int]) -> Mapping[int, PortReply]:
+        """Connect to TCP ports of another host. Without an `endpoint`, this server connects, unless it is that host."""
 
     async def start(self, endpoint: str, id: str, command: str) -> None:
         """Start a shell command that outlives the connection and this server, unless `id` was started before."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import shlex
+import socket
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 from random import Random
@@ -11,6 +12,7 @@ import pytest
 
 from skep.model.errors import RejectedError, StaleTermError, UnavailableError
 from skep.model.hosts import CommandState, EngineVersions, HostCommand
+from skep.model.maintenance import PortReply
 from skep.ports import HostControl
 from skep.system.clock import SystemClock
 from skep.system.ssh.connections import Ssh
@@ -217,6 +219,19 @@ def test_only_a_newer_kernel_of_the_same_flavour_counts(running: str, installed:
     assert boot.reboot_reason == f"kernel {running} runs and {installed} is installed" * is_newer
 
 
+async def test_the_server_tells_three_replies_apart_but_not_on_its_own_host() -> None:
+    """Connections to 127.0.0.2 come from 127.0.0.1."""
+    live = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.2", 0)
+    async with live, closing_ssh(("ssh",)) as ssh:
+        control = SshHostControl(ssh)
+        with socket.socket() as closed, socket.create_server(("127.0.0.2", 0)) as deaf:
+            closed.bind(("127.0.0.2", 0))
+            ports = [listener.getsockname()[1] for listener in (closed, deaf, live.sockets[0])]
+            assert await control.try_ports("", "127.0.0.2", ports) == dict(zip(ports, PortReply, strict=True))
+        with socket.create_server(("127.0.0.1", 0)) as own:
+            assert [*(await control.try_ports("", "127.0.0.1", [own.getsockname()[1]])).values()] == [PortReply.NONE]
+
+
 @pytest.mark.docker
 class TestOnlyReal:
     async def test_a_command_outlives_the_client_and_sshd(self, real: RealBed, id: str) -> None:
@@ -307,6 +322,13 @@ class TestOnlyReal:
             assert reason in (await real.control.boot(real.endpoint)).reboot_reason
         finally:
             real.host.run("rm /boot/vmlinuz-*")
+
+    async def test_a_host_tells_three_replies_apart(self, real: RealBed, id: str) -> None:
+        deaf = '$socket = IO::Socket::IP->new(LocalPort => 81, Listen => 9); warn "up\\n"; sleep 600'
+        await real.control.start(real.endpoint, id, f"perl -MIO::Socket::IP -e '{deaf}'")
+        await await_command(real, id, HostCommand(CommandState.RUNNING, None, "up"))
+        replies = await real.control.try_ports(real.endpoint, real.host.address, range(1, 150))
+        assert replies == dict.fromkeys(range(1, 150), "none") | {22: "answered", 81: "connected"}
 
     async def test_a_newer_engine_is_the_candidate_unless_it_is_held(self, real: RealBed) -> None:
         real.host.run("""

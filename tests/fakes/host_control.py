@@ -1,10 +1,11 @@
 """Commands and reboots on simulated hosts."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
 from skep.model.errors import RejectedError, UnavailableError
 from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
+from skep.model.maintenance import PortReply
 from tests.fakes.host import Host
 from tests.fakes.kernel import Kernel
 
@@ -32,10 +33,12 @@ class System:
     """A host's operating system. Tests set the first fields, and read `commands` and `reboots`.
 
     shutdown_s, off_s: the host answers for this long after a reboot has begun, and is then off, for ever if None.
+    ports: the reply of each port to other hosts.
     """
 
     outcome: Outcome = field(default_factory=Outcome)
     versions: EngineVersions = field(default_factory=lambda: EngineVersions("26.1.5", "26.1.5"))
+    ports: dict[int, PortReply] = field(default_factory=dict)
     has_sudo: bool = True
     reboot_error: str = ""
     shutdown_s: float = 2.0
@@ -63,6 +66,13 @@ class FakeHostControl:
 
     async def engine_versions(self, endpoint: str) -> EngineVersions:
         return (await self._log_in(endpoint))[1].versions
+
+    async def try_ports(self, endpoint: str, address: str, ports: Collection[int]) -> Mapping[int, PortReply]:
+        if endpoint:
+            assert (await self._log_in(endpoint))[0].address != address, "a host always reaches its own ports"
+        host = self._host_named(address)
+        replies = self._systems[host.name].ports if host and host.running else {}
+        return {port: replies.get(port, PortReply.NONE) for port in ports}
 
     async def start(self, endpoint: str, id: str, command: str) -> None:
         host, system = await self._log_in(endpoint)

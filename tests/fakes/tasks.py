@@ -153,6 +153,7 @@ def shown_service(service: SimService) -> Service:
         update_began_s=service.update_began_s,
         template=service.template,
         previous_spec=service.previous,
+        mesh_ports=_mesh_ports(service.spec),
     )
 
 
@@ -243,6 +244,12 @@ def with_defaults(spec: JsonObject) -> dict[str, Any]:
     template.setdefault("ForceUpdate", 0)
     template.setdefault("Runtime", "container")
     return filled
+
+
+def _mesh_ports(spec: dict[str, Any]) -> tuple[int, ...]:
+    ports: Sequence[dict[str, Any]] = (spec.get("EndpointSpec") or {}).get("Ports") or []
+    in_mesh = (port for port in ports if port.get("PublishMode") != "host" and port.get("Protocol", "tcp") == "tcp")
+    return tuple(port.get("PublishedPort") or chosen for chosen, port in enumerate(in_mesh, 30000))
 
 
 def _host_ports(spec: dict[str, Any]) -> tuple[tuple[int, int], ...]:

@@ -173,7 +173,7 @@ _Engine = _gated(
 _Instances = _gated(
     SimInstances, acts="provision boot destroy start load_images", reads="describe outdated_images endpoint"
 )
-_HostControl = _gated(FakeHostControl, acts="start forget reboot", reads="boot engine_versions command")
+_HostControl = _gated(FakeHostControl, acts="start forget reboot", reads="boot engine_versions try_ports command")
 
 
 class GatedEngines(FakeEngines):

@@ -736,6 +736,17 @@ class _JobStatus(Struct, rename="pascal"):
     job_iteration: _Version = _NO_VERSION
 
 
+class _PortStatus(Struct, rename="pascal"):
+    target_port: int = 0
+    published_port: int = 0
+    publish_mode: str = ""
+    protocol: str = "tcp"
+
+
+class _ServiceEndpoint(Struct, rename="pascal"):
+    ports: list[_PortStatus] | None = None
+
+
 class ServiceAnswer(Struct, rename="pascal"):
     """An item of GET /services; the spec is kept whole."""
 
@@ -746,11 +757,13 @@ class ServiceAnswer(Struct, rename="pascal"):
     update_status: _UpdateStatus | None = None
     job_status: _JobStatus | None = None
     previous_spec: dict[str, Any] | None = None
+    endpoint: _ServiceEndpoint | None = None
 
 
 def read_service(answer: ServiceAnswer) -> Service:
     """A service with its live spec."""
     update = answer.update_status or _UpdateStatus()
+    ports = (answer.endpoint.ports if answer.endpoint else None) or []
     return Service(
         id=answer.id,
         version=answer.version.index,
@@ -765,17 +778,12 @@ def read_service(answer: ServiceAnswer) -> Service:
         placement=_hash_of(answer.spec.get("TaskTemplate"), _PLACED),
         job_iteration=answer.job_status.job_iteration.index if answer.job_status else None,
         previous_spec=answer.previous_spec,
+        mesh_ports=tuple(p.published_port for p in ports if (p.publish_mode, p.protocol) == ("ingress", "tcp")),
     )
 
 
 class _ContainerStatus(Struct, rename="pascal"):
     container_id: str = field(name="ContainerID", default="")
-
-
-class _PortStatus(Struct, rename="pascal"):
-    target_port: int = 0
-    published_port: int = 0
-    publish_mode: str = ""
 
 
 class _PortStatuses(Struct, rename="pascal"):

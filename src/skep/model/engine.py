@@ -136,6 +136,7 @@ class Service:
     `template` hashes the task template, and is empty if unknown. `placement` is hashed separately, because a change of
     placement alone replaces no tasks (W39). `previous_spec` is the spec that a rollback by the Swarm would restore.
     `job_iteration` numbers the runs of a service in a job mode, and is None for other modes.
+    `mesh_ports` are its TCP ports in the routing mesh, also those that Swarm has chosen.
     """
 
     id: str
@@ -151,6 +152,7 @@ class Service:
     placement: str = ""
     previous_spec: JsonObject | None = field(default=None, repr=False)
     job_iteration: int | None = None
+    mesh_ports: tuple[int, ...] = ()
 
 
 EXITED_STATES = frozenset({"complete", "failed", "rejected"})

@@ -201,6 +201,8 @@ class Visit:
     attempt: the number of the command's attempts that have failed.
     boot_id: the boot that is to end. It is stored before the reboot is requested.
     reboot_reason: why the host still needs a reboot after its turn.
+    has_tried_ports: the present step is done with the published ports.
+    dependants: the names of the services whose runs would fail while the node is out.
     """
 
     is_impatient: bool = False
@@ -218,6 +220,8 @@ class Visit:
     boot_id: str = ""
     has_rebooted: bool = False
     reboot_reason: str = ""
+    has_tried_ports: bool = False
+    dependants: tuple[str, ...] = ()
 
     @property
     def awaits_command(self) -> bool:
@@ -240,14 +244,42 @@ class Move:
     failure: str = ""
 
 
+class PortReply(StrEnum):
+    """The reaction of a TCP port to a client that connects, sends nothing and hangs up. The best comes last.
+
+    Docker itself listens on the ports of the routing mesh. So without its firewall rules, they are still CONNECTED.
+    """
+
+    NONE = "none"
+    CONNECTED = "connected"
+    ANSWERED = "answered"
+
+    @property
+    def rank(self) -> int:
+        return [*PortReply].index(self)
+
+
+@dataclass(frozen=True, slots=True)
+class PublishedPort:
+    """A service's TCP port `number` on a node. `name` identifies it on every node, also if each task gets a number."""
+
+    service: str
+    name: str
+    node_id: str
+    number: int
+    is_in_mesh: bool
+    reply: PortReply = PortReply.NONE
+
+
 @dataclass(frozen=True, slots=True)
 class StoredRound:
-    """`unmoved` are the IDs of the services that are spread no further."""
+    """`unmoved` are the IDs of the services that are spread no further. `ports` are as they were before the turns."""
 
     round: Round
     visit: Visit = Visit()
     move: Move | None = None
     unmoved: tuple[str, ...] = ()
+    ports: tuple[PublishedPort, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

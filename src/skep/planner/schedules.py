@@ -13,6 +13,9 @@ from skep.model.timetable import Timetable
 LATE_MAX_S = 3600.0
 """A due time that is this late is missed."""
 
+HOLD_MAX_S = LATE_MAX_S - 300.0
+"""A due time that is held for this long starts anyway. It may succeed, or else its failure names the cause."""
+
 CORRECTION_S = 3 * 3600.0
 """As in Debian's cron, a clock that goes back further was wrong. After a smaller step, no due time repeats."""
 
@@ -27,6 +30,7 @@ class ScheduleFacts:
     suspended: the reason why nothing may run, or "".
     active: the names of the runs that have not ended.
     is_observed: `active` is current. After an outage, it may list runs that have ended meanwhile.
+    hold: the reason why the latest due time waits, or "". `last_hold` is that of the previous decision.
     """
 
     timetable: Timetable
@@ -35,6 +39,8 @@ class ScheduleFacts:
     suspended: str = ""
     active: tuple[str, ...] = ()
     is_observed: bool = True
+    hold: str = ""
+    last_hold: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,10 +96,12 @@ def decide(facts: ScheduleFacts, now_s: float) -> tuple[Step, ...]:
         return (pass_over(RunState.SKIPPED, due, facts.suspended),)
     if now_s - due[-1] >= LATE_MAX_S:
         return (pass_over(RunState.MISSED, due, f"skep could not start it within {duration_text(LATE_MAX_S)}"),)
+    steps = () if facts.hold and now_s - due[-1] < HOLD_MAX_S else _at_due_time(facts, due[-1])
     if len(due) == 1:
-        return _at_due_time(facts, due[0])
-    missed = pass_over(RunState.MISSED, due[:-1], "skep could not start it before the next due time")
-    return (missed, *steps) if (steps := _at_due_time(facts, due[-1])) else ()
+        return steps
+    hold = facts.hold or facts.last_hold
+    why = hold or "skep could not start it before the next due time"
+    return (pass_over(RunState.SKIPPED if hold else RunState.MISSED, due[:-1], why), *steps) if steps or hold else ()
 
 
 def _at_due_time(facts: ScheduleFacts, due_s: int) -> tuple[Step, ...]:

@@ -99,6 +99,32 @@ def test_a_worker_is_drained_patched_rebooted_and_activated(ssh_hosts: SshHosts,
     eventually(lambda: fleet.replicas("agent"), {manager.name: 1, worker.name: 1})
 
 
+PROXY = "Name: proxy\nImage: skep/web:1\nMode: global\nPorts: [{Published: 80, Target: 8080, Mode: host}]\n"
+
+
+@pytest.mark.slow
+def test_a_round_judges_the_host_and_not_the_exit_code(ssh_hosts: SshHosts, ssh_skep: Skep) -> None:
+    fleet, skep = form(ssh_hosts, ssh_skep, 1, 1), ssh_skep
+    manager, worker = fleet.hosts
+    skep.apply(PROXY)
+
+    manager.docker("swarm", "update", "--autolock=true")
+    worker.run("""mkdir -p /etc/docker; echo '{"live-restore": true}' >/etc/docker/daemon.json""")
+    plan = maintain(skep, "--reboot", "always", "--force", "--dry-run")
+    assert ("autolock, so host1 will" in plan, "on host2, because live-restore" in plan) == (True, True)
+    worker.run("rm /etc/docker/daemon.json")
+
+    rule = "DOCKER-USER -p tcp --dport 8080 -j DROP"
+    upgrade = "apt-get update && apt-get -y install --reinstall docker.io"
+    maintain(skep, "--run", f"{upgrade} && iptables -I {rule}", "--detach", *only(worker))
+    lost = "port 80 of proxy on node host2 no longer answers"
+    eventually(lambda: lost in maintain(skep, "--detach"), True, within_s=2 * WITHIN_S, poll_s=5)
+    worker.run(f"iptables -D {rule}")
+    assert "it still needs a reboot: dockerd was upgraded" in maintain(skep)
+    assert "needs a reboot" not in maintain(skep, "--reboot", "if-required", *only(worker))
+    assert worker.reboots() == 1
+
+
 @pytest.fixture(scope="module")
 def five(host_engine: HostEngine, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     """Three managers and two workers with the shop. Its database is on the first worker."""

@@ -72,7 +72,7 @@ def test_a_site_is_released_patched_and_restored(site: Site) -> None:
         with phase("site: rebuild the host"), customers.expecting(down=set()):
             rebuild_data_host(site)
         assert customers.acknowledged() - since_backup <= customers.stored()
-    assert [event["reason"] for event in site.told("events") if event["key"] == "stack/shop"] == ["Deployed"] * 4
+    assert [event["reason"] for event in site.told("events") if event["key"] == "stack/shop"] == ["Deployed"] * 6
     assert site.heartbeats.requests
     assert ("serving" in site.log(), "Traceback" in site.log()) == (True, False)
     assert SECRET_PREFIX not in site.log() + json.dumps(site.alerts.accepted())
@@ -105,8 +105,13 @@ def release(site: Site, customers: Customers) -> None:
 def roll_back(site: Site, customers: Customers) -> None:
     """The backups go on, although the first release had none."""
     site.skep("stack", "rollback", "shop", "--wait")
-    ended = datetime.now(UTC)
     customers.await_served("1")
+    end_frequent_backups(site)
+
+
+def end_frequent_backups(site: Site) -> None:
+    """First waits for one more."""
+    ended = datetime.now(UTC)
 
     def has_new_backup() -> bool:
         return any(datetime.fromisoformat(snapshot["time"]) > ended for snapshot in site.backups("shop_uploads"))
@@ -133,11 +138,16 @@ def back_up(site: Site, customers: Customers) -> set[tuple[str, int]]:
 
 
 def patch(site: Site, customers: Customers) -> None:
-    """The round also reboots skep's own host. It needs --force, because the only proxy is tied to its host."""
+    """The round also reboots skep's own host. It needs --force, because the only proxy is tied to its host.
+
+    Backups and jobs are due throughout.
+    """
     for host in site.hosts:
         host.run(OFFER_UPGRADE)
     command = "apt-get update && apt-get -y dist-upgrade"
+    deploy(site, *WITH_BACKUPS, RELEASE="1", UPLOADS_SCHEDULE="@every 30s")
     site.skep("maintain", CLUSTER, "--run", command, "--reboot", "if-required", "--force")
+    end_frequent_backups(site)
     version_and_boots = "dpkg-query --show kernel; journalctl --list-boots --quiet | wc -l"
     assert [host.run(version_and_boots).split() for host in site.hosts] == [["kernel", "2", "2"]] * 3
     customers.await_served("1")

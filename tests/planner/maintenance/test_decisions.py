@@ -9,10 +9,23 @@ import pytest
 from skep.model.engine import EngineInfo, Node, Service, Task
 from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
 from skep.model.json import JsonObject
-from skep.model.maintenance import Reboot, Round, RoundNode, RoundRequest, Step, StoredRound, Visit, Work
+from skep.model.maintenance import (
+    Maintenance,
+    PortReply,
+    PublishedPort,
+    Reboot,
+    Round,
+    RoundNode,
+    RoundRequest,
+    Step,
+    StoredRound,
+    Visit,
+    Work,
+)
+from skep.model.runs import RUN_LABEL
 from skep.model.service_drain import OWN_LABELS
 from skep.planner.explain.drain_effects import drain_effects
-from skep.planner.maintenance import checks, plans, spreading, steps
+from skep.planner.maintenance import checks, holds, plans, published_ports, spreading, steps
 from skep.planner.maintenance.steps import Facts, Patience, Wait
 from skep.planner.volumes.sites import SwarmData
 
@@ -177,3 +190,93 @@ def test_a_command_whose_files_are_gone_is_not_started_again() -> None:
 def test_a_replica_returns_only_if_that_is_safe_and_evens_out(one: Service, replicas: str, source: str | None) -> None:
     move = spreading.next_move(swarm("abc", one, replicas), ["c"], ())
     assert (move and move.source) == source
+
+
+# --- Published ports
+
+MESH = replace(service(1), mesh_ports=(80,))
+HOST = service(1, EndpointSpec={"Ports": [{"TargetPort": 8080, "PublishMode": "host"}]})
+UDP = service(1, EndpointSpec={"Ports": [{"TargetPort": 8080, "PublishMode": "host", "Protocol": "udp"}]})
+
+
+@pytest.mark.parametrize(
+    ("web", "before", "after", "lost"),
+    [
+        (MESH, ("b", "+++"), ("b", "+++"), ""),
+        (MESH, ("b", "+++"), ("b", "-++"), "port 80 of web on node a"),
+        (MESH, ("b", "+++"), ("b", "?++"), "port 80 of web on node a"),
+        (MESH, ("b", "?++"), ("b", "?+-"), ""),
+        (MESH, ("b", "-++"), ("b", "-++"), ""),
+        (MESH, ("b", "+++"), ("", "---"), ""),
+        (HOST, ("a", "+--"), ("a", "---"), "port 97 of web on node a"),
+        (HOST, ("a", "+--"), ("b", "-+-"), ""),
+        (HOST, ("a", "+--"), ("b", "---"), "port 98 of web on node b"),
+        (HOST, ("ab", "+--"), ("ab", "+--"), ""),
+        (UDP, ("a", "+--"), ("a", "---"), ""),
+    ],
+)
+def test_a_port_must_answer_as_before(web: Service, before: tuple[str, str], after: tuple[str, str], lost: str) -> None:
+    """Each state has the nodes of the replicas, and the replies of the nodes a, b and c. It is the turn of a."""
+
+    def tried(ports: list[PublishedPort], marks: str) -> list[PublishedPort]:
+        replies = {id: [*PortReply]["-?+".index(mark)] for id, mark in zip("abc", marks, strict=True)}
+        return [replace(port, reply=replies[port.node_id]) for port in ports]
+
+    def serving(replicas: str) -> SwarmData:
+        data = swarm("abc", web, replicas)
+        return replace(data, tasks=[replace(task, ports=((ord(task.node_id), 8080),)) for task in data.tasks])
+
+    known, now = tried(published_ports.before_turn(serving(before[0]), "a", ()), before[1]), serving(after[0])
+    fault = published_ports.fault(now, known, tried(published_ports.after_turn(now, (), known), after[1]))
+    assert fault == (lost and f"{lost} no longer answers from outside the host")
+
+
+# --- Jobs
+
+BACKEND: JsonObject = {"Networks": [{"Target": "backend"}]}
+
+
+@pytest.mark.parametrize(
+    ("template", "down", "waits"),
+    [
+        ({}, ["db"], False),
+        (BACKEND, ["db"], True),
+        (BACKEND, [], False),
+        ({"Placement": {"Constraints": ["node.hostname==a"]}}, [], True),
+        ({"Placement": {"Constraints": ["node.hostname==b"]}}, [], False),
+    ],
+)
+def test_only_a_job_that_needs_the_node_waits(template: JsonObject, down: list[str], waits: bool) -> None:
+    db = replace(service(1, TaskTemplate=BACKEND), id="db", name="db")
+    data = replace(swarm("ab"), services=[db, service(0, TaskTemplate=template)])
+    assert ("web" in checks.dependants(node("a"), data, down)) == waits
+
+
+def test_the_node_of_a_database_waits_for_its_clients_runs_elsewhere() -> None:
+    job = replace(service(1, TaskTemplate=BACKEND), labels={RUN_LABEL: "dump-1"})
+    data, db = swarm("ab", job, "b"), replace(job, id="db", name="db", labels={})
+    data = replace(data, services=[job, db], tasks=[replace(data.tasks[0], run="dump-1")])
+    assert (checks.jobs_on(node("a"), data), checks.jobs_on(node("a"), data, down=["db"])) == ([], ["dump-1"])
+
+
+@pytest.mark.parametrize(
+    ("round", "waits"),
+    [
+        (stored(), False),
+        (stored(visit=Visit(is_impatient=True)), True),
+        (stored(Step.SETTLE, node_id="a"), True),
+        (steps.stopped(stored(Step.RUN, node_id="a"), "", 1), True),
+        (steps.stopped(stored(Step.RUN, node_id="a"), "", 0), False),
+        (steps.stopped(stored(Step.SETTLE, node_id="a"), "", 1), False),
+    ],
+)
+def test_backups_wait_while_a_node_is_about_to_return(round: StoredRound, waits: bool) -> None:
+    assert bool(holds.hold_of_backup(round, 3600)) == waits
+
+
+@pytest.mark.parametrize(
+    ("late_s", "now_s", "is_excused"),
+    [(-1, 5, False), (1, 5, True), (1, 3601, False), (900, 905, True), (901, 905, False)],
+)
+def test_a_round_excuses_only_its_own_delays_for_an_hour(late_s: float, now_s: float, is_excused: bool) -> None:
+    assert holds.excuses(Maintenance("prod", steps.ended(stored(), 600)), late_s, now_s) == is_excused

@@ -5,6 +5,7 @@ from collections.abc import Collection
 from skep.controller.automation.scheduler import WHO, Schedule, Scheduler, Schedules
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.transfers import Transfers
+from skep.controller.maintenance.holds import Holds
 from skep.model.schedules import ScheduleStart
 from skep.model.transfers import TransferKind, TransferRequest, TransferState
 from skep.planner.schedules import PassOver, Rewind, Start, Step
@@ -16,8 +17,8 @@ class BackupSchedules(Schedules):
 
     path, title = BACKUP_SCHEDULES_PATH, "backup schedules"
 
-    def __init__(self, policies: Policies, transfers: Transfers) -> None:
-        self._policies, self._transfers = policies, transfers
+    def __init__(self, policies: Policies, transfers: Transfers, holds: Holds) -> None:
+        self._policies, self._transfers, self._holds = policies, transfers, holds
         self._known: dict[str, tuple[str, str]] = {}
 
     def attach(self, scheduler: Scheduler) -> None:
@@ -34,13 +35,16 @@ class BackupSchedules(Schedules):
         if covered is None or not covered.policy.schedule:
             return None
         start = ScheduleStart("", covered.policy.schedule, covered.policy.timezone, covered.changed_s)
-        return Schedule(start, self._transfers.records.of(covered.cluster, covered.volume).last_due_s)
+        last_due_s = self._transfers.records.of(covered.cluster, covered.volume).last_due_s
+        return Schedule(start, last_due_s, hold=self._holds.of_backup(covered.cluster))
 
     async def take(self, name: str, step: Step) -> None:
         cluster, _, volume = name.rpartition("/")
         match step:
             case Start(due_s):
-                await self._transfers.start(TransferRequest(TransferKind.BACKUP, volume, WHO, "", cluster, due_s=due_s))
+                request = TransferRequest(TransferKind.BACKUP, volume, WHO, "", cluster, due_s=due_s)
+                with self._holds.starting_backup(cluster):
+                    await self._transfers.start(request)
             case PassOver(state, due_s, message, count):
                 others = f", nor {count - 1} before it" if count > 1 else ""
                 await self._transfers.pass_over(cluster, volume, TransferState(state), due_s, message + others)

@@ -3,6 +3,8 @@
 import math
 
 from skep.controller.automation.scheduler import WHO, Schedule, Scheduler, Schedules
+from skep.controller.loop.alarm import CLOCK_CHECK_S
+from skep.controller.maintenance.holds import Holds
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.runs import Runs
 from skep.controller.status.schedule_views import scheduled_spec, suspension
@@ -21,8 +23,8 @@ class RunSchedules(Schedules):
 
     path, title = SCHEDULES_PATH, "job schedules"
 
-    def __init__(self, catalog: SpecCatalog, runs: Runs, status: Status, clock: Clock) -> None:
-        self._catalog, self._runs, self._status, self._clock = catalog, runs, status, clock
+    def __init__(self, catalog: SpecCatalog, runs: Runs, status: Status, holds: Holds, clock: Clock) -> None:
+        self._catalog, self._runs, self._status, self._holds, self._clock = catalog, runs, status, holds, clock
 
     def attach(self, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
@@ -54,6 +56,7 @@ class RunSchedules(Schedules):
             spec.overlap,
             (await suspension(self._catalog, document)).why,
             tuple(run.name for run in history.active),
+            self._holds.of_job(name),
         )
 
     async def take(self, name: str, step: Step) -> None:
@@ -81,7 +84,9 @@ class RunSchedules(Schedules):
             problem = run_problem(history.runs)
             if not (problem or await self._is_suspended(name)):
                 late_s = job_overdue_s(history, start)
-            if late_s <= self._clock.wall_s():
+            if self._holds.excuses(late_s):
+                late_s = self._clock.wall_s() + CLOCK_CHECK_S
+            elif late_s <= self._clock.wall_s():
                 problem, late_s = overdue_problem(name, history, late_s), math.inf
         self._status.monitor.set_problems(f"runs of {name}", [problem] if problem else [])
         return late_s

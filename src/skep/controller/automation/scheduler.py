@@ -25,6 +25,10 @@ from skep.system.logs import log
 
 WHO = "schedule"
 
+
+HELD_S = 1.0
+"""The pause between two looks at a due time that is held. A round of maintenance leaves 3 s between two nodes."""
+
 OBSERVED_AFTER_S = 15.0
 """The time that a new leader gets to find out which runs have ended."""
 
@@ -41,6 +45,7 @@ class Schedule:
     overlap: Overlap = "allow"
     suspended: str = ""
     active: tuple[str, ...] = ()
+    hold: str = ""
 
 
 class Schedules(Protocol):
@@ -74,6 +79,7 @@ class Scheduler:
         self._wake_s: dict[str, float] = {}
         """The wall time at which each schedule is looked at again."""
         self._observed_s = math.inf
+        self._holds: dict[str, str] = {}
         self.alarm = Alarm(clock)
         schedules.attach(self)
 
@@ -140,12 +146,19 @@ class Scheduler:
             schedule.suspended,
             schedule.active,
             self._clock.monotonic_s() >= self._observed_s,
+            schedule.hold,
+            self._holds.pop(name, ""),
         )
         now_s = self._clock.wall_s()
         with suppress(NotFoundError):  # deleted meanwhile
             for step in decide(facts, now_s):
                 await self._take(name, step, start)
         wake_s = min(next_run_s(facts.timetable, facts.done_s, now_s), await self._schedules.review(name, start))
+        if facts.hold and next_run_s(facts.timetable, facts.done_s, facts.done_s) <= now_s:
+            if not facts.last_hold:
+                log.info("a due time waits", schedule=name, reason=facts.hold)
+            self._holds[name] = facts.hold
+            return min(wake_s, now_s + HELD_S)
         if facts.active and not facts.is_observed:
             return min(wake_s, now_s + self._observed_s - self._clock.monotonic_s())
         return wake_s

@@ -21,7 +21,10 @@ PAUSE_S = 0.5
 
 
 class BackupProblems:
-    """A leader task that calls no engine. `publish` replaces the problems of a source in the overview."""
+    """A leader task that calls no engine. `publish` replaces the problems of a source in the overview.
+
+    `excuses` says whether maintenance explains a backup that has been overdue since this wall time.
+    """
 
     def __init__(
         self,
@@ -30,9 +33,10 @@ class BackupProblems:
         records: TransferRecords,
         clock: Clock,
         publish: Callable[[str, Sequence[ProblemView]], None],
+        excuses: Callable[[float], bool],
     ) -> None:
         self._store, self._policies, self._records, self._clock = store, policies, records, clock
-        self._publish, self.alarm = publish, Alarm(clock)
+        self._publish, self._excuses, self.alarm = publish, excuses, Alarm(clock)
         policies.listeners.append(self.alarm.ring)
         records.listeners.append(self.alarm.ring)
 
@@ -55,6 +59,7 @@ class BackupProblems:
         for name, record in sorted(records.items()):
             policy = covered[name].policy if name in covered else None
             problems += volume_problems(record, policy, starts.get(name, now_s), now_s)
+        problems = [p for p in problems if not (p.reason == "BackupOverdue" and self._excuses(p.since_s))]
         self._publish("backups", problems)
         return bool(starts or problems)
 

@@ -34,10 +34,10 @@ class BackupFeature(Feature):
         self.jobs = jobs = ResticJobs(core.jobs, options.repositories, options.backup_image, clock)
         self._driver = Driver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)
         self.transfers = Transfers(places, jobs, events, clock, world.rng)
-        policies = Policies(core.catalog, core.topology)
-        self._problems = BackupProblems(core.store, policies, records, clock, core.publish)
+        policies, holds = Policies(core.catalog, core.topology), core.maintenance_holds
+        self._problems = BackupProblems(core.store, policies, records, clock, core.publish, holds.excuses)
         core.status.monitor.last_backups = self._problems.last_good
-        self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers))
+        self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
         self._upkeep = Upkeep(core.store, policies, records, jobs, events, core.supervisor, clock, core.publish)
 
     async def begin(self, *, is_restored: bool) -> None:

@@ -18,6 +18,8 @@ from skep.controller.kinds.handler import KindHandler
 from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.maintenance.holds import Holds
+from skep.controller.maintenance.records import MaintenanceRecords
 from skep.controller.node_facts.facts import NodeFacts
 from skep.controller.node_facts.probes import PROBES, Probes
 from skep.controller.operations.exec_sessions import ExecSessions
@@ -116,7 +118,9 @@ class Core(Feature):
             self.schedules,
         )
         self.publish = self.status.monitor.set_problems
-        self._scheduler = self.scheduler(RunSchedules(catalog, self.runs, self.status, clock))
+        self.maintenance_records = MaintenanceRecords(self.store, self.event_log)
+        self.maintenance_holds = holds = Holds(self.maintenance_records, clock)
+        self._scheduler = self.scheduler(RunSchedules(catalog, self.runs, self.status, holds, clock))
         self.replicas = Replicas(catalog, clusters, self.observations)
         connections = LogConnections(engines.of_replica, clusters.manager)
         self.logs = WorkloadLogs(self.replicas, connections, clock)

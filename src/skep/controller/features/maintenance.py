@@ -5,7 +5,6 @@ from skep.controller.features.core import Core, Feature
 from skep.controller.features.drains import DrainFeature
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.maintenance.problems import MaintenanceProblems
-from skep.controller.maintenance.records import MaintenanceRecords
 from skep.controller.maintenance.rounds import Rounds
 from skep.controller.maintenance.sight import MaintenanceParts
 from skep.controller.workloads.swarm.group_readiness import GroupReadiness
@@ -25,6 +24,7 @@ class MaintenanceFeature(Feature):
             world.host_control,
             drains.queue,
             core.pins.transfers,
+            core.maintenance_holds,
             GroupReadiness(core.topology, core.observations, clock),
             core.drain_scope,
             core.node_facts.overlay_of,
@@ -33,7 +33,7 @@ class MaintenanceFeature(Feature):
             world.rng,
             core.supervisor,
         )
-        records = MaintenanceRecords(core.store, core.event_log)
+        records = core.maintenance_records
         self.rounds = Rounds(records, parts, drains.nodes, core.hosts, core.event_log)
         self._schedules = MaintenanceSchedules(core.catalog, core.hosts, self.rounds, clock)
         self._scheduler = core.scheduler(self._schedules)

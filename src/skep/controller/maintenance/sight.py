@@ -1,7 +1,7 @@
 """Observes the Swarm and the host, as far as the present step of a round needs them."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from random import Random
 
@@ -9,6 +9,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.maintenance.holds import Holds
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.operations.node_engines import NodeEngines
 from skep.controller.operations.nodes import LIST_S
@@ -16,17 +17,19 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.transfers import TransferRecords
 from skep.controller.workloads.swarm.group_readiness import Readiness
 from skep.model.doctor import Finding
-from skep.model.engine import ALIVE, LIVE
+from skep.model.engine import ALIVE, LIVE, Node
 from skep.model.errors import RefusedError, SkepError, StaleTermError, UnavailableError, shortened
-from skep.model.maintenance import Step, StoredRound
+from skep.model.maintenance import PortReply, Step, StoredRound
+from skep.model.nodes import address_of, serves
 from skep.model.plan import ActionKind
 from skep.model.service_drain import is_updating
 from skep.model.spec import Kind
 from skep.node_drain import NodeDrain
 from skep.planner.explain.object_problems import listing
-from skep.planner.maintenance.steps import Facts, command_id
+from skep.planner.maintenance.steps import Facts, command_id, ports_to_try
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, Engines, HostControl
+from skep.system.logs import log
 
 MESSAGE_MAX = 1000
 
@@ -46,6 +49,7 @@ class MaintenanceParts:
     host_control: HostControl | None
     queue: DrainQueue
     transfers: TransferRecords
+    holds: Holds
     groups: Readiness
     scope: Callable[[str], Awaitable[DrainScope]]
     test_overlay: Callable[[str, str], Awaitable[Finding]]
@@ -86,9 +90,9 @@ def error_text(error: SkepError | TimeoutError) -> str:
 
 
 async def observe(parts: MaintenanceParts, stored: StoredRound) -> Facts:
-    """The host may respond while the managers do not, and the reverse. The Swarm comes last, so it is fresh."""
+    """The host may respond while the managers do not, and the reverse. The Swarm comes later, so it is fresh."""
     facts = Facts(0.0)
-    for read in (_of_host, _of_swarm):
+    for read in (_of_host, _of_swarm, _of_ports):
         try:
             async with asyncio.timeout(HOST_S):
                 facts = await read(parts, stored, facts)
@@ -132,6 +136,8 @@ async def _of_swarm(parts: MaintenanceParts, stored: StoredRound, facts: Facts) 
     if round.step in (Step.CHECK, Step.DRAIN, Step.SPREAD):
         busy = parts.transfers.busy_nodes(cluster).items()
         transfers = {id: f"the {one.kind} of volume {one.volume}" for id, one in busy}
+        if parts.holds.is_starting_backup(cluster):
+            transfers = {other.id: "a backup that is starting" for other in swarm.nodes} | transfers
         facts = replace(facts, transfers=transfers, predict=await parts.queue.predictor(cluster))
     if node and round.step in (Step.DRAIN, Step.RUN, Step.REBOOT):
         tasks = await parts.steps(cluster).tasks_on(node)
@@ -140,6 +146,34 @@ async def _of_swarm(parts: MaintenanceParts, stored: StoredRound, facts: Facts) 
     if node and round.step is Step.MOVE:
         facts = replace(facts, trouble=await parts.steps(cluster).moves.failure(node))
     return replace(facts, swarm=swarm)
+
+
+async def _of_ports(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -> Facts:
+    if facts.swarm is None:
+        return facts
+    wanted, tried = ports_to_try(stored, facts.swarm), []
+    up = sorted(filter(serves, facts.swarm.nodes), key=lambda node: node.name)
+    for node in up:
+        if ports := [port for port in wanted if port.node_id == node.id]:
+            peers = [peer for peer in up if peer is not node and peer.id not in stored.round.ignored]
+            replies = await _try_ports(parts, stored.round.cluster, node, {port.number for port in ports}, peers)
+            tried += [replace(port, reply=replies[port.number]) for port in ports]
+    return replace(facts, ports=tried)
+
+
+async def _try_ports(
+    parts: MaintenanceParts, cluster: str, node: Node, ports: Collection[int], peers: Sequence[Node]
+) -> Mapping[int, PortReply]:
+    """This server is the last choice: it may run on the node, or outside the nodes' network."""
+    for peer in peers:
+        try:
+            endpoint = await parts.node_engines.login_of(cluster, peer)
+            return await parts.hosts.try_ports(endpoint, address_of(node), ports)
+        except StaleTermError:
+            raise
+        except SkepError as error:
+            log.debug("cannot try ports from a node", node=peer.name, error=str(error))
+    return await parts.hosts.try_ports("", address_of(node), ports)
 
 
 async def with_rivals(parts: MaintenanceParts, scope: DrainScope, facts: Facts) -> Facts:

@@ -3,6 +3,7 @@
 import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
 
 from skep.model.doctor import PROBE_LABEL
 from skep.model.engine import ALIVE, LIVE, Node, Service, is_global, is_job
@@ -14,6 +15,7 @@ from skep.model.service_update import may_complete
 from skep.model.views import DrainEffectView
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.quorum import majority
+from skep.planner.stacks.objects import references
 from skep.planner.volumes.sites import SwarmData
 
 ROLES = ("manager", "leader", "worker")
@@ -63,7 +65,9 @@ def outages_of(node: Node, swarm: SwarmData, effects: Sequence[DrainEffectView])
     """
     jobs = {service.name for service in swarm.services if ends(service)}
     own = [Outage("", why)] if (why := no_spare(node, swarm.nodes)) else []
-    lasting = (one for one in effects if one.service not in jobs or (one.pinned and not one.replicas))
+    lasting = [effect for effect in effects if effect.service not in jobs]
+    idle = (effect for effect in effects if effect.service in jobs and effect.pinned and not effect.replicas)
+    lasting += (replace(effect, detail=f"its runs wait for volume {', '.join(effect.volumes)}") for effect in idle)
     return (*own, *(_outage(one) for one in lasting if one.needs_force))
 
 
@@ -90,12 +94,32 @@ def ends(service: Service) -> bool:
     return is_own or is_job(service.spec) or (runs_once and not is_global(service.spec))
 
 
-def jobs_on(node: Node, swarm: SwarmData, until_s: float = math.inf) -> list[str]:
-    """Name the jobs that are active on the node, except for runs that were created after this wall time."""
+def jobs_on(node: Node, swarm: SwarmData, until_s: float = math.inf, down: Collection[str] = ()) -> list[str]:
+    """Name the active jobs on the node, and the runs that may use the services which go `down` with it.
+
+    Runs that were created after the wall time `until_s` are left out.
+    """
+    clients = {service.id for service in _clients(swarm, down)}
     jobs = {service.id: service.name for service in swarm.services if ends(service)}
-    tasks = (t for t in swarm.tasks if t.node_id == node.id and t.service_id in jobs)
+    tasks = (t for t in swarm.tasks if t.service_id in jobs)
+    tasks = (t for t in tasks if t.node_id == node.id or (t.run and t.service_id in clients))
     tasks = (t for t in tasks if t.created_s <= until_s or not t.run)
     return sorted({t.run or jobs[t.service_id] for t in tasks if t.desired_state in LIVE and t.state in ALIVE})
+
+
+def dependants(node: Node, swarm: SwarmData, down: Collection[str]) -> set[str]:
+    """Name the services whose runs need the node itself, its vote, or the services that go `down` with it."""
+    scheduler = Scheduler([other for other in swarm.nodes if other.id != node.id], swarm.services, ())
+    halts = no_spare(node, swarm.nodes)
+    tied = (service for service in swarm.services if halts or is_global(service.spec) or scheduler.fitting(service)[1])
+    return {service.name for service in (*tied, *_clients(swarm, down)) if RUN_LABEL not in service.labels} | {*down}
+
+
+def _clients(swarm: SwarmData, servers: Collection[str]) -> list[Service]:
+    """The services that share a network with these."""
+    used = (ref for service in swarm.services if service.name in servers for ref in references(service.spec))
+    networks = {ref for ref in used if ref[0] == "network"}
+    return [service for service in swarm.services if networks.intersection(references(service.spec))]
 
 
 def short_services(swarm: SwarmData) -> dict[str, str]:

@@ -17,6 +17,7 @@ from skep.model.maintenance import (
     Move,
     NodeProgress,
     Outage,
+    PublishedPort,
     Round,
     RoundNode,
     RoundState,
@@ -28,7 +29,7 @@ from skep.model.maintenance import (
 from skep.model.nodes import drain_of, is_maintained, serves
 from skep.model.service_drain import nodes_left
 from skep.planner.explain.object_problems import listing
-from skep.planner.maintenance import checks, spreading
+from skep.planner.maintenance import checks, published_ports, spreading
 from skep.planner.maintenance.checks import rank_of
 from skep.planner.maintenance.plans import IGNORED, Predict
 from skep.planner.volumes.sites import SwarmData
@@ -47,6 +48,9 @@ GRACE_S = 120.0
 
 REPLICAS_S = 600.0
 """The time for replicas to start, which is the default progress deadline."""
+
+PORTS_S = 300.0
+"""The time for a published port to answer again. Without a health check, a task runs before its program listens."""
 
 TURN_S = 3600.0
 """The longest wait for jobs, transfers, releases and other drains. A drain has shorter limits of its own."""
@@ -81,6 +85,7 @@ class Facts:
     busy, releasing: the drains or rollouts of groups, and the releases, that have their turn.
     transfers: describes the transfer that needs a node, by the node's ID.
     trouble: the progress or failure of the node's drain, or the failure of a move.
+    ports: those of `ports_to_try`, with their replies.
     """
 
     now_s: float
@@ -97,6 +102,7 @@ class Facts:
     command: HostCommand | None = None
     engine: EngineInfo | None = None
     overlay: Finding | None = None
+    ports: Sequence[PublishedPort] | None = None
 
 
 Next = StoredRound | Wait
@@ -137,6 +143,18 @@ def command_id(round: Round, attempt: int) -> str:
     return f"{round.id}-{round.node_id}-{attempt}"
 
 
+def ports_to_try(stored: StoredRound, swarm: SwarmData) -> list[PublishedPort]:
+    """The published ports whose replies the present step needs."""
+    round, visit = stored.round, stored.visit
+    if visit.has_tried_ports or round.cancelled_by:
+        return []
+    if round.step is Step.DRAIN and not visit.endpoint:
+        return published_ports.before_turn(swarm, round.node_id, stored.ports)
+    if round.step in (Step.SETTLE, Step.SPREAD) and not (visit.is_forced or _short(stored, swarm)):
+        return published_ports.after_turn(swarm, round.ignored, stored.ports)
+    return []
+
+
 # --- Changes of the state
 
 
@@ -150,7 +168,12 @@ def _noted(stored: StoredRound, **fields: object) -> StoredRound:
 
 def _at(stored: StoredRound, step: Step) -> StoredRound:
     """A user's force is spent on one obstacle. The checks and the drain of a node count as one."""
-    return _noted(_with(stored, step=step), is_forced=stored.visit.is_forced and step is Step.DRAIN)
+    is_forced = stored.visit.is_forced and step is Step.DRAIN
+    return _noted(_with(stored, step=step), is_forced=is_forced, has_tried_ports=False)
+
+
+def _warned(stored: StoredRound, warning: str) -> StoredRound:
+    return _with(stored, warnings=tuple(dict.fromkeys(filter(None, (*stored.round.warnings, warning)))))
 
 
 def _marked(stored: StoredRound, id: str, state: NodeProgress, note: str = "") -> StoredRound:
@@ -254,7 +277,7 @@ def _choose(stored: StoredRound, facts: Facts, swarm: SwarmData, nodes: Sequence
     allowed = nodes if visit.is_impatient else [one for one in nodes if rank_of(one) == rank_of(nodes[0])]
     if node := next((one for one in allowed if not _work_on(one, stored, facts, swarm)), None):
         return _begin(stored, facts, swarm, node)
-    why = f"waiting for {_work_on(nodes[0], stored, facts, swarm)} on node {nodes[0].name}"
+    why = f"waiting for {_work_on(nodes[0], stored, facts, swarm)}, which needs node {nodes[0].name}"
     if visit.is_impatient:
         return Wait(why, _turn_s(stored.round))
     return Wait(why, REPLICAS_S, then=_noted(stored, is_impatient=True))
@@ -264,8 +287,14 @@ def _work_on(node: Node, stored: StoredRound, facts: Facts, swarm: SwarmData) ->
     """Short runs may follow each other for ever. A drain keeps new ones away, so they are left to it after a while."""
     if stored.visit.is_forced:
         return ""
-    jobs = checks.jobs_on(node, swarm, facts.now_s - REPLICAS_S if stored.visit.is_impatient else math.inf)
+    until_s = facts.now_s - REPLICAS_S if stored.visit.is_impatient else math.inf
+    down = _harmed(node, facts, swarm) if any(task.run for task in swarm.tasks) else ()
+    jobs = checks.jobs_on(node, swarm, until_s, down)
     return facts.transfers.get(node.id) or (f"job {listing(jobs)}" if jobs else "")
+
+
+def _harmed(node: Node, facts: Facts, swarm: SwarmData) -> set[str]:
+    return {outage.service for outage in checks.outages_of(node, swarm, facts.predict(node, swarm)) if outage.service}
 
 
 def _begin(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> Next:
@@ -281,7 +310,8 @@ def _begin(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> N
     begun = _with(_marked(stored, node.id, NodeProgress.BEGUN), node_id=node.id)
     version = visit.version or node.engine_version
     begun = _noted(begun, endpoint="", version=version, watched=tuple(watched), accepted=tuple(accepted))
-    begun = _noted(begun, may_halt_swarm=bool(checks.no_spare(node, swarm.nodes)))
+    dependants = tuple(sorted(checks.dependants(node, swarm, accepted)))
+    begun = _noted(begun, may_halt_swarm=bool(checks.no_spare(node, swarm.nodes)), dependants=dependants)
     return Wait(f"checking the Swarm before node {node.name}", STEADY_S, then=_at(begun, Step.DRAIN))
 
 
@@ -331,7 +361,7 @@ def _drain(stored: StoredRound, facts: Facts) -> Next:
     if facts.swarm is None or node is None or not (visit.endpoint or facts.boot):
         return _unseen(facts)
     if not visit.endpoint:
-        return _noted(stored, endpoint=facts.endpoint)
+        return _prepare(stored, facts, facts.swarm)
     drain = drain_of(node)
     if drain is None and node.availability != "drain":
         return _request_drain(stored, facts, facts.swarm, node)
@@ -340,6 +370,32 @@ def _drain(stored: StoredRound, facts: Facts) -> Next:
     if drain and not drain.done:
         return Wait(f"draining node {node.name}{f': {facts.trouble}' if facts.trouble else ''}", TURN_S)
     return _await_replacements(stored, facts, facts.swarm, node)
+
+
+def _prepare(stored: StoredRound, facts: Facts, swarm: SwarmData) -> Next:
+    """Schedules wait from this step on. A run that was due just before gets a moment to show its task."""
+    if ports_to_try(stored, swarm):
+        return _unseen(facts) if facts.ports is None else _note_ports(stored, facts.ports)
+    prepared = _noted(stored, endpoint=facts.endpoint)
+    return Wait(f"draining node {_name(stored)}", STEADY_S, then=prepared) if stored.visit.dependants else prepared
+
+
+def _note_ports(stored: StoredRound, ports: Sequence[PublishedPort]) -> StoredRound:
+    noted = _noted(replace(stored, ports=(*stored.ports, *ports)), has_tried_ports=True)
+    if any(port.reply.rank for port in noted.ports if port.node_id == stored.round.node_id):
+        return noted
+    return _warned(noted, f"skep reaches no published port of node {_name(stored)} from outside, so it tests none")
+
+
+def _await_ports(stored: StoredRound, facts: Facts, swarm: SwarmData) -> Next | None:
+    if not ports_to_try(stored, swarm):
+        return None
+    if facts.ports is None:
+        return _unseen(facts)
+    if fault := published_ports.fault(swarm, stored.ports, facts.ports):
+        error = f"{fault}. Check the host's firewall, and run `skep doctor {stored.round.cluster}`"
+        return Wait(fault, PORTS_S, then=stopped(stored, error, facts.now_s))
+    return _noted(stored, has_tried_ports=True)
 
 
 def _await_replacements(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> Next:
@@ -357,7 +413,7 @@ def _request_drain(stored: StoredRound, facts: Facts, swarm: SwarmData, node: No
     if stored.visit.is_queued:
         why = facts.trouble or "somebody has ended its drain"
         return stopped(stored, f"node {node.name} was not drained: {why}", facts.now_s)
-    harmed = {one.service for one in checks.outages_of(node, swarm, facts.predict(node, swarm)) if one.service}
+    harmed = _harmed(node, facts, swarm)
     is_new = _work_on(node, stored, facts, swarm) or not (stored.visit.is_forced or harmed <= {*stored.visit.accepted})
     if is_new or checks.is_paused(node):
         return _with(stored, step=Step.CHECK)
@@ -464,8 +520,7 @@ def _return(stored: StoredRound, facts: Facts) -> Next:
         error = f"somebody has activated node {node.name} during its reboot, so containers there may lack their secrets"
         return stopped(stored, error, facts.now_s)
     warning = checks.version_warning([node.name], stored.visit.version, engine.version, is_past=True)
-    warned = _with(stored, warnings=tuple(dict.fromkeys(filter(None, (*round.warnings, warning)))))
-    return Wait(why, min(STEADY_S, limit_s / 2), then=_at(warned, Step.ACTIVATE))
+    return Wait(why, min(STEADY_S, limit_s / 2), then=_at(_warned(stored, warning), Step.ACTIVATE))
 
 
 def _activate(stored: StoredRound, facts: Facts) -> Next:
@@ -532,16 +587,19 @@ def _test(stored: StoredRound, facts: Facts) -> Next:
 
 
 def _settle(stored: StoredRound, facts: Facts) -> Next:
-    """The services that waited for the node must run again, before the next node goes."""
+    """The services that waited for the node must run again, and its ports answer, before the next node goes."""
     round = stored.round
     done = _done(stored, round.node.note if round.node else "")
     if round.cancelled_by or stored.visit.is_forced:
-        return done
+        untested = f"the published ports have not passed their test after node {_name(stored)}"
+        is_untested = stored.ports and not stored.visit.has_tried_ports
+        return _warned(replace(done, ports=()), untested) if is_untested else done
     if facts.swarm is None:
         return _unseen(facts)
     if short := _short(stored, facts.swarm):
         return Wait(f"{listing(short)} lacks replicas since node {_name(stored)} is back", REPLICAS_S)
-    return Wait(f"checking the services of node {_name(stored)}", STEADY_S, then=done)
+    steady = Wait(f"checking the services of node {_name(stored)}", STEADY_S, then=done)
+    return _await_ports(stored, facts, facts.swarm) or steady
 
 
 # --- Spreading
@@ -554,9 +612,13 @@ def _spread(stored: StoredRound, facts: Facts) -> Next:
         return ended(stored, facts.now_s)
     if facts.swarm is None:
         return _unseen(facts)
-    if (move := spreading.next_move(facts.swarm, emptied, stored.unmoved)) is None:
+    return _await_ports(stored, facts, facts.swarm) or _choose_move(stored, facts, facts.swarm, emptied)
+
+
+def _choose_move(stored: StoredRound, facts: Facts, swarm: SwarmData, emptied: Sequence[str]) -> Next:
+    if (move := spreading.next_move(swarm, emptied, stored.unmoved)) is None:
         return ended(stored, facts.now_s)
-    if down := checks.down_fault(facts.swarm.nodes, round.ignored):
+    if down := checks.down_fault(swarm.nodes, stored.round.ignored):
         return Wait(down, GRACE_S)
     if busy := facts.busy or facts.releasing or facts.transfers.get(move.source_id):
         return Wait(f"waiting for its turn to spread the replicas: {busy}", TURN_S)

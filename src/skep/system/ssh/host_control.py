@@ -1,16 +1,19 @@
-"""Runs a user's command on a host, detached and only once, and reboots the host.
+"""Runs a user's command on a host, detached and only once, reboots the host, and tries its ports.
 
 Each command has a folder there. Its runner holds `lock` for as long as it lives, creates `started` before the command
 begins, and `code` after its end. A folder with `started`, a free lock and no `code` was therefore cut off.
 """
 
+import asyncio
 import re
 import shlex
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import closing, suppress
 
 from skep.model.errors import RejectedError, UnavailableError, shortened
 from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
+from skep.model.maintenance import PortReply
 from skep.specs.endpoints import ssh_target
 from skep.system.ssh.connections import Ssh
 
@@ -23,6 +26,9 @@ CALL_S = 60.0
 PATIENCE_S = 5.0
 """How long a call waits for the next login to a host whose last login failed."""
 APT_LOCK_S = 600
+PORT_S = 3
+"""The time for a port to connect and to answer."""
+PORTS_AT_ONCE = 100
 OUTPUT_LINES = 20
 OUTPUT_BYTES = 4096
 SIGNALLED = 128
@@ -141,6 +147,23 @@ for package in docker-ce docker.io moby-engine; do
 done
 """
 
+# Perl is part of every Debian and Ubuntu. A port's last line counts.
+_TRY_PORTS = f"""\
+$| = 1;
+$address = shift;
+for $port (@ARGV) {{
+    next if fork // die "$!";
+    alarm {PORT_S};
+    $socket = IO::Socket::IP->new(PeerHost => $address, PeerPort => $port) or exit;
+    print "$port {PortReply.CONNECTED}\\n";
+    shutdown $socket, 1;
+    sysread $socket, $byte, 1;
+    print "$port {PortReply.ANSWERED}\\n";
+    exit;
+}}
+1 while wait > 0;
+"""
+
 _SWEEP = f"""\
 for old in $(find {COMMANDS} -mindepth 1 -maxdepth 1 -mtime +{KEPT_DAYS}); do
     [ "$(state "$old")" = {CommandState.RUNNING} ] || rm -rf "$old"
@@ -179,6 +202,17 @@ class SshHostControl:
         lines = (await self._run(endpoint, "read the Engine's version", _VERSIONS)).splitlines()
         return EngineVersions(*(found[1] if found else "" for found in map(_VERSION.match, lines[:2])))
 
+    async def try_ports(self, endpoint: str, address: str, ports: Collection[int]) -> Mapping[int, PortReply]:
+        replies, ordered = dict.fromkeys(ports, PortReply.NONE), sorted(ports)
+        for batch in (ordered[first : first + PORTS_AT_ONCE] for first in range(0, len(ordered), PORTS_AT_ONCE)):
+            if endpoint:
+                script = shlex.join(("perl", "-MIO::Socket::IP", "-e", _TRY_PORTS, "--", address, *map(str, batch)))
+                lines = (await self._run(endpoint, f"try the ports of {address}", script)).splitlines()
+                replies |= {int(port): PortReply(reply) for port, reply in map(str.split, lines)}
+            else:
+                replies |= zip(batch, await asyncio.gather(*(_try_port(address, port) for port in batch)), strict=True)
+        return replies
+
     async def start(self, endpoint: str, id: str, command: str) -> None:
         if re.search("[\0\ud800-\udfff]", command):
             raise RejectedError("the command must be UTF-8 text without NUL characters")
@@ -207,6 +241,22 @@ class SshHostControl:
             why = shortened(_last_lines(done.stderr).replace("\n", "; "), 600) or f"exit code {done.code}"
             raise error(f"cannot {purpose} on {target.host} as root: {why}")
         return done.stdout
+
+
+async def _try_port(address: str, port: int) -> PortReply:
+    """A host reaches its own ports without forwarding and past its firewall, so that proves nothing."""
+    reply = PortReply.NONE
+    with suppress(OSError):
+        async with asyncio.timeout(PORT_S):
+            reader, writer = await asyncio.open_connection(address, port)
+            with closing(writer), suppress(OSError):
+                if writer.get_extra_info("sockname")[0] == address:
+                    return PortReply.NONE
+                reply = PortReply.CONNECTED
+                writer.write_eof()
+                await reader.read(1)
+            reply = PortReply.ANSWERED
+    return reply
 
 
 def read_boot(output: str) -> HostBoot:

@@ -1,0 +1,42 @@
+"""Lets scheduled jobs and backups take turns with rounds. `planner/maintenance/holds.py` decides."""
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from skep.controller.maintenance.records import MaintenanceRecords
+from skep.planner.maintenance.holds import excuses, hold_of_backup, hold_of_job
+from skep.ports import Clock
+
+
+class Holds:
+    """This reads only the stored rounds, so it is right from the start of a term."""
+
+    def __init__(self, records: MaintenanceRecords, clock: Clock) -> None:
+        self._records, self._clock, self._starting = records, clock, Counter[str]()
+
+    def of_job(self, workload: str) -> str:
+        """Why the workload's due time waits, or "". Its cluster is unknown until its first reconcile."""
+        rounds = (document.last for document in self._records.all().values() if document.last)
+        return max((hold_of_job(stored, workload, self._clock.wall_s()) for stored in rounds), default="")
+
+    def of_backup(self, cluster: str) -> str:
+        """Why the due times of the cluster's backups wait, or ""."""
+        stored = self._records.of(cluster).last
+        return hold_of_backup(stored, self._clock.wall_s()) if stored else ""
+
+    def excuses(self, late_s: float) -> bool:
+        """Whether a round explains a job or backup that has been overdue since this wall time."""
+        return any(excuses(document, late_s, self._clock.wall_s()) for document in self._records.all().values())
+
+    @contextmanager
+    def starting_backup(self, cluster: str) -> Iterator[None]:
+        """No round begins a drain during the block, in which a backup finds its node."""
+        self._starting[cluster] += 1
+        try:
+            yield
+        finally:
+            self._starting[cluster] -= 1
+
+    def is_starting_backup(self, cluster: str) -> bool:
+        return self._starting[cluster] > 0

@@ -1,0 +1,40 @@
+"""Decides which due times of jobs and backups wait for a round. A hold is the reason, or ""."""
+
+from skep.model.maintenance import Maintenance, RoundState, Step, StoredRound
+from skep.planner.schedules import LATE_MAX_S
+
+CATCH_UP_S = 300.0
+"""The time after a round in which the work that has waited for it may still be running."""
+
+
+def hold_of_job(stored: StoredRound, workload: str, now_s: float) -> str:
+    """A job waits only if it needs the node."""
+    return _node_out(stored, now_s) if workload in stored.visit.dependants else ""
+
+
+def hold_of_backup(stored: StoredRound, now_s: float) -> str:
+    """Any node may have the volume or serve the repository. Frequent backups must not keep a node busy for ever."""
+    is_starved = stored.round.state is RoundState.RUNNING and stored.visit.is_impatient
+    return _node_out(stored, now_s) or ("a round of maintenance was waiting for its turn" if is_starved else "")
+
+
+def excuses(document: Maintenance, late_s: float, now_s: float) -> bool:
+    """Frequent work that became overdue at `late_s`, during a round, gets another hour.
+
+    The rounds of groups that are due together count as one.
+    """
+    if document.last is None or not 0 <= now_s - late_s < LATE_MAX_S:
+        return False
+    round, due = document.last.round, document.due(document.last.round.group)
+    began_s = min(round.created_s, due.due_s) if due else round.created_s
+    is_on = round.state is RoundState.RUNNING or bool(_node_out(document.last, late_s))
+    return began_s <= late_s and (is_on or late_s <= round.ended_s + CATCH_UP_S)
+
+
+def _node_out(stored: StoredRound, now_s: float) -> str:
+    """After a stop, the user has an hour to bring a drained node back."""
+    round = stored.round
+    may_return = round.step not in (Step.TEST, Step.SETTLE) and abs(now_s - round.ended_s) < LATE_MAX_S
+    if round.node and (round.state is RoundState.RUNNING or may_return):
+        return f"node {round.node.name} was being maintained"
+    return ""
