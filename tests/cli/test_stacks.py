@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli import parser, stack_tables, wait
+from skep.cli import parser, polling, stack_tables
 from skep.cli.commands.stack_deploy import render
 from skep.controller.kinds.stack import STACK_REMOVED
 from skep.model.errors import Fault, InvalidError
@@ -90,7 +90,7 @@ def front(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> StackFront:
         (tmp_path / name).write_text(text)
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("TAG", raising=False)
-    monkeypatch.setattr(wait, "POLL_S", 0.0)
+    monkeypatch.setattr(polling, "POLL_S", 0.0)
     return StackFront()
 
 

@@ -2,12 +2,15 @@
 
 import math
 import time
+from collections.abc import Iterator
+from itertools import chain
 
 from skep.cli.api_requests import quoted, volume_path
-from skep.cli.client import Client, is_outage
-from skep.cli.errors import Failure, Stale
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.polling import poll, wait_ended
 from skep.cli.volume_tables import View, percent, progress_text
-from skep.cli.wait import POLL_S, LiveProgress, Progress, open_progress, outage_text, reject_stale
+from skep.cli.wait import LiveProgress, Progress, open_progress
 from skep.model.durations import duration_text
 
 REFRESH_S = 1.0
@@ -33,23 +36,29 @@ def title(transfer: View) -> str:
 def until_ended(client: Client, transfer: View, timeout_s: float, advice: str) -> View:
     """Return the ended transfer. If the wait ends first, the user gets `advice`. A timeout of 0 means none."""
     deadline_s = time.monotonic() + (timeout_s or math.inf)
-    client.on_stale = reject_stale
+    path = f"{transfer_path(transfer)}?cluster={quoted(transfer['cluster'])}&wait_s={REFRESH_S}"
     try:
         with open_progress() as progress:
             display = _Display(progress)
-            while transfer["state"] == "running":
-                display.show(transfer)
-                if time.monotonic() >= deadline_s:
-                    late = f"has not ended after {duration_text(timeout_s)}"
-                    raise Failure(f"{title(transfer)} {late}: {progress_text(transfer)}")
-                transfer = _read(client, transfer, deadline_s, display)
-            display.say(transfer["state"])
-    except Failure as error:
-        raise Failure(f"{error}\nOnly the wait has ended. {advice}") from error
+            polls: Iterator[View] = poll(
+                client,
+                lambda: client.get(path),
+                display.say,
+                advice,
+                outage_s=OUTAGE_S,
+                deadline_s=deadline_s,
+                pause_s=lambda: 0,
+            )
+            for current in chain([transfer], polls):
+                if current["state"] != "running":
+                    display.say(current["state"])
+                    return current
+                display.show(current)
     except KeyboardInterrupt:
         Failure(f"{title(transfer)} continues. {advice}").show()
         raise
-    return transfer
+    late = f"has not ended after {duration_text(timeout_s)}"
+    raise wait_ended(f"{title(transfer)} {late}: {progress_text(current)}", advice)
 
 
 class _Display:
@@ -68,20 +77,3 @@ class _Display:
     def say(self, text: str) -> None:
         self._progress.say(text)
         self._shown = None
-
-
-def _read(client: Client, transfer: View, deadline_s: float, display: _Display) -> View:
-    """Retries for a while if no server responds, and until the deadline while none leads."""
-    path = f"{transfer_path(transfer)}?cluster={quoted(transfer['cluster'])}&wait_s={REFRESH_S}"
-    give_up_s = math.inf
-    while True:
-        try:
-            found: View = client.get(path)
-        except Failure as error:
-            give_up_s = math.inf if isinstance(error, Stale) else min(give_up_s, time.monotonic() + OUTAGE_S)
-            if not is_outage(error) or time.monotonic() >= min(give_up_s, deadline_s):
-                raise
-            display.say(outage_text(client, error))
-            time.sleep(POLL_S)
-        else:
-            return found

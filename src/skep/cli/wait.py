@@ -9,16 +9,17 @@ import os
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from itertools import pairwise, takewhile
 from typing import Any, Protocol
 
 from skep.cli.api_requests import quoted
-from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
+from skep.cli.client import Client
 from skep.cli.errors import ConnectionLost, Failure, NoServer, Refusal, Stale
 from skep.cli.last_output import last_outputs
 from skep.cli.output import Table, localised, moment, plain
+from skep.cli.polling import poll, reject_stale
 from skep.cli.tables import (
     View,
     objects,
@@ -182,9 +183,6 @@ def _asked(revision: Revision, count: bool) -> Mapping[str, object]:
 
 # --- Polling
 
-POLL_S = 0.3
-"""Short enough to look live. Each poll refreshes observations older than a second."""
-
 HISTORY_TIMEOUT_S = 2.0
 """The history only selects the output for a report, so it must not hold that report up."""
 
@@ -222,11 +220,11 @@ def goals(changes: Sequence[Mapping[str, Any]], count: bool = False) -> tuple[Go
 def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bool = False) -> None:
     """Return once all goals are met. Raises Failure if a goal fails or the time runs out."""
     began_s, rivals = time.monotonic(), CompetingChanges(client)
-    deadline_s = began_s + timeout_s
+    client.on_stale = reject_stale  # for the histories too
     with open_progress(quiet) as progress:
-        while True:
-            with _advice_on_outage(wanted):
-                views = _read(client, deadline_s, progress)
+        for views in poll(
+            client, lambda: _views(client), progress.say, _advice(wanted), deadline_s=began_s + timeout_s
+        ):
             waited_s = time.monotonic() - began_s if timeout_s else math.inf
             lines = [
                 _superseded(goal, views.get(goal.key), rivals) or judge(goal, views.get(goal.key), waited_s)
@@ -237,15 +235,12 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
                 break
             if any(line.failed for line in lines):
                 raise _with_output(client, wanted, views, {line: _failure(line) for line in lines if line.failed})
-            if time.monotonic() >= deadline_s:
-                late = f"not done after {duration_text(timeout_s)}"
-                messages = {
-                    line: f"{line.key} {late}: {line.text}{_timeout_hint(line, views)}"
-                    for line in lines
-                    if not line.done
-                }
-                raise _with_output(client, wanted, views, messages)
-            time.sleep(POLL_S)
+        else:
+            late = f"not done after {duration_text(timeout_s)}"
+            messages = {
+                line: f"{line.key} {late}: {line.text}{_timeout_hint(line, views)}" for line in lines if not line.done
+            }
+            raise _with_output(client, wanted, views, messages)
     _warn_if_degraded(views[goal.key] for goal in wanted if not goal.gone)
     _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))
 
@@ -267,18 +262,10 @@ def _warn_if_degraded(views: Iterable[View]) -> None:
             print(f"skep: warning: {view['key']} is Degraded: {state.detail}", file=sys.stderr)
 
 
-@contextmanager
-def _advice_on_outage(wanted: Sequence[Goal]) -> Iterator[None]:
-    """Without it, a user who has lost the server would take the change for failed or undone."""
-    try:
-        yield
-    except Failure as error:
-        if not is_outage(error):
-            raise
-        words = [*(goal.key for goal in wanted), *(["--gone"] if all(goal.gone for goal in wanted) else [])]
-        command = f"skep wait {' '.join(words)}" if len(wanted) == 1 else "skep status"
-        advice = "Only the wait has ended. The change is stored, and goes on as soon as a server is available."
-        raise Failure(f"{error}\n{advice} Run `{command}` for its result.") from error
+def _advice(wanted: Sequence[Goal]) -> str:
+    words = [*(goal.key for goal in wanted), *(["--gone"] if all(goal.gone for goal in wanted) else [])]
+    command = f"skep wait {' '.join(words)}" if len(wanted) == 1 else "skep status"
+    return f"The change is stored, and goes on as soon as a server is available. Run `{command}` for its result."
 
 
 def _timeout_hint(line: Line, views: Mapping[str, View]) -> str:
@@ -417,52 +404,16 @@ def _rollback_reason(goal: Goal, view: View) -> str:
     return next(told, "")
 
 
-def _read(client: Client, deadline_s: float, progress: Progress) -> dict[str, View]:
-    """Fetch all views. Retries briefly while no server responds, and until the deadline while none leads."""
-    give_up_s = math.inf
-    while True:
-        try:
-            return views_of(client)
-        except Failure as error:
-            if not is_outage(error):
-                raise
-            give_up_s = math.inf if isinstance(error, Stale) else min(give_up_s, time.monotonic() + OUTAGE_S_MAX)
-            if time.monotonic() >= min(give_up_s, deadline_s):
-                raise
-            progress.say(outage_text(client, error))
-            time.sleep(POLL_S)
-
-
-def outage_text(client: Client, error: Failure) -> str:
-    """The progress message for an outage. It has no age, so that it is printed once."""
-    if isinstance(error, Stale):
-        return f"{client.stale_cause}: waiting for a leader"
-    if isinstance(error, Refusal):
-        return plain(str(error))
-    if len(client.each()) > 1:
-        return "cannot reach any server: waiting for one"
-    return f"cannot reach the server at {client.path}: waiting for it"
-
-
-def reject_stale(text: str) -> None:
-    """For `Client.on_stale`: old data cannot show that a change is complete."""
-    raise Stale(f"the result is unknown: {text}. See `skep leader`")
-
-
 def first_views(client: Client, timeout_s: float) -> dict[str, View]:
     """Fetch the initial views. Waits briefly for a server that is starting."""
-    try:
-        return views_of(client)
-    except Failure as error:
-        if not is_outage(error):
-            raise
-    with open_progress() as progress:
-        return _read(client, time.monotonic() + timeout_s, progress)
-
-
-def views_of(client: Client) -> dict[str, View]:
-    """Fresh views of all objects, by key. From now on the client raises Stale while no server leads."""
     client.on_stale = reject_stale
+    with suppress(NoServer, ConnectionLost, Stale, Refusal):  # only a second failure is worth a message
+        return _views(client)
+    return next(poll(client, lambda: _views(client), PlainProgress().say, deadline_s=time.monotonic() + timeout_s))
+
+
+def _views(client: Client) -> dict[str, View]:
+    """Fresh views of all objects, by key."""
     return {view["key"]: view for view in objects(client.get("/v1/status?fresh=true"))}
 
 

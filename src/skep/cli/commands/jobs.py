@@ -3,14 +3,14 @@
 import sys
 import time
 from collections.abc import Callable, Sequence
-from http import HTTPStatus
 from typing import Any
 
 from skep.cli.api_requests import path_of, quoted
-from skep.cli.client import Client, is_outage
+from skep.cli.client import Client
 from skep.cli.commands.workload_logs import print_logs
 from skep.cli.errors import Failure, Refusal
 from skep.cli.output import Table, emit, flush, moment, plain, show_whole
+from skep.cli.polling import poll
 from skep.cli.schedule_tables import jobs
 from skep.cli.tables import View
 from skep.model.durations import duration_text
@@ -148,13 +148,13 @@ def _follow(client: Client, run: View, form: str) -> View:
 
 def wait_for_runs(client: Client, workload: str, deadline_s: float) -> None:
     """Return once the workload has no active run. Raises Failure at the deadline, which is monotonic."""
-    told = ""
-    while active := [one["name"] for one in client.get(_runs_path(workload)) if one["state"] in ACTIVE]:
-        if time.monotonic() >= deadline_s:
-            raise Failure(f"run {active[0]} has not ended. To end it, run `skep job cancel {workload} {active[0]}`")
+    told, path, advice = "", _runs_path(workload), f"See `skep job history {workload}`"
+    for runs in poll(client, lambda: client.get(path), _notify, advice, outage_s=OUTAGE_S, deadline_s=deadline_s):
+        if not (active := [run["name"] for run in runs if run["state"] in ACTIVE]):
+            return
         if active[0] != told:
             _notify(f"waiting for run {(told := active[0])}")
-        time.sleep(POLL_MAX_S)
+    raise Failure(f"run {told} has not ended. To end it, run `skep job cancel {workload} {told}`")
 
 
 def _has_ended(run: View) -> bool:
@@ -163,23 +163,23 @@ def _has_ended(run: View) -> bool:
 
 def _until(client: Client, run: View, is_reached: Callable[[View], bool]) -> View:
     """Say why the run waits, if that lasts."""
-    began_s = answered_s = time.monotonic()
-    told = ""
-    while not is_reached(run):
-        try:
-            query = f"?wait_s={LONG_POLL_S}" if is_reached is _has_ended else ""
-            run, answered_s = client.get(_path(run) + query, 3 * LONG_POLL_S), time.monotonic()
-        except Failure as error:
-            if isinstance(error, Refusal) and error.status == HTTPStatus.NOT_FOUND:
-                raise Failure(f"run {run['name']} is no longer kept. For its outcome, see `skep events`") from error
-            if not is_outage(error) or time.monotonic() - answered_s > OUTAGE_S:
-                where = f"`skep job history {run['workload']}`"
-                raise Failure(f"{error}\nThe outcome of run {run['name']} is unknown. See {where}") from error
-        if not is_reached(run):
-            waited_s = time.monotonic() - began_s
-            if run["message"] not in ("", told) and waited_s > POLL_MAX_S:
+    began_s, told = time.monotonic(), ""
+    path = _path(run) + (f"?wait_s={LONG_POLL_S}" if is_reached is _has_ended else "")
+    polls = poll(
+        client,
+        lambda: client.get(path, 3 * LONG_POLL_S),
+        _notify,
+        f"The outcome of run {run['name']} is unknown. See `skep job history {run['workload']}`",
+        outage_s=OUTAGE_S,
+        pause_s=lambda: min(POLL_MAX_S, max(POLL_MIN_S, (time.monotonic() - began_s) / 10)),
+    )
+    try:
+        while not is_reached(run):
+            if run["message"] not in ("", told) and time.monotonic() - began_s > POLL_MAX_S:
                 _notify(f"run {run['name']} waits: {(told := run['message'])}")
-            time.sleep(min(POLL_MAX_S, max(POLL_MIN_S, waited_s / 10)))
+            run = next(polls)
+    except Refusal as error:  # not found
+        raise Failure(f"run {run['name']} is no longer kept. For its outcome, see `skep events`") from error
     return run
 
 

@@ -1,16 +1,15 @@
 """The command `maintain`. Its progress goes to stderr."""
 
-import math
-import time
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from skep.cli.api_requests import path_of
-from skep.cli.client import Client, is_outage
-from skep.cli.errors import Failure, Stale
+from skep.cli.client import Client
+from skep.cli.errors import Failure
 from skep.cli.output import INDENT, Table, emit, flush, moment, plain, say, show_whole, without_controls
+from skep.cli.polling import poll
 from skep.cli.tables import View
-from skep.cli.wait import POLL_S, PlainProgress, outage_text, reject_stale
+from skep.cli.wait import PlainProgress
 
 PLAN_S = 600.0
 """For a plan or a start, the server logs in to each host."""
@@ -61,7 +60,7 @@ def maintain(client: Client, name: str, detach: bool, form: str, **options: Any)
         round = client.get(path)
     if round is None:
         return
-    if not detach:
+    if not detach and round["state"] == "running":
         round = _follow(client, path, round)
     emit(round, form, lambda: [*_round_lines(round)])
     flush()
@@ -129,27 +128,18 @@ def _warnings(view: View) -> list[str]:
 
 def _follow(client: Client, path: str, round: View) -> View:
     """Return the round once it no longer runs. The server may be on a host that reboots, so it gets that much time."""
-    progress, id, give_up_s = PlainProgress(), round["id"], math.inf
+    progress, outage_s = PlainProgress(), round["work"]["rebootTimeoutSeconds"]
     advice = plain(f"The round continues. To follow it, run: skep maintain {round['cluster']}")
-    client.on_stale, told, is_new = reject_stale, _news(round), False
     try:
-        while round["state"] == "running":
-            for text in (one for one in _news(round) if one not in told):
-                progress.say(text)
-            told = _news(round)
-            if is_new and (text := _activity(round)):
-                progress.say(text)
-            time.sleep(POLL_S)
-            try:
-                round, give_up_s, is_new = client.get(path), math.inf, True
-            except Failure as error:
-                limit_s = time.monotonic() + round["work"]["rebootTimeoutSeconds"]
-                give_up_s, is_new = math.inf if isinstance(error, Stale) else min(give_up_s, limit_s), False
-                if not is_outage(error) or time.monotonic() >= give_up_s:
-                    raise Failure(f"{error}\nOnly the wait has ended. {advice}") from error
-                progress.say(outage_text(client, error))
-            if round["id"] != id:
+        for current in poll(client, lambda: client.get(path), progress.say, advice, outage_s=outage_s):
+            if current["id"] != round["id"]:
                 raise Failure("the round has ended, and another one has begun. For its result, see `skep events`")
+            told, round = _news(round), current
+            if round["state"] != "running":
+                break
+            for text in (*_news(round), _activity(round)):
+                if text and text not in told:
+                    progress.say(text)
     except KeyboardInterrupt:
         progress.say(advice)
         raise

@@ -1,15 +1,19 @@
 """The commands `node ls`, `drain` and `activate`."""
 
+import math
 import sys
 import time
+from http import HTTPStatus
+from itertools import chain
 
 from skep.cli import tables
 from skep.cli.api_requests import quoted
-from skep.cli.client import Client, is_outage
-from skep.cli.errors import Failure
+from skep.cli.client import Client
+from skep.cli.errors import Failure, Refusal
 from skep.cli.output import Table, emit, flush, plain, say, show_whole
+from skep.cli.polling import poll
 from skep.cli.tables import View
-from skep.cli.wait import POLL_S, PlainProgress, outage_text, reject_stale
+from skep.cli.wait import PlainProgress
 from skep.model.durations import duration_text
 
 OUTAGE_S_MAX = 60.0
@@ -165,40 +169,33 @@ def effects_table(effects: list[View]) -> Table:
 
 def _wait_until_drained(client: Client, node: View, timeout_s: float) -> View:
     """Return the drained node. Raises Failure if the drain is cancelled or the time runs out."""
-    name, progress, error = plain(node["name"]), PlainProgress(), ""
+    name, progress = plain(node["name"]), PlainProgress()
     advice = f"The drain continues. To cancel it, run: skep activate {name}"
-    began_s = heard_s = time.monotonic()
+    deadline_s = time.monotonic() + (timeout_s or math.inf)
+    polls = poll(
+        client, lambda: _read(client, node), progress.say, advice, outage_s=OUTAGE_S_MAX, deadline_s=deadline_s
+    )
     try:
-        while node["availability"] == "draining":
-            if detail := plain(error or node["detail"]):
+        for current in chain([node], polls):
+            if current is None:
+                raise Failure(f"node {name} has left the Swarm")
+            state, detail = current["availability"], plain(current["detail"])
+            if state == "drained":
+                return current
+            if state != "draining":
+                why = f"{detail}. To drain it anyway, use --force" if detail else "see `skep events`"
+                raise Failure(f"node {name} is {state} again: {why}")
+            if detail:
                 progress.say(detail)
-            now_s = time.monotonic()
-            if 0 < timeout_s <= now_s - began_s or now_s - heard_s >= OUTAGE_S_MAX:
-                raise Failure(f"node {name} is not drained after {duration_text(int(now_s - began_s))}. {advice}")
-            time.sleep(POLL_S)
-            node, error = _poll(client, node)
-            heard_s = heard_s if error else time.monotonic()
     except KeyboardInterrupt:
         progress.say(advice)
         raise
-    if node["availability"] != "drained":
-        why = f"{node['detail']}. To drain it anyway, use --force" if node["detail"] else "see `skep events`"
-        raise Failure(plain(f"node {name} is {node['availability']} again: {why}"))
-    return node
+    raise Failure(f"node {name} is not drained after {duration_text(timeout_s)}. {advice}")
 
 
-def _poll(client: Client, node: View) -> tuple[View, str]:
-    """Fetch the node again. During an outage, return it unchanged with the error."""
-    client.on_stale = reject_stale
-    try:
-        found = client.get(f"/v1/nodes?cluster={quoted(node['cluster'])}")
-    except Failure as error:
-        if not is_outage(error):
-            raise
-        return node, outage_text(client, error)
+def _read(client: Client, node: View) -> View | None:
+    """Fetch the node again, if its Swarm still has it. A Swarm that does not respond is an outage."""
+    found = client.get(f"/v1/nodes?cluster={quoted(node['cluster'])}")
     if found["errors"]:
-        return node, found["errors"][0]
-    for one in found["nodes"]:
-        if one["id"] == node["id"]:
-            return one, ""
-    raise Failure(f"node {plain(node['name'])} has left the Swarm")
+        raise Refusal(HTTPStatus.SERVICE_UNAVAILABLE, {"error": found["errors"][0]})
+    return next((listed for listed in found["nodes"] if listed["id"] == node["id"]), None)

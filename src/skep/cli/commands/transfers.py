@@ -8,9 +8,9 @@ from skep.cli.api_requests import quoted, volume_path
 from skep.cli.client import Client
 from skep.cli.errors import Failure
 from skep.cli.output import emit, flush, moment, plain, say, show_whole
+from skep.cli.polling import reject_stale
 from skep.cli.transfer_wait import title, transfer_path, until_ended
 from skep.cli.volume_tables import View, progress_text, removal_command, short_id
-from skep.cli.wait import reject_stale
 from skep.model.durations import duration_text
 from skep.model.sizes import size_text
 

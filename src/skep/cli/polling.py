@@ -1,0 +1,81 @@
+"""The loop of all commands that wait for a result. It outlasts a restart of the server and a change of leader."""
+
+import math
+import time
+from collections.abc import Callable, Iterator
+from http import HTTPStatus
+from typing import TypeVar
+
+from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
+from skep.cli.errors import Failure, Refusal, Stale
+from skep.cli.output import plain
+
+T = TypeVar("T")
+
+POLL_S = 0.3
+"""Short enough to look live. Each poll refreshes observations older than a second."""
+
+
+def poll(
+    client: Client,
+    read: Callable[[], T],
+    say: Callable[[str], None],
+    advice: str = "",
+    *,
+    outage_s: float = OUTAGE_S_MAX,
+    deadline_s: float = math.inf,
+    pause_s: Callable[[], float] = lambda: POLL_S,
+) -> Iterator[T]:
+    """Yield current results of `read` for the caller's verdict: at least one, and more until the monotonic deadline.
+
+    A read is retried for `outage_s` while no server responds, and until the deadline while none leads. `say` gets each
+    cause once. The final error gets `advice`, or a user would take the work for failed. "Not found" is raised as it is.
+    """
+    give_up_s, told = math.inf, ""
+    while True:
+        try:
+            result = _current(client, read)
+        except Failure as error:
+            give_up_s = math.inf if isinstance(error, Stale) else min(give_up_s, time.monotonic() + outage_s)
+            if not is_outage(error) or time.monotonic() >= min(give_up_s, deadline_s):
+                if not advice or (isinstance(error, Refusal) and error.status == HTTPStatus.NOT_FOUND):
+                    raise
+                raise wait_ended(error, advice) from error
+            if (cause := _outage_text(client, error)) != told:
+                say(told := cause)
+            time.sleep(POLL_S)
+            continue
+        yield result
+        if time.monotonic() >= deadline_s:
+            return
+        give_up_s, told = math.inf, ""
+        time.sleep(pause_s())
+
+
+def wait_ended(cause: object, advice: str) -> Failure:
+    """The error of a wait that ends before the server's work does."""
+    return Failure(f"{cause}\nOnly the wait has ended. {advice}")
+
+
+def reject_stale(text: str) -> None:
+    """For `Client.on_stale`: old data cannot show that a change is complete."""
+    raise Stale(f"the result is unknown: {text}. See `skep leader`")
+
+
+def _current(client: Client, read: Callable[[], T]) -> T:
+    on_stale, client.on_stale = client.on_stale, reject_stale
+    try:
+        return read()
+    finally:
+        client.on_stale = on_stale
+
+
+def _outage_text(client: Client, error: Failure) -> str:
+    """It has no age, so that it is printed once."""
+    if isinstance(error, Stale):
+        return f"{client.stale_cause}: waiting for a leader"
+    if isinstance(error, Refusal):
+        return plain(str(error))
+    if len(client.each()) > 1:
+        return "cannot reach any server: waiting for one"
+    return f"cannot reach the server at {client.path}: waiting for it"
