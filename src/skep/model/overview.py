@@ -48,6 +48,18 @@ class NodeState(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class Remedy:
+    """An advised change for programs: `action` is rollback, retry, resume, start or activate.
+
+    `kind` and `subject` are as in a problem, but may name another item, such as the stack of a failed service.
+    """
+
+    action: str
+    kind: str
+    subject: str
+
+
+@dataclass(frozen=True, slots=True)
 class ProblemView:
     """One cause of a difference between the specs and reality. Its `id` stays the same until it is resolved.
 
@@ -55,6 +67,7 @@ class ProblemView:
     `reason` has fixed values for programs. `cause` is for people. `error` quotes the engine or plugin.
     `next` is the next automatic step and `then` the one after it. Both may be empty, or have no set time.
     `advice` says what a user can do, and `command` is the command to start with.
+    `remedy` is that command as fields, if it is one of the actions of a Remedy.
     `services` are the IDs of the services whose state it explains. `nodes` are the IDs of the nodes where it occurs.
     """
 
@@ -76,6 +89,7 @@ class ProblemView:
     command: str = ""
     services: tuple[str, ...] = ()
     nodes: tuple[str, ...] = ()
+    remedy: Remedy | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from skep.model.nodes import Drain
-from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary
+from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, Remedy
 from skep.model.plan import Cause, Note, NoteKind
 from skep.model.state import Condition, ConditionType, Life
 from skep.model.views import KeyView
@@ -91,6 +91,7 @@ def test_the_earliest_step_is_next_unless_nothing_will_happen() -> None:
     assert (p.error, p.next, p.next_at_s, p.then, p.then_at_s) == ("manifest unknown", "at 20", 20, "rollback", 90)
     [p] = object_problems(replace(facts, view=view("RevisionFailed"), can_roll_back=True))
     assert (p.next, p.then, p.command) == ("", "", "skep workload rollback web")
+    assert p.remedy == Remedy("rollback", "workload", "web")
 
 
 @pytest.mark.parametrize(

@@ -7,9 +7,9 @@ report.
 
 import math
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import astuple, dataclass, replace
 
-from skep.model.overview import Attention, ProblemView
+from skep.model.overview import Attention, ProblemView, Remedy
 from skep.model.phrases import LIVES_ELSEWHERE
 from skep.model.plan import Cause, Note
 from skep.model.spec import Kind
@@ -110,11 +110,11 @@ class Rule:
     patience_s: float
     cause: str
     advice: str = ""
-    command: str = "skep {kind} describe {name}"
+    command: str | Remedy = "skep {kind} describe {name}"
     next: str | None = None
 
 
-_RETRY, _UNDO = "skep {kind} retry {name}", "skep {owner_kind} {undo} {owner}"
+_RETRY, _UNDO = Remedy("retry", "{kind}", "{name}"), Remedy("{undo}", "{owner_kind}", "{owner}")
 _LOGS, _CLUSTERS = "skep workload logs {name}", "skep cluster ls"
 _WHEN_IT_RESPONDS = "skep continues when it gets a response"
 _FIX_AND_RETRY = "Fix the cause, then retry or apply a new spec."
@@ -207,7 +207,7 @@ _CRASHING_RELEASE = Rule(
     AT_ONCE,
     "containers keep exiting since the release of generation {release}",
     f"Read their output with `{_LOGS}`. Apply a corrected spec, or roll back.",
-    "skep {owner_kind} rollback {owner}",
+    replace(_UNDO, action="rollback"),
 )
 """Replaces the rule for CrashLooping if the newest release is the likely cause."""
 
@@ -226,11 +226,12 @@ _PULL_ADVICE = {
 }
 """Replaces the advice for ImagePullFailed."""
 
+TAKE_LEAD = "skep leader take"
 ELSEWHERE = Rule(
     AT_ONCE,
     "its machines live on another server",
     "Let that server lead.",
-    "skep leader take",
+    TAKE_LEAD,
     "skep continues when that server leads",
 )
 """Replaces the rule for Held, and the texts of a cluster's outage, if the error says so."""
@@ -244,9 +245,11 @@ _DEPLOY_AGAIN = replace(
 
 SIDE_RULES = {
     "Paused": Rule(
-        NEVER, "rollouts paused {paused}", "Resume them when you are ready.", "skep {kind} resume {name}", ""
+        NEVER, "rollouts paused {paused}", "Resume them when you are ready.", Remedy("resume", "{kind}", "{name}"), ""
     ),
-    "Stopped": Rule(NEVER, "stopped {stopped}", "Start it when you are ready.", "skep {kind} start {name}", ""),
+    "Stopped": Rule(
+        NEVER, "stopped {stopped}", "Start it when you are ready.", Remedy("start", "{kind}", "{name}"), ""
+    ),
     "Halted": Rule(NEVER, "{halted}", "It starts again by itself once its volume is ready.", "skep volume ls", ""),
     "RollFailed": Rule(
         AT_ONCE, "skep rolled back a failed release", "Apply a corrected spec.", "skep {kind} history {name}", ""
@@ -399,6 +402,7 @@ def _problem(facts: ObjectFacts, reason: str, rule: Rule, condition: Condition |
     then = facts.deadline if rule.next is None else NO_STEP
     step, then = (step, then) if step.text else (then, NO_STEP)
     needs_user = rule.patience_s == AT_ONCE or (reason == "Held" and facts.blocked)
+    command, remedy = _advised(rule.command, words)
     problem = ProblemView(
         id=view.key,
         attention=Attention.NEEDS_YOU if needs_user else Attention.UNDER_WAY,
@@ -415,13 +419,21 @@ def _problem(facts: ObjectFacts, reason: str, rule: Rule, condition: Condition |
         then=then.text,
         then_at_s=then.at_s,
         advice=rule.advice.format_map(words),
-        command=rule.command.format_map(words),
+        command=command,
+        remedy=remedy,
         services=(view.name,) if view.kind == Kind.WORKLOAD else _failed_services(view),
         nodes=tuple(sorted({one.node for one in facts.shortfalls if one.node})),
     )
     if (volume := facts.volume_trouble) and volume.reason == reason:
         return replace(problem, cause=volume.cause, advice=volume.advice, command=volume.command, error="")
     return problem
+
+
+def _advised(command: str | Remedy, words: dict[str, object]) -> tuple[str, Remedy | None]:
+    if isinstance(command, str):
+        return command.format_map(words), None
+    remedy = Remedy(*(field.format_map(words) for field in astuple(command)))
+    return f"skep {remedy.kind} {remedy.action} {remedy.subject}", remedy
 
 
 def _failed_services(view: KeyView) -> tuple[str, ...]:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.nodes import DataDrain, Drain
-from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, ProblemView
+from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, ProblemView, Remedy
 from skep.model.phrases import LIVES_ELSEWHERE
 from skep.model.state import Life, Role
 from skep.planner.explain.object_problems import (
@@ -17,6 +17,7 @@ from skep.planner.explain.object_problems import (
     NO_STEP,
     RETRYING_S,
     RULES,
+    TAKE_LEAD,
     WAITING_S,
     Shortfall,
     Step,
@@ -184,19 +185,22 @@ def _drain_problem(facts: NodeFacts) -> ProblemView:
     node, drain = facts.node, facts.drain
     by = f"by {drain.who}{f': {drain.why}' if drain.why else ''}" if drain else "outside skep"
     facts = NodeFacts(node, since_s=float(drain.since_s) if drain else 0.0)
-    command = f"skep activate {node.name}"
-    if drain and drain.is_maintenance:
-        command = f"skep maintain {node.cluster}"
+    command = f"skep maintain {node.cluster}"
     if drain and not drain.done:
         facts = replace(facts, step=Step("skep moves its replicas to other nodes"))
         advice = "To cancel the drain, activate the node."
-        return _on_node(facts, Attention.UNDER_WAY, "NodeDraining", f"being drained {by}", advice, command)
+        draining = _on_node(facts, Attention.UNDER_WAY, "NodeDraining", f"being drained {by}", advice, command)
+        return draining if drain.is_maintenance else _with_activation(draining)
     word = "drained" if node.availability == "drain" else "paused"
     if drain and drain.is_maintenance:
         advice = "It gets no new replicas until its maintenance is over."
         return _on_node(facts, Attention.ON_PURPOSE, "NodeMaintained", f"{word} {by}", advice, command)
     advice = "It gets no new replicas until you activate it."
-    return _on_node(facts, Attention.ON_PURPOSE, f"Node{word.title()}", f"{word} {by}", advice, command)
+    return _with_activation(_on_node(facts, Attention.ON_PURPOSE, f"Node{word.title()}", f"{word} {by}", advice, ""))
+
+
+def _with_activation(problem: ProblemView) -> ProblemView:
+    return replace(problem, command=f"skep activate {problem.name}", remedy=Remedy("activate", "node", problem.subject))
 
 
 def with_rounds(problem: ProblemView, others: Iterable[ProblemView]) -> ProblemView:
@@ -206,14 +210,13 @@ def with_rounds(problem: ProblemView, others: Iterable[ProblemView]) -> ProblemV
     ):
         return problem
     return replace(
-        problem,
+        _with_activation(problem),
         attention=Attention.UNDER_WAY,
         reason="NodeLeftDrained",
         cause="drained for a round of maintenance that skep does not know",
         since_s=0.0,
         next="",
         advice="Check its host, and activate the node.",
-        command=f"skep activate {problem.name}",
     )
 
 
@@ -259,7 +262,7 @@ def cluster_problem(cluster: ClusterSummary, other_swarm: str = "") -> ProblemVi
         )
     if not LIVES_ELSEWHERE.find(cluster.error):
         return outage
-    told = replace(outage, cause=ELSEWHERE.cause, advice=ELSEWHERE.advice, command=ELSEWHERE.command)
+    told = replace(outage, cause=ELSEWHERE.cause, advice=ELSEWHERE.advice, command=TAKE_LEAD)
     return replace(told, attention=Attention.NEEDS_YOU, next=ELSEWHERE.next or "")
 
 

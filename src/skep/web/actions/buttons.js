@@ -122,12 +122,9 @@ function isSame(one, other) {
  * @param {ProblemView} problem
  * @returns {{action: Action, target: Target} | null}
  */
-export function remedyOf(problem) {
-  if (problem.command.startsWith("skep activate ")) {
-    return { action: "activate", target: { kind: "node", name: problem.subject } };
-  }
-  const match = /^skep (workload|stack|group) (rollback|retry|resume|start) (\S+)$/.exec(problem.command);
-  return match && { action: /** @type {Action} */ (match[2]), target: { kind: match[1], name: match[3] } };
+function remedyOf({ remedy }) {
+  const action = ACTIONS.find((known) => known === remedy?.action);
+  return remedy && action ? { action, target: { kind: remedy.kind, name: remedy.subject } } : null;
 }
 
 /**

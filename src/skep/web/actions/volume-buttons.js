@@ -1,6 +1,6 @@
 // The buttons of a volume. Each opens a plan, and none acts by itself.
 
-import { store } from "../core/store.js";
+import { otherNodes } from "../core/volumes.js";
 import { dialogButton } from "./buttons.js";
 import { mayChange } from "./target.js";
 
@@ -41,9 +41,4 @@ export function deleteCopyButton(volume, copy) {
   const open = async () => (await dialogs()).openCopyRemoval(volume, copy);
   const props = { class: "plain", "aria-label": `Delete the copy on ${copy.node}` };
   return mayChange() && !volume.transfer && dialogButton("Delete…", open, props);
-}
-
-/** The nodes of the volume's Swarm but its own. The server decides which of them fit. @param {VolumeView} volume */
-export function otherNodes({ cluster, nodeId }) {
-  return [...store.nodes.values()].filter((node) => node.cluster === cluster && node.nodeId && node.nodeId !== nodeId);
 }

@@ -6,11 +6,10 @@ import { capitalized, sortedBy } from "../core/format.js";
 import { nodeStatus } from "../core/parts.js";
 import { go } from "../core/router.js";
 import { timestamp } from "../core/time.js";
-import { shortId, volumeAddress } from "../core/volumes.js";
+import { otherNodes, shortId, volumeAddress } from "../core/volumes.js";
 import { repositoryField, showDialog } from "./dialog.js";
 import { emptyPlan, outageText } from "./plan.js";
 import { pathOf } from "./target.js";
-import { otherNodes } from "./volume-buttons.js";
 
 /** @import { OldCopy, SnapshotView, Transfer, TransferPlanView } from "../core/schema.js" */
 /** @import { VolumeChangeView, VolumeView } from "../core/schema.js" */

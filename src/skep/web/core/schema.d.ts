@@ -567,6 +567,7 @@ export interface ProblemView {
   command: string;
   services: Array<string>;
   nodes: Array<string>;
+  remedy: Remedy | null;
 }
 
 export interface ReceiverAnswer {
@@ -587,6 +588,12 @@ export interface RecoveryView {
   managers: number;
   group: string;
   recovered: boolean;
+}
+
+export interface Remedy {
+  action: string;
+  kind: string;
+  subject: string;
 }
 
 export interface RemovalBody {

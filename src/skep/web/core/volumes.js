@@ -72,3 +72,8 @@ export function transferProgress(transfer) {
     amount && h("p", { key: "amount", class: "dim" }, amount),
   );
 }
+
+/** The nodes of the volume's Swarm but its own. The server decides which of them fit. @param {VolumeView} volume */
+export function otherNodes({ cluster, nodeId }) {
+  return [...store.nodes.values()].filter((node) => node.cluster === cluster && node.nodeId && node.nodeId !== nodeId);
+}

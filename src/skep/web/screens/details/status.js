@@ -1,6 +1,6 @@
 // The panel at the top of a screen: problems with their errors and advice, conditions, and the timeline.
 
-import { otherTargetButton, remedyOf } from "../../actions/buttons.js";
+import { otherTargetButton } from "../../actions/buttons.js";
 import { mayChange } from "../../actions/target.js";
 import { h, icon } from "../../core/dom.js";
 import { capitalized, counted } from "../../core/format.js";
@@ -200,7 +200,7 @@ function cause(problem, status) {
  */
 function remedy(problem, { kind, id }) {
   if (!problem.command || SHOWN_BY_PAGE.test(problem.command)) return null;
-  const hasButton = remedyOf(problem) && mayChange();
+  const hasButton = problem.remedy && mayChange();
   const content = hasButton
     ? otherTargetButton(problem, { kind, name: id })
     : h("code", { class: "cause-command" }, problem.command);
