@@ -184,3 +184,14 @@ def test_each_machine_is_cleaned_and_keeps_the_images_of_its_group(make_skep: Ma
     assert names == [[f"{APP}:1"], ["skep/web:1"]] * len(ids)
     assert [node["diskError"] for node in nodes] == [""] * len(ids)
     assert not any(APP in skep.engine.docker("exec", id, "docker", "images") for id in ids)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["overlay2-engine", "containerd-engine"])
+def test_a_tag_that_a_pull_would_not_bring_back_keeps_its_image(tmp_path: Path, kind: str) -> None:
+    with small_node(tmp_path, kind) as node:
+        node.skep.engine.docker("tag", node.ids[OLDEST], f"{APP}:before-upgrade")
+        node.skep.engine.docker("tag", node.ids[OLDER], f"{APP}:{NEWEST}")
+        node.skep.engine.docker("pull", f"{APP}:{OLD}")
+        assert node.outcome() == KEPT | dict.fromkeys(UNUSED) | dict.fromkeys((OLDEST, OLDER), "no-registry")
+        assert node.tags() == sorted([*KEPT, OLDEST, OLDER])

@@ -69,6 +69,9 @@ def decide(image: HeldImage, needs: Sequence[Need], answers: Answers) -> Need | 
     for name in repositories:
         if obstacle := _unless_in_registry(image, name, answers):
             return obstacle
+    for tag in map(normal, filter(_is_tag, image.tags)):
+        if obstacle := _unless_same_in_registry(image, tag, answers):
+            return obstacle
     for need in needs:
         is_related = _is_tag(need.image) and repository(need.image) in repositories
         if is_related and (obstacle := _if_tagged_in_registry(image, need, answers)):
@@ -106,6 +109,17 @@ def _unless_in_registry(image: HeldImage, name: str, answers: Answers) -> Need |
         elif answer:
             return None
     return failure or Need(image.id, Keep.NO_REGISTRY, f"no registry has this build of {name}")
+
+
+def _unless_same_in_registry(image: HeldImage, tag: str, answers: Answers) -> Need | Lookup | None:
+    """A tag goes with its image, and may be all that says which build it was, as in `app:before-upgrade`."""
+    answer = answers.get(tag)
+    if answer is None:
+        return Lookup(tag)
+    if isinstance(answer, RegistryError):
+        return Need(image.id, Keep.UNKNOWN, str(answer))
+    why = f"the tag {tag} names another build in the registry" if answer else f"no registry has the tag {tag}"
+    return None if answer in _digests(image) else Need(image.id, Keep.NO_REGISTRY, why)
 
 
 def _if_tagged_in_registry(image: HeldImage, need: Need, answers: Answers) -> Need | Lookup | None:
