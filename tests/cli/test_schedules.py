@@ -26,7 +26,8 @@ def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
 def test_schedule_is_shown_with_its_last_result_and_next_run(shell: Shell, tmp_path: Path) -> None:
     assert shell.skep("job", "ls").out.startswith("No workload has a schedule.")
     (file := tmp_path / "job.yml").write_text(JOB)
-    assert "next run 2028-02-28 21:00:00Z" in shell.process("plan", "-f", str(file)).out
+    runs = "next run 2028-02-28 21:00:00Z, then 2032-02-28 21:00:00Z, then 2036-02-28 21:00:00Z"
+    assert runs in shell.process("plan", "-f", str(file)).out
     assert shell.skep("apply", "-f", str(file), "--wait").code == 0
     assert shell.skep("job", "run", "report", "--wait").code == 1
 

@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.model.timetable import next_due_s, schedule_fault, timetable, zone_fault, zone_name
+from skep.model.timetable import next_due_s, schedule_fault, timetable, zone_name
+from skep.model.zones import zone_fault
 
 
 def at(text: str) -> int:
@@ -31,6 +32,12 @@ def at(text: str) -> int:
         ("0 0 */10 * SUN", ["2027-01-03 00:00", "2027-01-10 00:00", "2027-01-11 00:00"]),
         ("0 0 */1 * SUN", ["2027-01-03 00:00", "2027-01-10 00:00"]),
         ("0 0 * * 1/2", ["2027-01-04 00:00", "2027-01-06 00:00", "2027-01-08 00:00", "2027-01-11 00:00"]),
+        ("0 0 * * SAT-SUN", ["2027-01-02 00:00", "2027-01-03 00:00", "2027-01-09 00:00"]),
+        ("0 0 * * 3,sat-1", ["2027-01-02 00:00", "2027-01-03 00:00", "2027-01-04 00:00", "2027-01-06 00:00"]),
+        ("0 0 * * SUN-SUN", ["2027-01-03 00:00", "2027-01-10 00:00"]),
+        ("@every 1d", ["2027-01-02 00:00", "2027-01-03 00:00"]),
+        ("TZ=utc 0 6 * * *", ["2027-01-02 06:00"]),
+        ("TZ=etc/gmt-2 0 6 * * *", ["2027-01-02 06:00+02:00"]),
         ("@hourly", ["2027-01-01 13:00"]),
         ("@daily", ["2027-01-02 00:00"]),
         ("@midnight", ["2027-01-02 00:00"]),
@@ -83,14 +90,14 @@ def test_change_of_daylight_saving_time(schedule: str, day: str, expected: list[
         ("*/0 * * * *", "the minute must"),
         ("0 0 0 * *", "the day of the month must"),
         ("0 0 * 13 *", "the month must"),
-        ("0 0 * * FRI-MON", "the day of the week must"),
+        ("0 0 * * FRI-MOON", "the day of the week must"),
         ("0 0 30 2 *", "is never due"),
         ("0 0 31 4,6 ?", "is never due"),
         ("CRON_TZ=Europe/Berlin * 2 * 3 0L", "is never due"),
         ("@reboot", "after @ must come"),
         ("@daily 3", "after @ must come"),
         ("@every", "@every needs a duration"),
-        ("@every 1d", "@every needs a duration"),
+        ("@every 1w", "@every needs a duration"),
         ("@every 0s", "@every needs whole seconds"),
         ("@every 1500ms", "@every needs whole seconds"),
         ("@every 99999999h", "@every needs whole seconds"),
@@ -105,7 +112,8 @@ def test_invalid_schedule(schedule: str, start: str) -> None:
 
 def test_two_zones_must_agree() -> None:
     assert "differs" in schedule_fault("CRON_TZ=Asia/Tokyo @daily", "Europe/Berlin")
-    assert not schedule_fault("CRON_TZ=Asia/Tokyo @daily", "Asia/Tokyo")
+    assert not schedule_fault("CRON_TZ=Asia/Tokyo @daily", "asia/tokyo")
+    assert zone_name("@daily", "europe/berlin") == "Europe/Berlin"
     assert (zone_name("CRON_TZ=Asia/Tokyo @daily", ""), zone_name("@daily", "")) == ("Asia/Tokyo", "UTC")
 
 
@@ -114,9 +122,19 @@ def test_invalid_zone(name: str) -> None:
     assert zone_fault(name).startswith("must be a time zone")
 
 
-@pytest.mark.parametrize("name", ["europe/berlin", "Berlin", "Europe/Berln"])
-def test_misspelled_zone_gets_a_suggestion(name: str) -> None:
-    assert zone_fault(name).endswith("did you mean Europe/Berlin?")
+@pytest.mark.parametrize(
+    ("name", "meant"),
+    [
+        *((name, "Europe/Berlin?") for name in ("Berlin", "Europe/Berln", "Europa/Berlin", "CEST")),
+        *((name, "Etc/GMT-2, which is UTC+2 all year?") for name in ("GMT+2", "utc+02", "+02:00")),
+        ("UTC-8", "Etc/GMT+8, which is UTC-8 all year?"),
+        ("PST", "America/Los_Angeles?"),
+        ("New York", "America/New_York?"),
+        *((name, "") for name in ("America/Seattle", "Portland", "Asia/Mumbai", "SAST", "UTC+5:30", "GMT+20", "")),
+    ],
+)
+def test_a_hint_names_the_zone_that_is_meant_or_none(name: str, meant: str) -> None:
+    assert zone_fault(name).partition("did you mean ")[2] == meant
 
 
 def test_zones_work_on_a_host_that_has_none() -> None:

@@ -43,9 +43,10 @@ def schedule_facts(one: Schedule | None) -> list[tuple[str, str]]:
 
 
 def planned_run(change: Mapping[str, Any]) -> str:
-    """The next run of a plan or a change, if it has a schedule. An older server sends none."""
+    """The next runs of a plan or a change, if it has a schedule. An older server sends one or none."""
     what = "maintenance" if change.get("key", "").startswith("group/") else "run"
-    return f"next {what} {moment(change['nextRunSeconds'])}" if change.get("nextRunSeconds") else ""
+    times_s = change.get("nextRunsSeconds") or [change.get("nextRunSeconds", 0)]
+    return f"next {what} {', then '.join(map(moment, times_s))}" if times_s[0] else ""
 
 
 def _next_run(one: Schedule) -> str:

@@ -4,12 +4,12 @@ import re
 import time
 from datetime import datetime
 
-from skep.model.durations import GO_UNITS_S, is_decimal, parse_duration
+from skep.model.durations import is_decimal, parse_duration
 
 
 def seconds(text: str) -> float | None:
-    """Parse a duration, or return None. Unlike specs, flags also accept days and a plain number of seconds."""
-    return float(text) if is_decimal(text) else parse_duration(text, GO_UNITS_S | {"d": 86400.0})
+    """Parse a duration, or return None. A plain number is in seconds."""
+    return float(text) if is_decimal(text) else parse_duration(text)
 
 
 def _is_number(text: str) -> bool:

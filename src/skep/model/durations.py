@@ -7,10 +7,13 @@ from datetime import UTC, datetime
 GO_UNITS_S = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 """The units of Go, Docker and InfraKit. `ms` must come before `m`."""
 
+UNITS_S = GO_UNITS_S | {"d": 86_400.0}
+"""The units of skep's files and flags."""
+
 _DECIMAL = r"[0-9]+(?:\.[0-9]+)?"
 
 
-def parse_duration(text: str, units_s: dict[str, float] = GO_UNITS_S) -> float | None:
+def parse_duration(text: str, units_s: dict[str, float] = UNITS_S) -> float | None:
     """Seconds in one or more pairs of a number and a unit, or None if the text is invalid."""
     pair = f"({_DECIMAL})({'|'.join(units_s)})"
     if not re.fullmatch(f"(?:{pair})+", text):

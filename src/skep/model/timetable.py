@@ -9,15 +9,15 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, tzinfo
-from functools import cache, lru_cache
-from importlib.resources import files
+from functools import lru_cache
+from itertools import islice
 from typing import Protocol
 from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
 from skep.model.durations import parse_duration
-from skep.model.errors import did_you_mean
+from skep.model.zones import known_zone, zone_fault
 
 SCHEDULE_MAX = 500
 """Characters. Enough to list every second and every minute."""
@@ -43,6 +43,9 @@ _RANGES = {
     "day of the month": "1 to 31",
     "month": "1 to 12, or JAN to DEC",
     "day of the week": "0 to 7, or SUN to SAT",
+}
+_WEEKDAYS = {name: day for day, name in enumerate(("SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"))} | {
+    str(day): day for day in range(8)
 }
 _ZONE_PREFIXES = ("CRON_TZ=", "TZ=")
 _NEVER = "is never due: no date has this day and time"
@@ -92,13 +95,13 @@ def timetable(schedule: str, timezone: str = "") -> Timetable:
     own_zone, words = _split(schedule)
     if own_zone is not None and (message := zone_fault(own_zone)):
         raise ValueError(f"its CRON_TZ {message}")
-    if own_zone and timezone not in ("", own_zone):
+    if own_zone and timezone.lower() not in ("", own_zone.lower()):
         raise ValueError("its CRON_TZ differs from the time zone beside it; leave one out")
     if words[:1] == ["@every"]:
         return _interval(" ".join(words[1:]))
     if words and words[0].startswith("@"):
         words = _named(words)
-    return _calendar(words, own_zone or timezone)
+    return _calendar(words, zone_name(schedule, timezone))
 
 
 def next_due_s(schedule: str, timezone: str, time_s: float) -> int | None:
@@ -106,33 +109,24 @@ def next_due_s(schedule: str, timezone: str, time_s: float) -> int | None:
     return next(timetable(schedule, timezone).after(time_s), None)
 
 
+def first_due_times_s(schedule: str, timezone: str, time_s: float) -> tuple[float, ...]:
+    """The next three due times, for a plan. One alone would not show that `* 0 3 * * *` is due each second."""
+    return tuple(map(float, islice(timetable(schedule, timezone).after(time_s), 3)))
+
+
 def zone_name(schedule: str, timezone: str) -> str:
     """The zone in which a valid schedule is read."""
-    return _split(schedule)[0] or timezone or "UTC"
+    name = _split(schedule)[0] or timezone or "UTC"
+    return known_zone(name) or name
 
 
 def schedule_fault(schedule: str, timezone: str = "") -> str:
     """The reason why a schedule is invalid, or "". An invalid `timezone` is left to `zone_fault`."""
     try:
-        timetable(schedule, "" if zone_fault(timezone) else timezone)
+        timetable(schedule, timezone if known_zone(timezone) else "")
     except ValueError as error:
         return str(error)
     return ""
-
-
-def zone_fault(name: str) -> str:
-    """The reason why a time zone is invalid, or ""."""
-    if name in _zone_names():
-        return ""
-    cities = {one.rpartition("/")[2].casefold(): one for one in sorted(_zone_names(), key=len)}
-    hint = did_you_mean(cities.get(name.casefold(), name[:64]), _zone_names()) if name else ""
-    return f"must be a time zone such as UTC or Europe/Berlin{hint}"
-
-
-@cache
-def _zone_names() -> frozenset[str]:
-    """The names in the package tzdata. A host may know none, or its own, such as `localtime`."""
-    return frozenset(files("tzdata").joinpath("zones").read_text().split())
 
 
 def _split(schedule: str) -> tuple[str | None, list[str]]:
@@ -166,16 +160,25 @@ def _calendar(words: list[str], zone: str) -> _Calendar:
         )
     second, minute, hour, day, month, weekday = (word.replace("?", "*") for word in ["0", *words][-6:])
     weekday = re.sub(r"(?<![^,])(\w+)/", lambda start: f"{start[1]}-6/", weekday)  # cronsim would go on to 7
+    weekday = ",".join(map(_over_sunday, weekday.split(",")))
     fields = [second, minute, hour, _days(day, "1-31"), month, _days(weekday, "0-6")]
     if faults := [*_field_faults(fields)]:
         raise ValueError("; ".join(faults))
     seconds = tuple(sorted(CronSim(f"{second} * * * * *", _ORIGIN).seconds))
-    calendar = _Calendar(" ".join(fields[1:]), seconds, ZoneInfo(zone) if zone else UTC)
+    calendar = _Calendar(" ".join(fields[1:]), seconds, UTC if zone == "UTC" else ZoneInfo(zone))
     try:
         next(calendar.after(_ORIGIN.timestamp()))
     except (CronSimError, StopIteration):
         raise ValueError(_NEVER) from None
     return calendar
+
+
+def _over_sunday(term: str) -> str:
+    """Write a range such as SAT-SUN or FRI-MON as a list. cronsim knows only rising ranges."""
+    first, _, last = (_WEEKDAYS.get(part) for part in term.upper().partition("-"))
+    if first is None or last is None or first <= last:
+        return term
+    return ",".join(str(day % 7) for day in range(first, last + 8))
 
 
 def _days(field: str, whole: str) -> str:

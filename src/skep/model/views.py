@@ -191,7 +191,7 @@ class ServicePlanView:
 
     `change` is created, configured, adopted, unchanged, removed or orphaned (in no file, but kept without prune).
     `fields` compares the files with the running service. `restarts` of its current `replicas` are replaced.
-    `nextRunSeconds` is as in PlanView.
+    `nextRunSeconds` and `nextRunsSeconds` are as in PlanView.
     """
 
     name: str
@@ -201,6 +201,7 @@ class ServicePlanView:
     restarts: int = 0
     note: str = ""
     next_run_s: float = 0.0
+    next_runs_s: tuple[float, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,6 +280,7 @@ class PlanView:
     `generation` is the generation that the plan starts from, or 0 for a new object. Send it as `ifGeneration` to
     confirm the plan. `restores` is the generation that a rollback returns to, or 0. `positions` are the changed lines.
     `nextRunSeconds` is the wall time of a workload's next scheduled run or a group's next maintenance, or 0.
+    `nextRunsSeconds` are the next three.
     """
 
     key: str
@@ -293,6 +295,7 @@ class PlanView:
     restores: int = 0
     positions: tuple[PositionView, ...] = ()
     next_run_s: float = 0.0
+    next_runs_s: tuple[float, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -301,7 +304,7 @@ class ChangeView:
     values, and `effects` says how members are affected. `stack` is set for the deploy or rollback of a stack.
     `rotated` lists the configs and secrets of a freed stack that are deployed under another name than in its files.
     `notes` say on which server a group lives, and warn about its hosts and pinned data.
-    `nextRunSeconds` is as in PlanView."""
+    `nextRunSeconds` and `nextRunsSeconds` are as in PlanView."""
 
     key: str
     change: str
@@ -313,6 +316,7 @@ class ChangeView:
     rotated: tuple[ObjectPlanView, ...] = ()
     notes: tuple[str, ...] = ()
     next_run_s: float = 0.0
+    next_runs_s: tuple[float, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,6 +52,7 @@ def test_a_key_is_forgotten_as_by_free(server: Running, front: FrontDouble, plur
                 "rotated": [],
                 "notes": [],
                 "nextRunSeconds": 0.0,
+                "nextRunsSeconds": [],
             }
         ],
     )

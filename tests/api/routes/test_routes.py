@@ -72,6 +72,7 @@ def test_apply_stores_all_files_and_says_what_changed(server: Running, front: Fr
                 "rotated": [],
                 "notes": [],
                 "nextRunSeconds": 0,
+                "nextRunsSeconds": [],
             },
             {
                 "key": "workload/new",
@@ -84,6 +85,7 @@ def test_apply_stores_all_files_and_says_what_changed(server: Running, front: Fr
                 "rotated": [],
                 "notes": [],
                 "nextRunSeconds": 0,
+                "nextRunsSeconds": [],
             },
         ],
     )
@@ -131,6 +133,7 @@ def test_plan_tells_actions_and_changes_nothing(server: Running) -> None:
             "restores": 0,
             "positions": [],
             "nextRunSeconds": 0,
+            "nextRunsSeconds": [],
         }
     ]
     assert server.request("GET", "/v1/workloads/new")[0] == 404

@@ -18,7 +18,7 @@ from skep.controller.kinds.handler import Update
 from skep.controller.operations.volumes import Volumes
 from skep.controller.repository.revisions import begin, is_paused_by_user, stopped_by
 from skep.controller.repository.specs import OtherGenerationError
-from skep.controller.status.schedule_views import pause_notes, planned_run_s
+from skep.controller.status.schedule_views import pause_notes, with_next_runs
 from skep.model.errors import ConflictError, Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Record, Role
@@ -71,7 +71,7 @@ class Commands:
             change = await admitted.candidates[key].store(write, by.if_generation)
         except OtherGenerationError as error:
             raise ConflictError(str(error)) from None
-        return replace(change, next_run_s=await planned_run_s(self._catalog, spec, self._writer.clock.wall_s()))
+        return await with_next_runs(change, self._catalog, spec, self._writer.clock.wall_s())
 
     async def commit(self, spec: GroupSpec, by: Caller, *, pretend: bool) -> None:
         """InfraKit's commit: store a group that its plugins have validated. With `pretend`, only check it.

@@ -14,7 +14,7 @@ from skep.controller.commands.lifecycle import Lifecycle
 from skep.controller.commands.writer import SpecWriter
 from skep.controller.groups.homes import GroupHomes
 from skep.controller.repository.revisions import as_begun, fields, is_paused_by_user
-from skep.controller.status.schedule_views import pause_notes, planned_run_s
+from skep.controller.status.schedule_views import pause_notes, with_next_runs
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
 from skep.model.views import PLAIN, ApplyOptions, DryRun, PlanView
@@ -47,8 +47,10 @@ class DryRuns:
         await self._observations.refresh(*(spec.key for spec in specs if spec.key in existing))
         worlds = await self._preview.worlds(specs, options)
         plans = [await self._homes.planned(await admitted.candidates[spec.key].plan(worlds), spec) for spec in specs]
-        runs_s = [await planned_run_s(self._catalog, spec, self._writer.clock.wall_s()) for spec in specs]
-        plans = [replace(plan, next_run_s=run_s) for plan, run_s in zip(plans, runs_s, strict=True)]
+        now_s = self._writer.clock.wall_s()
+        plans = [
+            await with_next_runs(plan, self._catalog, spec, now_s) for plan, spec in zip(plans, specs, strict=True)
+        ]
         plans = [replace(plan, notes=(*warnings.get(Key.parse(plan.key), ()), *plan.notes)) for plan in plans]
         of_data = await self._intake.data_notes(admitted)
         return tuple(

@@ -13,7 +13,7 @@ from skep.controller.repository.specs import SpecCatalog, next_document
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
-from skep.controller.status.schedule_views import planned_run_s
+from skep.controller.status.schedule_views import with_next_runs
 from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task, is_global, is_job
 from skep.model.errors import NotFoundError
 from skep.model.service_stop import without_stop
@@ -86,7 +86,7 @@ class ServicePreview:
         return tuple([await self._with_next_run(_unless_stopped(survey, one), scheduled.get(one.name)) for one in done])
 
     async def _with_next_run(self, plan: ServicePlanView, spec: WorkloadSpec | None) -> ServicePlanView:
-        return replace(plan, next_run_s=await planned_run_s(self.catalog, spec, self.clock.wall_s())) if spec else plan
+        return await with_next_runs(plan, self.catalog, spec, self.clock.wall_s()) if spec else plan
 
     async def _on_swarm(
         self, survey: Survey, swarm: _Swarm, spec: WorkloadSpec, resolve: bool, hidden: HiddenValues

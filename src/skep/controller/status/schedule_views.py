@@ -3,18 +3,21 @@
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from skep.controller.repository.revisions import is_paused_by_user
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.runs import Runs
 from skep.model.schedules import ScheduleView
 from skep.model.spec import GroupSpec, Key, Kind, Spec, WorkloadSpec
-from skep.model.timetable import next_due_s, timetable, zone_name
+from skep.model.timetable import first_due_times_s, timetable, zone_name
+from skep.model.views import ChangeView, PlanView, ServicePlanView
 from skep.planner.explain.object_problems import listing
 from skep.planner.schedules import next_run_s
 from skep.ports import Clock
 from skep.store.documents import Pause, SpecDocument, spec_of
+
+View = TypeVar("View", ChangeView, PlanView, ServicePlanView)
 
 
 class Suspension(NamedTuple):
@@ -81,17 +84,22 @@ def pause_notes(documents: Iterable[SpecDocument]) -> tuple[str, ...]:
     return (f"no scheduled run of {listing(names)} starts until you resume",) if names else ()
 
 
-async def planned_run_s(catalog: SpecCatalog, spec: Spec, now_s: float) -> float:
-    """The next run, or a group's next round, if `spec` is stored now. 0 without a schedule, or if that is suspended."""
+async def with_next_runs(view: View, catalog: SpecCatalog, spec: Spec, now_s: float) -> View:
+    """Add the next runs, or a group's next rounds, if `spec` is stored now. A suspended schedule has none."""
+    runs_s = await _planned_runs_s(catalog, spec, now_s)
+    return replace(view, next_run_s=min(runs_s, default=0.0), next_runs_s=runs_s)
+
+
+async def _planned_runs_s(catalog: SpecCatalog, spec: Spec, now_s: float) -> tuple[float, ...]:
     if isinstance(spec, GroupSpec) and (policy := spec.maintenance):
         is_paused = (group := await catalog.get(spec.key)) and _by_user(group)
-        return 0.0 if is_paused else float(next_due_s(policy.schedule, policy.timezone, now_s) or 0)
+        return () if is_paused else first_due_times_s(policy.schedule, policy.timezone, now_s)
     if not isinstance(spec, WorkloadSpec) or not spec.schedule:
-        return 0.0
+        return ()
     stored = await catalog.get(spec.key)
     if stored and not stored.removed and (await suspension(catalog, replace(stored, paused=_by_user(stored)))).state:
-        return 0.0
-    return float(next_due_s(spec.schedule, spec.timezone, now_s) or 0)
+        return ()
+    return first_due_times_s(spec.schedule, spec.timezone, now_s)
 
 
 def _by_user(document: SpecDocument) -> Pause | None:

@@ -13,7 +13,7 @@ from typing import Any
 import click
 
 from skep.infrakit.plugin_server import Application, answer_on, plugin_socket
-from skep.model.durations import parse_duration
+from skep.model.durations import GO_UNITS_S, parse_duration
 from skep.model.engine import TlsFiles
 from skep.model.errors import RefusedError, SkepError, leaves
 from skep.system.folders import home_folder, plugins_folder
@@ -202,7 +202,7 @@ class Duration(click.ParamType[float]):
         """Parses the flag's value."""
         if isinstance(value, float):
             return value
-        seconds = parse_duration(str(value))
+        seconds = parse_duration(str(value), GO_UNITS_S)
         if seconds is None:
             self.fail(f"{value!r} is not a duration such as 10s, 1m30s or 500ms", param, ctx)
         if seconds < self.min_s:

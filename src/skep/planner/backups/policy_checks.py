@@ -9,7 +9,7 @@ from skep.model.durations import duration_text, time_text
 from skep.model.errors import Fault, did_you_mean
 from skep.model.restic import Repository
 from skep.model.spec import Mount, WorkloadSpec
-from skep.model.timetable import next_due_s
+from skep.model.timetable import first_due_times_s, next_due_s
 from skep.model.volumes import VolumeSite, backup_policies, is_local
 from skep.planner.explain.object_problems import listing
 from skep.planner.volumes.checks import writer_of
@@ -147,8 +147,8 @@ def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
 
 def _described(volume: str, promise: _Promise, now_s: float) -> str:
     policy, stops = promise
-    next_s = next_due_s(policy.schedule, policy.timezone, now_s) if policy.schedule else None
-    when = f"next at {time_text(next_s)}" if next_s else f"only by `skep volume backup {volume}`"
+    due_s = first_due_times_s(policy.schedule, policy.timezone, now_s) if policy.schedule else ()
+    when = f"next at {', then '.join(map(time_text, due_s))}" if due_s else f"only by `skep volume backup {volume}`"
     outage = "No service stops for it"
     if stops:
         limit = duration_text(policy.stop_deadline_s)

@@ -5,7 +5,7 @@ import re
 from array import array
 from decimal import Decimal
 
-from skep.model.durations import GO_UNITS_S
+from skep.model.durations import UNITS_S
 
 INT64_MAX = 2**63 - 1
 NANO = 10**9
@@ -16,7 +16,7 @@ _FRACTION = re.compile(r"([0-9]{1,9})/([1-9][0-9]{0,8})")
 _OCTAL = re.compile(r"[-+]?0[0-7]{1,22}")
 _INTEGER = re.compile(r"[-+]?(?:0x[0-9a-f]{1,16}|0o[0-7]{1,22}|0b[01]{1,64}|[1-9][0-9]{0,19}|0)", re.IGNORECASE)
 _SIZE = re.compile(rf"({_NUMBER.pattern}) ?(?:b|([kmgtp])(?:i?b)?)?")
-_DURATION_PART = re.compile(rf"({_DECIMAL})({'|'.join(GO_UNITS_S)})")
+_DURATION_PART = re.compile(rf"({_DECIMAL})({'|'.join(UNITS_S)})")
 _DURATION = re.compile(rf"\+?(?:{_DURATION_PART.pattern}){{1,10}}")
 _BOOLEANS = dict.fromkeys(("true", "yes", "y", "on"), True) | dict.fromkeys(("false", "no", "n", "off"), False)
 
@@ -98,7 +98,7 @@ def duration(text: str) -> int:
     if not _DURATION.fullmatch(text):
         raise ValueError("must be a duration such as 30s, 1m30s or 24h")
     parts = _DURATION_PART.findall(text)
-    return _bounded(sum(int(Decimal(number) * round(GO_UNITS_S[unit] * NANO)) for number, unit in parts))
+    return _bounded(sum(int(Decimal(number) * round(UNITS_S[unit] * NANO)) for number, unit in parts))
 
 
 def _bounded(value: Decimal | float) -> int:

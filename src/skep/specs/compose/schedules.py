@@ -4,7 +4,8 @@ from dataclasses import replace
 
 from skep.model.cron_labels import ENABLE, FALSE, PREFIX, TRUE
 from skep.model.stack import ServiceOptions
-from skep.model.timetable import schedule_fault, zone_fault
+from skep.model.timetable import schedule_fault
+from skep.model.zones import zone_fault
 from skep.specs.compose import scalars
 from skep.specs.compose.report import Report
 from skep.specs.compose.shapes import EXTENSION, Section

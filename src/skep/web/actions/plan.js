@@ -55,16 +55,16 @@ function addObject(plan, view) {
   if (!view.fields.length && view.effects.every(({ effect }) => effect === "keep")) {
     effects.unshift(...abbreviated(view.actions.map((action) => action.text)));
   }
-  plan.items.push({ name: view.key, change: view.change, fields: view.fields, effects: [...effects, firstRun(view)] });
+  plan.items.push({ name: view.key, change: view.change, fields: view.fields, effects: [...effects, nextRuns(view)] });
   for (const { effect, what, count, disks } of view.effects) {
     for (const verb of COUNTED_EFFECTS) addTotal(plan, nounOf(what), verb, verb === effect ? count : 0);
     if (disks) plan.cautions.push(`This deletes the disks of ${counted(count, "machine")} of ${view.key}`);
   }
 }
 
-/** @param {{nextRunSeconds: number}} view */
-function firstRun({ nextRunSeconds }) {
-  return nextRunSeconds ? `Next run: ${timestamp(nextRunSeconds)}` : "";
+/** @param {{nextRunsSeconds: number[]}} view */
+function nextRuns({ nextRunsSeconds }) {
+  return nextRunsSeconds.length ? `Next run: ${nextRunsSeconds.map((time) => timestamp(time)).join(", then ")}` : "";
 }
 
 /**
@@ -120,7 +120,7 @@ function addStack(plan, view, stack) {
   for (const service of services) {
     plan.items.push({
       ...service,
-      effects: [serviceEffect(service, stack.unreachable), service.note, firstRun(service)],
+      effects: [serviceEffect(service, stack.unreachable), service.note, nextRuns(service)],
     });
   }
   for (const { kind, name, change, fields, note } of stack.objects) {

@@ -60,6 +60,7 @@ export interface ChangeView {
   rotated: Array<ObjectPlanView>;
   notes: Array<string>;
   nextRunSeconds: number;
+  nextRunsSeconds: Array<number>;
 }
 
 export type Check = "quorum" | "nodes" | "versions" | "subnet" | "certificates" | "disk" | "inodes" | "clock" | "logs" | "ipvs" | "volumes" | "names" | "overlay";
@@ -534,6 +535,7 @@ export interface PlanView {
   restores: number;
   positions: Array<PositionView>;
   nextRunSeconds: number;
+  nextRunsSeconds: Array<number>;
 }
 
 export interface PositionView {
@@ -796,6 +798,7 @@ export interface ServicePlanView {
   restarts: number;
   note: string;
   nextRunSeconds: number;
+  nextRunsSeconds: Array<number>;
 }
 
 export interface ServiceSummary {
