@@ -17,6 +17,9 @@ _TIMINGS: Final = ("wait_s", "update_s", "repeat_s")
 _ADDRESSES: Final = ("url", "url_file", "heartbeat", "heartbeat_file")
 _KEYS: Final = (*_ADDRESSES, "secret", "secret_file", "on", *_TIMINGS)
 
+_WITH_PASSWORD: Final = re.compile(r"(?:mailto|ntfy|json|xml|form|http)s?://", re.IGNORECASE)
+"""These URLs have the usual form. Other services put tokens with colons in the place of the login or the host."""
+
 TIMING_MAX_S: Final = 7 * 86_400
 KEY_BYTES_MIN: Final = 16
 
@@ -84,8 +87,11 @@ class _Table:
         is_http, is_heartbeat = url.lower().startswith(("http://", "https://")), key.startswith("heartbeat")
         if url and not (url.isprintable() and re.fullmatch(r"[a-zA-Z0-9]{2,32}://\S*", url)):
             self.fault(key, "must be one URL without spaces, such as https://example.org/hook")
+        elif _WITH_PASSWORD.match(url) and re.match(r"\w+://[^/?#:\[]*:(?!\d*[/?#])[^/?#@]*[/?#].*@", url):
+            self.fault(key, "its password must have %2F in the place of /, %3F for ? and %23 for #")
         elif url and (is_http or is_heartbeat) and not (is_http and _has_host(url)):
             self.fault(key, "must be an http:// or https:// URL with a valid host and port")
+        url = _with_escaped_login(url)
         if is_heartbeat:
             return url, ReceiverKind.HEARTBEAT
         return url, ReceiverKind.WEBHOOK if is_http or self.faults else ReceiverKind.APPRISE
@@ -127,6 +133,14 @@ class _Table:
             else:
                 self.fault(key, f"must be a number from 1 to {TIMING_MAX_S} s")
         return found
+
+
+def _with_escaped_login(url: str) -> str:
+    """A login ends at the last @ before the path. Apprise would end it at the first, and take the rest for the host."""
+    if not (parts := re.fullmatch(r"(\w+://[^/?#:]*:)([^/?#]*)(@.*)", url)):
+        return url
+    password = parts[2].replace(":", "%3A") if _WITH_PASSWORD.match(url) else parts[2]
+    return (parts[1] + password).replace("@", "%40") + parts[3]
 
 
 def _has_host(url: str) -> bool:
