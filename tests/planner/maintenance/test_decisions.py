@@ -95,9 +95,20 @@ def test_no_schedule_lets_a_service_start_without_its_data() -> None:
 
 @pytest.mark.parametrize(
     ("before", "after", "told"),
-    [("26.1.5", "26.1.6", ""), ("26.1.5", "", ""), ("20.10.24", "26.1.5", "major"), ("28.5.2", "29.0.1", "Encrypted")],
+    [
+        ("26.1.5", "26.1.6", ""),
+        ("26.1.5", "", ""),
+        ("20.10.24", "26.1.5", "major"),
+        ("28.5.2", "29.0.1", "Encrypted"),
+        ("29.1.3", "29.2.1", "Encrypted"),
+        ("29.2.0+dfsg1", "29.10.0", "Encrypted"),
+        ("29.0.1", "29.2.0", ""),
+        ("29.2.1", "29.3.0", ""),
+        ("28.5.2", "29.2.1", "major"),
+        ("29.1.3", "", ""),
+    ],
 )
-def test_only_another_major_version_is_a_warning(before: str, after: str, told: str) -> None:
+def test_another_major_version_or_encryption_is_a_warning(before: str, after: str, told: str) -> None:
     warning = checks.version_warning(["a"], before, after)
     assert (told in warning, bool(warning)) == (True, bool(told))
 

@@ -1,6 +1,7 @@
 """The checks that a round's plan makes for all nodes, and that its steps repeat for each one."""
 
 import math
+import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
@@ -23,8 +24,8 @@ ROLES = ("manager", "leader", "worker")
 
 PAUSED = "it is paused, so its pinned services would not start again"
 
-ENCRYPTION_BREAKS = 29
-"""Encrypted overlays pass nothing between this Engine, up to 29.1, and earlier ones."""
+OTHER_ENCRYPTION = re.compile(r"29\.(?:[01]|2\.0)(?![0-9])")
+"""Encrypted overlays pass nothing between these Engines and all others, earlier or later."""
 
 
 def role_of(node: Node) -> str:
@@ -142,14 +143,14 @@ def short_services(swarm: SwarmData) -> dict[str, str]:
 
 
 def version_warning(names: Sequence[str], before: str, after: str, *, is_past: bool = False) -> str:
-    """The warning if the Engine's major version changes on these nodes, or ""."""
+    """The warning if the Engine's major version or its encryption changes on these nodes, or ""."""
     old, new = before.partition(".")[0], after.partition(".")[0]
-    if not (old.isdecimal() and new.isdecimal()) or old == new:
+    if not (old.isdecimal() and new.isdecimal()):
         return ""
     change = f"the Engine of {', '.join(names)} {'has changed' if is_past else 'may change'} from {before} to {after}"
-    if int(old) < ENCRYPTION_BREAKS <= int(new):
-        return f"{change}. Encrypted overlay networks pass no traffic between Engine 28 and 29.0 or 29.1"
-    return f"{change}, another major version. Read its release notes"
+    if bool(OTHER_ENCRYPTION.match(before)) != bool(OTHER_ENCRYPTION.match(after)):
+        return f"{change}. Encrypted overlay networks pass no traffic between Engines 29.0 to 29.2.0 and all others"
+    return f"{change}, another major version. Read its release notes" if old != new else ""
 
 
 def avoidance(outages: Sequence[Outage], *, are_allowed: bool) -> str:
