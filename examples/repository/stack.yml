@@ -1,4 +1,4 @@
-# The smallest repository for backups and moves: restic's REST protocol, served from a volume on one node.
+# The smallest repository for backups and moves: restic's rest-server, with a volume on one node.
 #
 #   BACKUP_NODE=manager-1 skep stack deploy -c examples/repository/stack.yml backups --wait
 #
@@ -6,8 +6,8 @@
 # It does not outlive its node's disk: choose a node that holds no other data.
 services:
   rest:
-    image: ${RCLONE_IMAGE:-rclone/rclone:1.69}
-    command: serve restic --addr :8080 /data
+    image: ${REST_SERVER_IMAGE:-restic/rest-server:0.14.0}
+    command: rest-server --no-auth --listen :8080 --path /data
     volumes: [data:/data]
     deploy:
       endpoint_mode: dnsrr          # also works on kernels without IPVS

@@ -84,7 +84,9 @@ def _home() -> Path:
 
 def _server_entries() -> list[Entry]:
     home = _home()
-    programs = [home / "bin" / name for name in ("initdb", "postgres", "psql", "pg_ctl", "pg_isready", "pg_dump")]
+    programs = [
+        home / "bin" / name for name in ("initdb", "postgres", "psql", "pg_ctl", "pg_isready", "pg_dump", "pg_dumpall")
+    ]
     modules = [home / "lib" / name for name in ("plpgsql.so", "dict_snowball.so")]
     shared = [path for path in Path("/usr/share/postgresql", home.name).rglob("*") if path.is_file()]
     return [

@@ -3,12 +3,12 @@
 import os
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.docker.node_image import RESTIC_IMAGE, SEARCH, restic_entries
+from skep.docker.node_image import RESTIC_IMAGE, SEARCH, Entry, libraries, restic_entries
 from tests.e2e.waiting import WITHIN_S, eventually
 from tests.engines.cache import cached
 from tests.engines.host import NAME_SERVER, HostEngine
@@ -18,12 +18,12 @@ RCLONE_IMAGE = "skep/rclone:1"
 PASSWORD = "Zq7Xpassword"
 
 
-def _extract(folder: Path) -> None:
+def _extract(folder: Path, names: Sequence[str] = ("restic", "rclone")) -> None:
     """Debian 12's restic is too old. The programs of Debian 13 run with its libraries too."""
-    command = ["mmdebstrap", "--variant=extract", "--include=restic,rclone", RELEASE, str(folder / "root")]
+    command = ["mmdebstrap", "--variant=extract", f"--include={','.join(names)}", RELEASE, str(folder / "root")]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=BUILD_WITHIN_S)
     assert not done.returncode, f"mmdebstrap failed:\n{done.stderr[-3000:]}"
-    for name in ("restic", "rclone"):
+    for name in names:
         (folder / "root/usr/bin" / name).rename(folder / name)
     shutil.rmtree(folder / "root")
 
@@ -41,6 +41,14 @@ def build_restic(engine: HostEngine, image: str = RESTIC_IMAGE) -> str:
 def build_rclone(engine: HostEngine) -> str:
     """Import an image whose entrypoint is rclone, as in its makers' image, and return its name."""
     return engine.import_program(RCLONE_IMAGE, programs() / "rclone")
+
+
+def build_rest_server(engine: HostEngine, image: str) -> str:
+    """Import an image of rest-server that has a VOLUME and no entrypoint, like its makers'. Returns its name."""
+    name = "restic-rest-server"
+    program = cached(name, RELEASE, lambda folder: _extract(folder, [name])) / name
+    needed = [Entry(path[1:], source) for path, source in libraries([program]).items()]
+    return engine.import_image(image, [Entry("usr/bin/rest-server", program), *needed], "VOLUME /data")
 
 
 def read(repository: Path, *arguments: str) -> str:

@@ -116,18 +116,20 @@ def test_on_a_plain_engine(reader: Reader) -> None:
 def test_on_a_swarm(reader: Reader) -> None:
     skep, engine = reader.skep, reader.skep.engine
     engine.docker("swarm", "init", "--advertise-addr", "127.0.0.1", "--listen-addr", "127.0.0.1")
-    reader.shell("mkdir .aws; echo [default] >.aws/credentials\n" + commands(FIRST)[0])
+    reader.shell("KEY_ID=id SECRET_KEY=key\n" + commands(FIRST)[0])
     reader.serve(snippet(FIRST, "toml") + snippet("The smallest repository", "toml"))
     back_up_and_restore(reader)
 
     reader.shell(*commands("Get the data out without skep"))
     assert (reader.folder / "restored/shop_data/pg/PG_VERSION").stat().st_uid == 70
 
-    engine.docker("tag", restic.build_rclone(engine), "rclone/rclone:1.69")
+    restic.build_rest_server(engine, "restic/rest-server:0.14.0")
     (reader.folder / "examples").symlink_to(ROOT / "examples")
     node = engine.docker("node", "ls", "--format={{.Hostname}}")
     reader.shell(changed(*commands("The smallest repository"), "manager-1", node, 1))
 
+    reader.sql("CREATE DATABASE shop")
+    skep.run("exec", "shop_db", "--", "psql", "-d", "shop", "-c", "CREATE TABLE orders AS SELECT 7 AS id")
     (reader.folder / "dump.yml").write_text(snippet("A database that must not stop", "yaml"))
     reader.shell("skep stack deploy -c stack.yml -c dump.yml shop --wait; skep job run shop_dump --wait")
     running = engine.docker("ps", "-q", "--filter=name=shop_db")
@@ -135,4 +137,5 @@ def test_on_a_swarm(reader: Reader) -> None:
     skep.run("volume", "restore", "shop_dump", "--from", "local", "--as", "shop_old", *WAIT)
     dump = Path(engine.docker("volume", "inspect", "--format={{.Mountpoint}}", "shop_old"), "shop.sql").read_text()
     assert "COPY public.rows (id) FROM stdin;\n1\n" in dump
+    assert "COPY public.orders (id) FROM stdin;\n7\n" in dump
     assert engine.docker("ps", "-q", "--filter=name=shop_db") == running
