@@ -123,3 +123,14 @@ def test_a_drain_moves_the_data_first(page: Page, site: Site, console_errors: Co
     assert site.call(site.core.transfers.get, "shop_data").is_active
     confirm(plan_of(page, "Activate…", "This cancels the drain"), f"Activate {home}")
     assert (finish(site).state, site.node_of("shop_db.1").name) == ("cancelled", home)
+
+
+def test_a_backups_stop_has_its_own_age(page: Page, site: Site) -> None:
+    open_shop(site)
+    site.skip(1200)
+    site.world.restic.last_pass_s = 120
+    site.call(site.core.transfers.start, TransferRequest(TransferKind.BACKUP, "shop_data", "ann"))
+    site.skip(20)
+    site.open(page, "#/")
+    stop = page.locator(".problem", has_text="Stopped for")
+    expect(stop.locator(".problem-age")).to_have_text(re.compile(r"for \d+ s"))

@@ -461,7 +461,7 @@ def _words(facts: ObjectFacts) -> dict[str, object]:
         "halted": next((one.message for one in view.conditions if one.reason == "Halted"), ""),
         "member": member,
         "short": short or f"a {member}",
-        "repair": f"restoring {short}" if short else f"{member}s are being moved, updated or removed",
+        "repair": f"bringing back {short}" if short else f"{member}s are being moved, updated or removed",
         "undo": "rollback" if facts.can_roll_back else "retry",
         "undo_words": "roll back" if facts.can_roll_back else "retry",
     }
@@ -507,4 +507,6 @@ def _since_s(facts: ObjectFacts, reason: str, condition: Condition | None) -> fl
         return next((c.since_s for c in facts.view.conditions if c.reason == "MinimumReplicasUnavailable"), 0.0)
     if reason in ("Updating", "Removing"):
         return facts.changed_s
-    return condition.since_s if condition else 0.0
+    if condition is None or (condition.type is ConditionType.PROGRESSING and condition.status):
+        return 0.0
+    return condition.since_s
