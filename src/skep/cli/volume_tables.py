@@ -24,7 +24,7 @@ def volumes(found: Sequence[View]) -> Table:
 def _volume_row(one: View) -> tuple[str, ...]:
     """An older server sends neither a size nor a backup."""
     backup = age(max(0, time.time() - one["backupSeconds"])) if one.get("backupSeconds") else ""
-    backup = backup or ("never" if one.get("repository") else "")
+    backup = backup or ("lost" if one.get("isBackupLost") else "never" if one.get("repository") else "")
     services = ",".join(one["services"])
     return (one["name"], one["node"], one["state"], services, _size(one.get("sizeBytes")), backup, one["cluster"])
 

@@ -39,6 +39,7 @@ class ControlPlane:
         maintenance = MaintenanceFeature(core, drains)
         alerts = AlertFeature(core)
         self._objects = objects = Objects(core, drains)
+        objects.commands.on_applied.append(backups.restored_keeps.confirm)
         self._features: tuple[Feature, ...] = (core, alerts, backups, drains, checkups, maintenance)
         """They start in this order, on which the seeds of the simulation depend."""
 

@@ -50,12 +50,16 @@ class BackupPolicy:
 
 @dataclass(frozen=True, slots=True)
 class CoveredVolume:
-    """A volume with a policy. `changed_s` is the wall time of the current revision of its workload."""
+    """A volume with a policy. `changed_s` is the wall time of the current revision of its workload.
+
+    owner: the key of the stack or workload that declares the policy.
+    """
 
     cluster: str
     volume: str
     policy: BackupPolicy
     changed_s: float = 0.0
+    owner: str = ""
 
     @property
     def name(self) -> str:

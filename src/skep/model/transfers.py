@@ -226,7 +226,7 @@ class TransferRecord:
 
     transfers: the active and the kept ones, newest first.
     last_due_s: the latest due time that was ever started, or 0.
-    last_good: the newest backup that succeeded. It outlasts the list.
+    last_good: the newest backup that succeeded. It outlasts the list. If its repository is gone, it is `lost_backup`.
     damage: why the pinned copy is half-restored, with the way out. Its services stay stopped while this is set.
     """
 
@@ -238,6 +238,7 @@ class TransferRecord:
     size_bytes: int | None = None
     old_copies: tuple[OldCopy, ...] = ()
     damage: str = ""
+    lost_backup: Transfer | None = None
 
     @property
     def active(self) -> Transfer | None:
@@ -334,6 +335,7 @@ class StoredTransfers:
     """The document of one volume, with the fields of its `TransferRecord`.
 
     A transfer of several volumes is stored with the first one.
+    lost_with: the ID of the repository of `last_good`, if that is gone.
     """
 
     cluster: str
@@ -344,6 +346,7 @@ class StoredTransfers:
     size_bytes: int | None = None
     old_copies: tuple[OldCopy, ...] = ()
     damage: str = ""
+    lost_with: str = ""
 
     def named(self, id: str) -> StoredTransfer | None:
         return next((one for one in self.transfers if one.transfer.id == id), None)

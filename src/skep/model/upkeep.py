@@ -34,14 +34,34 @@ class Setback:
 
 
 @dataclass(frozen=True, slots=True)
+class Loss:
+    """The repository with this ID was found missing at `at_s`."""
+
+    id: str
+    at_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class DeclaredKeep:
+    """The retention of a volume, in the stack or workload with the key `owner`."""
+
+    owner: str
+    volume: str
+    keep: Keep
+
+
+@dataclass(frozen=True, slots=True)
 class UpkeepRecord:
     """The upkeep of the repository `name`.
 
     checked_s: the last check that passed, or else when the repository came into use.
     retained: by a volume's full name, the ID of the backup after which its retention last ran.
     has_garbage: a retention has run since the last prune.
-    is_damaged: a check has found errors, and no check of all data has passed since.
+    is_damaged: a job has found errors, and no check of all data has passed since.
     jobs: the number of jobs that have ended.
+    ids, losses: by the digest of an address, restic's ID of the repository there or "", and the last one that vanished.
+    restored_keeps: those of a restored store, which no user has deployed since.
+    needs_check: the store was restored since the last check, and may have forgotten damage.
     """
 
     name: str
@@ -52,6 +72,10 @@ class UpkeepRecord:
     is_damaged: bool = False
     setbacks: tuple[Setback, ...] = ()
     jobs: int = 0
+    ids: Mapping[str, str] = field(default_factory=dict)
+    losses: Mapping[str, Loss] = field(default_factory=dict)
+    restored_keeps: tuple[DeclaredKeep, ...] = ()
+    needs_check: bool = False
 
     def setback(self, chore: Chore, subject: str = "") -> Setback | None:
         return next((one for one in self.setbacks if (one.chore, one.subject) == (chore, subject)), None)

@@ -480,6 +480,8 @@ class ApplyOptions:
     """Like `Caller.if_generation`, by key, for files with several objects."""
     cached_images: bool = False
     """A stack's plan may reuse the registry responses of recent plans."""
+    is_from_store: bool = False
+    """The server has made the files from a stored spec, so they do not show that this is up to date."""
 
 
 PLAIN = ApplyOptions()

@@ -14,7 +14,7 @@ class VolumeView:
     `sizeBytes` is as of its last transfer, and null before the first. `backupSeconds` is the wall time of its last
     good backup, or 0. `repository` is that of its backup policy, or empty without one. `transfer` is the running one.
     `damage` says why a failed restore keeps its services stopped. `policy` describes the backup policy.
-    `backupError` is the error of the last backup, if that has failed.
+    `backupError` is the error of the last backup, if that has failed. `isBackupLost`: its repository is gone.
     """
 
     name: str
@@ -31,6 +31,7 @@ class VolumeView:
     damage: str = ""
     policy: str = ""
     backup_error: str = ""
+    is_backup_lost: bool = False
 
 
 @dataclass(frozen=True, slots=True)

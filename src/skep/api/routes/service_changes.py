@@ -52,7 +52,7 @@ def service_changes_router(changes: ServiceChanges, commands: Commands, dry_runs
         """Deploy the stack with other tags or counts. The next deploy of its files restores their values."""
         file, generation = await changes.file(name, body.changes())
         by = Caller(who(request), body.why, generation if body.if_generation is None else body.if_generation)
-        return (await commands.apply([file], by, ApplyOptions(Kind.STACK)))[0]
+        return (await commands.apply([file], by, ApplyOptions(Kind.STACK, is_from_store=True)))[0]
 
     @router.post(
         "/{name}/change/plan", response_model=answer(PlanView), operation_id="plan_stack_change", responses=with_body

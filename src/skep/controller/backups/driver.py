@@ -160,7 +160,7 @@ class Driver:
 
     async def _observe(self, stored: StoredTransfer, work: _Work) -> Facts:
         jobs = {
-            job.name: work.refused.get(job.name) or await self._jobs.observe(steps.order_of(stored, job))
+            job.name: work.refused.get(job.name) or await self._jobs.watch(steps.order_of(stored, job))
             for job in stored.jobs
         }
         if (done := sum(one.done_bytes for one in jobs.values() if one)) > work.done_bytes:

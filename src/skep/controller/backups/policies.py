@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.backup_policy import BackupPolicy, CoveredVolume, full_name
-from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.volumes import backup_policies
 from skep.store.documents import SpecDocument, spec_of
 
@@ -42,10 +42,16 @@ class Policies:
             changed_s = document.history[0].when_s if document.history else math.inf
             for volume, policy in _policies_of(document).items() if place.cluster else ():
                 found.setdefault(
-                    full_name(place.cluster, volume), CoveredVolume(place.cluster, volume, policy, changed_s)
+                    full_name(place.cluster, volume),
+                    CoveredVolume(place.cluster, volume, policy, changed_s, owner_of(spec_of(document.spec))),
                 )
         self._found = found
         return found
+
+
+def owner_of(spec: Spec) -> str:
+    """The key of the object that a user deploys to change this one."""
+    return str(Key(Kind.STACK, spec.stack.stack) if isinstance(spec, WorkloadSpec) and spec.stack else spec.key)
 
 
 def _policies_of(document: SpecDocument) -> Mapping[str, BackupPolicy]:

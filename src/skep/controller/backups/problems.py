@@ -1,18 +1,20 @@
-"""Reports failed and overdue backups, and failed moves and restores. `planner/backups/problems.py` decides."""
+"""Reports the problems of backups, moves, restores and repositories. `planner/backups/problems.py` decides."""
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from skep.controller.backups.policies import Policies
 from skep.controller.loop.alarm import CLOCK_CHECK_S, Alarm
+from skep.controller.repository.documents import Documents
 from skep.controller.repository.transfers import TransferRecords
 from skep.model.backup_policy import CoveredVolume, full_name
 from skep.model.errors import RefusedError
 from skep.model.overview import ProblemView
 from skep.model.schedules import ScheduleStart
 from skep.model.transfers import Transfer
-from skep.planner.backups.problems import volume_problems
+from skep.model.upkeep import UpkeepRecord
+from skep.planner.backups.problems import hold_problems, loss_problems, repository_problems, volume_problems
 from skep.ports import Clock, Store
 from skep.store.documents import BACKUP_SCHEDULES_PATH, decode
 
@@ -31,12 +33,16 @@ class BackupProblems:
         store: Store,
         policies: Policies,
         records: TransferRecords,
+        upkeep: Documents[UpkeepRecord],
+        repositories: Collection[str],
         clock: Clock,
         publish: Callable[[str, Sequence[ProblemView]], None],
         excuses: Callable[[float], bool],
     ) -> None:
         self._store, self._policies, self._records, self._clock = store, policies, records, clock
         self._publish, self._excuses, self.alarm = publish, excuses, Alarm(clock)
+        self._upkeep, self._repositories = upkeep, repositories
+        upkeep.listeners.append(self.alarm.ring)
         policies.listeners.append(self.alarm.ring)
         records.listeners.append(self.alarm.ring)
 
@@ -60,8 +66,21 @@ class BackupProblems:
             policy = covered[name].policy if name in covered else None
             problems += volume_problems(record, policy, starts.get(name, now_s), now_s)
         problems = [p for p in problems if not (p.reason == "BackupOverdue" and self._excuses(p.since_s))]
+        for upkeep in filter(None, map(self._upkeep.known.get, self._repositories)):
+            problems += self._of_repository(upkeep, covered.values(), now_s)
         self._publish("backups", problems)
         return bool(starts or problems)
+
+    def _of_repository(
+        self, record: UpkeepRecord, covered: Collection[CoveredVolume], now_s: float
+    ) -> Iterator[ProblemView]:
+        """Without a policy it gets no upkeep, which alone could end the problems of its checks."""
+        own = [volume for volume in covered if volume.policy.to == record.name]
+        backups = (self._records.of(volume.cluster, volume.volume).lost_backup for volume in own)
+        lost = [backup.volume for backup in backups if backup and backup.repository == record.name]
+        yield from loss_problems(record, lost, now_s)
+        yield from hold_problems(record, own)
+        yield from repository_problems(record) if own else ()
 
     async def _since_s(self, covered: CoveredVolume) -> float:
         """When the volume got its schedule. The scheduler may not have stored that yet."""

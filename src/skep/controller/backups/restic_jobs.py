@@ -1,7 +1,7 @@
 """Creates, observes, stops and removes the job of a restic order. Every step can be repeated, also after a crash."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -65,6 +65,7 @@ class ResticJobs:
         self._images: dict[str, str] = {}
         self._swept: set[tuple[str, str]] = set()
         self._passing: set[str] = set()
+        self.listeners: list[Callable[[Repository, Order, JobState], Awaitable[None]]] = []
 
     async def create(self, order: Order) -> None:
         """RejectedError if the job cannot start. On a plain Engine this may have to pull the image."""
@@ -86,6 +87,17 @@ class ResticJobs:
             if not (state and isinstance(state.outcome, Failure) and state.outcome.cause is Cause.NO_VOLUME):
                 break
         return state
+
+    async def watch(self, order: Order) -> JobState | None:
+        """Observe a job whose outcome is still awaited. That is news, so the `listeners` are told."""
+        state = await self.observe(order)
+        await self._tell(order, state)
+        return state
+
+    async def _tell(self, order: Order, state: JobState | None) -> None:
+        if state and state.outcome and (repository := self.repositories.get(order.repository)):
+            for listener in self.listeners:
+                await listener(repository, order, state)
 
     async def stop(self, order: Order) -> bool:
         """Whether the job has certainly ended for good. It may write on as long as its node is down."""
@@ -143,6 +155,7 @@ class ResticJobs:
                             exists = True
                         gone = Failure(Cause.INTERRUPTED, f"job {order.name} was removed")
                         state = await self.observe(order) or JobState(gone)
+                        await self._tell(order, state)
                     except RejectedError as error:
                         state = JobState(Failure(Cause.NOT_STARTED, str(error)))
                     except _RETRIED as error:

@@ -13,17 +13,14 @@ from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.events import EventLog
-from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.transfers import TransferRecords
 from skep.model.backup_policy import CoveredVolume
-from skep.model.overview import ProblemView
 from skep.model.restic import Failure, Order, Outcome, Repository
 from skep.model.upkeep import UpkeepRecord
 from skep.planner.backups import upkeep
-from skep.planner.backups.problems import REPOSITORY, repository_problems, upkeep_event
+from skep.planner.backups.problems import REPOSITORY, upkeep_event
 from skep.planner.backups.upkeep import Task, Use
 from skep.ports import Clock
-from skep.store.documents import UPKEEP_PATH
 from skep.system.logs import log
 
 YIELD_MAX_S = 6 * 3600.0
@@ -31,23 +28,21 @@ YIELD_MAX_S = 6 * 3600.0
 
 
 class Upkeep:
-    """A leader task. Between due times, it calls no engine. `publish` replaces the problems of a source."""
+    """A leader task. Between due times, it calls no engine."""
 
     def __init__(
         self,
-        store: LeaderStore,
+        documents: Documents[UpkeepRecord],
         policies: Policies,
         records: TransferRecords,
         jobs: ResticJobs,
         event_log: EventLog,
         supervisor: Supervisor,
         clock: Clock,
-        publish: Callable[[str, Sequence[ProblemView]], None],
     ) -> None:
         self._policies, self._records, self._jobs = policies, records, jobs
-        self._event_log, self._supervisor, self._clock, self._publish = event_log, supervisor, clock, publish
-        self._documents = Documents(store, UPKEEP_PATH, UpkeepRecord)
-        self._unsaved: dict[str, UpkeepRecord | None] = {}
+        self._event_log, self._supervisor, self._clock, self._documents = event_log, supervisor, clock, documents
+        self._unsaved: dict[str, Callable[[UpkeepRecord], UpkeepRecord]] = {}
         self._yielding_s: dict[str, float] = {}
 
     def start(self) -> None:
@@ -56,18 +51,23 @@ class Upkeep:
             alarm = Alarm(self._clock)
             self._policies.listeners.append(alarm.ring)
             self._records.listeners.append(alarm.ring)
+            self._documents.listeners.append(alarm.ring)
             self._supervisor.repeat("retention and checks", partial(self._advance, repository), alarm, name)
 
     async def _advance(self, repository: Repository) -> float:
         """Do the task that is due, if any. Returns the time to look again."""
-        name, record = repository.name, await self._read(repository.name)
+        name = repository.name
+        await self._save(name)
         covered = [one for one in (await self._policies.all()).values() if one.policy.to == name]
         uses, now_s = self._uses(covered), self._clock.wall_s()
-        if not covered or (record is None and not uses):
-            await self._write(name, record if record and record.is_damaged else None, is_in_use=False)
+
+        def current(record: UpkeepRecord | None) -> UpkeepRecord | None:
+            record = record or (UpkeepRecord(name, now_s) if uses else None)
+            return record and upkeep.without_obsolete(repository, record, covered)
+
+        _, record = await self._documents.change(name, current)
+        if record is None:
             return math.inf
-        record = upkeep.without_obsolete(repository, record or UpkeepRecord(name, now_s), covered)
-        await self._write(name, record)
         task = upkeep.next_task(repository, record, uses, now_s)
         if task is None or task.due_s > now_s:
             self._yielding_s.pop(name, None)
@@ -94,24 +94,19 @@ class Upkeep:
         outcome = next((one for one in outcomes if isinstance(one, Failure)), outcomes[0])
         if isinstance(outcome, Failure):
             log.warning("upkeep has failed", repository=record.name, chore=task.chore, error=outcome.message)
-        await self._write(record.name, upkeep.after(record, task, outcome, self._clock.wall_s()))
+        self._unsaved[record.name] = partial(upkeep.after, task=task, outcome=outcome, now_s=self._clock.wall_s())
+        await self._save(record.name)
         if event := upkeep_event(task, outcome):
             await self._event_log.announce(f"{REPOSITORY}/{record.name}", *event)
+
+    async def _save(self, name: str) -> None:
+        """Store the last outcome. After a failure, the write is repeated, and not the job."""
+        if change := self._unsaved.get(name):
+            await self._documents.change(name, lambda record: record and change(record))
+            del self._unsaved[name]
 
     async def _run_one(self, orders: Sequence[Order], limit_s: float) -> Outcome:
         outcome = await self._jobs.run(orders[0], limit_s)
         return (
             await self._run_one(orders[1:], limit_s) if orders[1:] and upkeep.suits_another_node(outcome) else outcome
         )
-
-    # --- Records
-
-    async def _read(self, name: str) -> UpkeepRecord | None:
-        return self._unsaved[name] if name in self._unsaved else await self._documents.get(name)
-
-    async def _write(self, name: str, record: UpkeepRecord | None, *, is_in_use: bool = True) -> None:
-        """The next call repeats a write that has failed, so that no job is repeated for it."""
-        self._unsaved[name] = record
-        self._publish(f"{REPOSITORY}/{name}", repository_problems(record) if record and is_in_use else [])
-        await self._documents.put(name, record)
-        del self._unsaved[name]

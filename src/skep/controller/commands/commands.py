@@ -4,7 +4,7 @@ A command validates the change, stores it, records an event and wakes the object
 for the reconciler to carry the change out. Where kinds of objects differ, it asks their handler in `kinds/`.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -35,6 +35,7 @@ class Commands:
         self._intake, self._writer, self._homes, self._volumes = intake, writer, homes, volumes
         self._kinds, self._checks, self._topology = intake.kinds, intake.checks, intake.hosts.topology
         self._catalog, self._event_log, self._observations = writer.catalog, writer.event_log, writer.observations
+        self.on_applied: list[Callable[[Sequence[Spec]], Awaitable[None]]] = []
 
     # --- Apply
 
@@ -53,6 +54,8 @@ class Commands:
         async with self._intake.hosts.applying if warnings else nullcontext():
             changes = {spec.key: await apply(spec) for spec in specs if spec.key.kind is Kind.GROUP}
         changes |= {spec.key: await apply(spec) for spec in makers_first(specs) if spec.key not in changes}
+        for listener in () if options.is_from_store else self.on_applied:
+            await listener(specs)
         return await self._finished([with_notes(with_notes(changes[spec.key], warnings), of_data) for spec in specs])
 
     async def _require_generations(self, keys: Sequence[Key], by: Caller, generations: Mapping[str, int]) -> None:

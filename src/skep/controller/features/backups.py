@@ -4,14 +4,19 @@ from collections.abc import Awaitable, Callable
 
 from skep.controller.automation.backup_schedules import BackupSchedules
 from skep.controller.backups.driver import Driver
+from skep.controller.backups.findings import Findings
 from skep.controller.backups.places import Places
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.problems import BackupProblems
 from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.backups.restored_keeps import RestoredKeeps
 from skep.controller.backups.transfers import Transfers
 from skep.controller.backups.upkeep import Upkeep
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.repository.documents import Documents
+from skep.model.upkeep import UpkeepRecord
+from skep.store.documents import UPKEEP_PATH
 
 
 class BackupFeature(Feature):
@@ -35,13 +40,21 @@ class BackupFeature(Feature):
         self._driver = Driver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)
         self.transfers = Transfers(places, jobs, events, clock, world.rng)
         policies, holds = Policies(core.catalog, core.topology), core.maintenance_holds
-        self._problems = BackupProblems(core.store, policies, records, clock, core.publish, holds.excuses)
+        self._repositories = repositories = Documents(core.store, UPKEEP_PATH, UpkeepRecord)
+        jobs.listeners.append(Findings(repositories, records, places.is_plain, clock).note)
+        self.restored_keeps = RestoredKeeps(repositories, core.catalog, clock)
+        self._problems = BackupProblems(
+            core.store, policies, records, repositories, options.repositories, clock, core.publish, holds.excuses
+        )
         core.status.monitor.last_backups = self._problems.last_good
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
-        self._upkeep = Upkeep(core.store, policies, records, jobs, events, core.supervisor, clock, core.publish)
+        self._upkeep = Upkeep(repositories, policies, records, jobs, events, core.supervisor, clock)
 
     async def begin(self, *, is_restored: bool) -> None:
         await self._driver.begin(is_restored=is_restored, is_shared=self._is_shared)
+        await self._repositories.load()
+        if is_restored:
+            await self.restored_keeps.hold()
 
     def start(self, supervisor: Supervisor) -> None:
         supervisor.start("transfers", self._driver.run)

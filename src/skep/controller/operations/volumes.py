@@ -137,6 +137,7 @@ class Volumes:
                 old_copies=tuple(one for id, one in copies.items() if id not in (view.node_id, target)),
                 damage=record.damage,
                 policy=policy_text(policy, self._clock.wall_s()),
+                is_backup_lost=record.lost_backup is not None,
                 backup_error=next((one.error for one in failed_backups(record)), ""),
             )
 

@@ -118,10 +118,11 @@ class TransferRecords:
             volume,
             transfers,
             document.last_due_s,
-            document.last_good,
+            None if document.lost_with else document.last_good,
             document.size_bytes,
             document.old_copies,
             "" if is_written else document.damage,
+            lost_backup=document.last_good if document.lost_with else None,
         )
 
     def all(self) -> list[TransferRecord]:

@@ -4,13 +4,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
-from skep.model.backup_policy import BackupPolicy, full_name
+from skep.model.backup_policy import BackupPolicy, CoveredVolume, full_name
 from skep.model.durations import age_text, time_text
 from skep.model.overview import Attention, ProblemView
 from skep.model.restic import Cause, Failure, Outcome
 from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState
 from skep.model.upkeep import Chore, Setback, UpkeepRecord
-from skep.planner.backups.upkeep import DAY_S, Task, retry_s
+from skep.planner.backups.upkeep import DAY_S, Task, is_held, retry_s
 from skep.planner.explain.object_problems import NAMES_SHOWN, listing
 from skep.planner.overdue import Recurrence, overdue_s
 
@@ -97,7 +97,7 @@ def _backup_problem(
 
 def failed_backups(record: TransferRecord) -> list[Transfer]:
     """The backups that have failed since the last good one, newest first."""
-    good, transfers = record.last_good, record.transfers
+    good, transfers = record.last_good or record.lost_backup, record.transfers
     if good and any(one.id == good.id for one in transfers):
         transfers = tuple(takewhile(lambda one: one.id != good.id, transfers))
     elif good:  # it is a move that is stored with another volume
@@ -106,7 +106,8 @@ def failed_backups(record: TransferRecord) -> list[Transfer]:
 
 
 def _recurrence(record: TransferRecord, policy: BackupPolicy, since_s: float) -> Recurrence:
-    base_s = max(since_s, taken_s(record.last_good) if record.last_good else 0.0)
+    last = record.last_good or record.lost_backup
+    base_s = max(since_s, taken_s(last) if last else 0.0)
     missed = tuple((due.due_s, due.ended_s) for due in record.transfers if due.state is TransferState.MISSED)
     is_catching_up = record.active is not None and record.active.kind is not TransferKind.RESTORE
     return Recurrence(policy.schedule, policy.timezone, base_s, missed, is_catching_up)
@@ -142,6 +143,7 @@ def with_backups(
 def repository_problems(record: UpkeepRecord) -> list[ProblemView]:
     """One problem for the checks, and one for retention and pruning together."""
     told = [one for one in record.setbacks if one.cause is not Cause.LOCKED or one.at_s - one.since_s >= LOCKED_S]
+    told = [setback for setback in told if not (record.losses and setback.cause is Cause.NO_REPOSITORY)]
     problems = []
     if record.is_damaged:
         problems.append(_damaged(record))
@@ -174,13 +176,44 @@ def _on_repository(record: UpkeepRecord, topic: str, reason: str, cause: str, se
 
 
 def _damaged(record: UpkeepRecord) -> ProblemView:
-    cause = "a check has found errors, so some backups may be lost"
+    cause = "it is damaged, so old and new backups may be unreadable"
     return replace(
         _on_repository(record, "Check", "RepositoryDamaged", cause, record.setback(Chore.CHECK)),
         attention=Attention.NEEDS_YOU,
         next="skep checks all its data",
         advice="Run `restic check --read-data`, and follow its advice. skep removes no backups until a check passes.",
     )
+
+
+def loss_problems(record: UpkeepRecord, volumes: Sequence[str], now_s: float) -> list[ProblemView]:
+    """`volumes` have a policy with this repository, and no backup since its loss."""
+    since_s = max((loss.at_s for loss in record.losses.values()), default=None)
+    if since_s is None or not (volumes or abs(now_s - since_s) < SHOWN_S):
+        return []
+    cause = f"it was found emptied or replaced at {time_text(since_s)}, so its earlier backups are gone"
+    advice = "Check its storage for a rule that deletes files, or a missing mount. Backups go on in a new repository. "
+    advice += (
+        f"Run `skep volume backup` for {listing(sorted(volumes))}." if volumes else "This problem ends after a day."
+    )
+    problem = _needing_you(record, "Loss", "RepositoryLost", cause, advice)
+    return [replace(problem, since_s=since_s)]
+
+
+def hold_problems(record: UpkeepRecord, covered: Sequence[CoveredVolume]) -> list[ProblemView]:
+    """The problem of the volumes whose retention waits for a deploy, if any does."""
+    if not (held := [volume for volume in covered if is_held(record, volume)]):
+        return []
+    volumes, owners = sorted(volume.volume for volume in held), sorted({volume.owner for volume in held})
+    cause = (
+        f"the retention of {listing(volumes)} waits for a deploy, because skep's restored state may have an old `keep`"
+    )
+    advice = f"Deploy {listing(owners)} from the current files, even if they are unchanged. Backups go on meanwhile."
+    return [_needing_you(record, "Hold", "RetentionHeld", cause, advice)]
+
+
+def _needing_you(record: UpkeepRecord, topic: str, reason: str, cause: str, advice: str) -> ProblemView:
+    problem = _on_repository(record, topic, reason, cause, None)
+    return replace(problem, attention=Attention.NEEDS_YOU, next="", advice=advice, command="skep volume ls")
 
 
 def upkeep_event(task: Task, outcome: Outcome) -> tuple[str, str] | None:

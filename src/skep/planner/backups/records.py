@@ -53,7 +53,8 @@ def noted(stored: StoredTransfer, cargo: Cargo, document: StoredTransfers) -> St
     if not cargo.is_confirmed:  # a move confirms its snapshot even if the services fail to start
         return document
     good = replace(transfer, state=TransferState.SUCCEEDED, volume=cargo.volume, size_bytes=cargo.size_bytes)
-    return replace(document, last_good=replace(good, snapshot=cargo.snapshot, snapshot_s=cargo.snapshot_s))
+    good = replace(good, snapshot=cargo.snapshot, snapshot_s=cargo.snapshot_s)
+    return replace(document, last_good=good, lost_with="")
 
 
 def _damage(stored: StoredTransfer, cargo: Cargo) -> str:

@@ -9,7 +9,7 @@ from skep.model.backup_policy import MANUAL_DAYS, CoveredVolume, utc_day
 from skep.model.restic import Cause, Check, Failure, Order, Outcome, Prune, Repository, Retain
 from skep.model.timetable import next_due_s
 from skep.model.transfers import Transfer
-from skep.model.upkeep import Chore, Setback, UpkeepRecord
+from skep.model.upkeep import Chore, DeclaredKeep, Setback, UpkeepRecord
 from skep.planner.schedules import CORRECTION_S
 
 DAY_S = 86_400.0
@@ -33,11 +33,12 @@ class Use:
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """A chore, and the volumes that it serves, the last backed up first."""
+    """A chore, and the volumes that it serves, the last backed up first. A check that `reads_all` ends damage."""
 
     chore: Chore
     uses: tuple[Use, ...]
     due_s: float
+    reads_all: bool = False
 
     @property
     def subject(self) -> str:
@@ -51,14 +52,20 @@ def next_task(repository: Repository, record: UpkeepRecord, uses: Sequence[Use],
 
 
 def _tasks(repository: Repository, record: UpkeepRecord, uses: Sequence[Use], now_s: float) -> Iterator[Task]:
-    """Nothing is deleted from a damaged repository."""
+    """Nothing is deleted from a damaged repository. Only a check ends that, so it runs even without a schedule."""
     if not uses:
         return
     every = tuple(sorted(uses, key=lambda one: -one.good.ended_s))
-    if not record.is_damaged:
-        yield from (Task(Chore.RETAIN, (one,), now_s) for one in uses if _owes_retention(record, one))
+    if record.is_damaged:
+        yield Task(Chore.CHECK, every, now_s, reads_all=True)
+        return
+    owed = [use for use in uses if _owes_retention(record, use) and not is_held(record, use.covered)]
+    if not (record.needs_check and repository.check):
+        yield from (Task(Chore.RETAIN, (use,), now_s) for use in owed)
         if record.has_garbage:
             yield Task(Chore.PRUNE, every, _past(record.pruned_s, now_s) + PRUNE_EVERY_S)
+    elif owed:
+        yield Task(Chore.CHECK, every, now_s)
     if repository.check:
         due_s = next_due_s(repository.check, "", _past(record.checked_s, now_s))
         yield Task(Chore.CHECK, every, due_s or math.inf)
@@ -99,7 +106,7 @@ def orders(repository: Repository, record: UpkeepRecord, task: Task) -> list[lis
     if task.chore is Chore.RETAIN and covered.policy.keep:
         action = Retain(covered.volume, covered.policy.keep, _manual_days(max(task.due_s, task.uses[0].good.ended_s)))
     elif task.chore is Chore.CHECK:
-        action = Check(100 if record.is_damaged else repository.check_percent)
+        action = Check(100 if task.reads_all else repository.check_percent)
 
     def on(cluster: str, node: str) -> Order:
         facts = (record.name, record.checked_s, record.jobs, node, action)
@@ -136,7 +143,7 @@ def after(record: UpkeepRecord, task: Task, outcome: Outcome, now_s: float) -> U
         return replace(record, retained={**record.retained, task.subject: task.uses[0].good.id}, has_garbage=True)
     if task.chore is Chore.PRUNE:
         return replace(record, pruned_s=now_s, has_garbage=False)
-    return replace(record, checked_s=now_s, is_damaged=False)
+    return replace(record, checked_s=now_s, is_damaged=record.is_damaged and not task.reads_all, needs_check=False)
 
 
 def without_obsolete(repository: Repository, record: UpkeepRecord, covered: Sequence[CoveredVolume]) -> UpkeepRecord:
@@ -145,11 +152,30 @@ def without_obsolete(repository: Repository, record: UpkeepRecord, covered: Sequ
     wanted = {
         (Chore.PRUNE, "", None),
         *((Chore.RETAIN, name, keep) for name, keep in kept.items()),
-        *[(Chore.CHECK, "", None)] * bool(repository.check),
+        *[(Chore.CHECK, "", None)] * bool(repository.check or record.is_damaged),
     }
     return replace(
         record,
         retained={name: id for name, id in record.retained.items() if name in kept},
-        is_damaged=record.is_damaged and bool(repository.check),
         setbacks=tuple(one for one in record.setbacks if (one.chore, one.subject, one.keep) in wanted),
     )
+
+
+# --- After a restore of the store
+
+
+def restored(record: UpkeepRecord, keeps: Sequence[DeclaredKeep]) -> UpkeepRecord:
+    """The record in a store that has gone back in time, and has these rules."""
+    checks = tuple(setback for setback in record.setbacks if setback.chore is Chore.CHECK)
+    return replace(record, restored_keeps=tuple(dict.fromkeys(keeps)), needs_check=True, setbacks=checks)
+
+
+def confirmed(record: UpkeepRecord, keeps: Sequence[DeclaredKeep]) -> UpkeepRecord:
+    """The record after a deploy of these rules. One that the deploy replaces stays held, as the deploy may fail."""
+    return replace(record, restored_keeps=tuple(keep for keep in record.restored_keeps if keep not in keeps))
+
+
+def is_held(record: UpkeepRecord, covered: CoveredVolume) -> bool:
+    """Whether the volume's retention waits for a deploy."""
+    keep = covered.policy.keep
+    return keep is not None and DeclaredKeep(covered.owner, covered.volume, keep) in record.restored_keeps

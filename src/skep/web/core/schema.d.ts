@@ -1057,6 +1057,7 @@ export interface VolumeView {
   damage: string;
   policy: string;
   backupError: string;
+  isBackupLost: boolean;
 }
 
 export interface Work {

@@ -1,0 +1,51 @@
+"""Stores what each job shows about its repository. `planner/backups/findings.py` decides."""
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from skep.controller.repository.documents import Documents
+from skep.controller.repository.transfers import TransferRecords
+from skep.model.errors import RefusedError
+from skep.model.restic import Cause, Failure, JobState, Order, Repository
+from skep.model.upkeep import UpkeepRecord
+from skep.planner.backups import findings
+from skep.ports import Clock
+
+
+@dataclass(frozen=True, slots=True)
+class Findings:
+    """`is_plain` says whether a cluster consists of plain Engines."""
+
+    documents: Documents[UpkeepRecord]
+    transfers: TransferRecords
+    is_plain: Callable[[str], bool]
+    clock: Clock
+
+    async def note(self, repository: Repository, order: Order, state: JobState) -> None:
+        """This can be repeated. An unreadable record stops only the repository's upkeep, which reports it."""
+        failure, now_s = state.outcome if isinstance(state.outcome, Failure) else None, self.clock.wall_s()
+        new = UpkeepRecord(repository.name, now_s)
+        with suppress(RefusedError):
+            if failure and failure.cause is Cause.DAMAGED:
+                damaged = partial(findings.with_damage, message=failure.message, now_s=now_s)
+                await self.documents.update(new.name, new, damaged)
+            elif state.repository_id or (failure and failure.cause is Cause.NO_REPOSITORY):
+                await self._note_id(repository, order, new, state.repository_id)
+
+    async def _note_id(self, repository: Repository, order: Order, new: UpkeepRecord, id: str) -> None:
+        """The volumes come first, so that a crash in between leaves the old ID to be missed again."""
+
+        def address_of(cluster: str, node: str) -> str:
+            return findings.address_of(repository, cluster, node, is_plain=self.is_plain(cluster))
+
+        if not (address := address_of(order.cluster, order.node)):
+            return
+        backups = (record.last_good or record.lost_backup for record in self.transfers.all())
+        named = (backup for backup in backups if backup and backup.repository == repository.name)
+        there = [backup for backup in named if address_of(backup.cluster, backup.source_id) == address]
+        lost = findings.lost_id(await self.documents.get(new.name) or new, address, id, has_backups=bool(there))
+        for backup in there:
+            await self.transfers.change(backup.cluster, backup.volume, lambda now: findings.with_loss(now, id, lost))
+        await self.documents.update(new.name, new, lambda now: findings.with_id(now, address, id, lost, new.checked_s))

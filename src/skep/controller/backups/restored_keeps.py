@@ -1,0 +1,53 @@
+"""Holds back each `keep` of a restored store until a user deploys it again. It may be smaller than the present one."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from skep.controller.backups.policies import owner_of
+from skep.controller.repository.documents import Documents
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_workloads import workloads_of
+from skep.model.errors import RefusedError
+from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
+from skep.model.upkeep import DeclaredKeep, UpkeepRecord
+from skep.model.volumes import backup_policies
+from skep.planner.backups import upkeep
+from skep.ports import Clock
+from skep.store.documents import spec_of
+
+
+@dataclass(frozen=True, slots=True)
+class RestoredKeeps:
+    """It goes by the specs alone, since the settings may get their clusters and repositories back only later."""
+
+    documents: Documents[UpkeepRecord]
+    catalog: SpecCatalog
+    clock: Clock
+
+    async def hold(self) -> None:
+        """Call this in the first term of a restored store. An unreadable record stops its retention anyway."""
+        stored = [*await self.catalog.list(Kind.STACK), *await self.catalog.list(Kind.WORKLOAD)]
+        for name, keeps in _keeps_of([spec_of(document.spec) for document in stored if not document.fault]).items():
+            with suppress(RefusedError):
+                new = UpkeepRecord(name, self.clock.wall_s())
+                await self.documents.update(name, new, partial(upkeep.restored, keeps=keeps))
+
+    async def confirm(self, specs: Sequence[Spec]) -> None:
+        """Call this with the specs that a user has applied, even if they are unchanged."""
+        for record in [record for record in self.documents.known.values() if record.restored_keeps]:
+            keeps = _keeps_of(specs).get(record.name, [])
+            await self.documents.update(record.name, record, partial(upkeep.confirmed, keeps=keeps))
+
+
+def _keeps_of(specs: Sequence[Spec]) -> dict[str, list[DeclaredKeep]]:
+    """By repository."""
+    workloads = [spec for spec in specs if isinstance(spec, WorkloadSpec)]
+    workloads += (workload for spec in specs if isinstance(spec, StackSpec) for workload in workloads_of(spec, ""))
+    found: dict[str, list[DeclaredKeep]] = {}
+    for workload in workloads:
+        for volume, policy in backup_policies([workload]).items():
+            if policy.keep:
+                found.setdefault(policy.to, []).append(DeclaredKeep(owner_of(workload), volume, policy.keep))
+    return found

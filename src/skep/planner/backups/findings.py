@@ -1,0 +1,59 @@
+"""Concludes from the outcome of any job that a repository is damaged, or was emptied. Times are wall times."""
+
+import hashlib
+from dataclasses import replace
+
+from skep.model.restic import Cause, Repository
+from skep.model.transfers import StoredTransfers
+from skep.model.upkeep import Chore, Loss, Setback, UpkeepRecord
+
+UNKNOWN_ID = "unknown"
+"""Stands for the ID of a repository that has backups from before skep stored IDs."""
+
+
+def with_damage(record: UpkeepRecord, message: str, now_s: float) -> UpkeepRecord:
+    """As after a failed check. The next one waits a day, because its lock would hold up restores and repairs."""
+    if record.is_damaged:
+        return record
+    others = (setback for setback in record.setbacks if setback.chore is not Chore.CHECK)
+    setback = Setback(Chore.CHECK, "", Cause.DAMAGED, message, now_s, now_s)
+    return replace(record, is_damaged=True, setbacks=(*others, setback))
+
+
+def address_of(repository: Repository, cluster: str, node: str, *, is_plain: bool) -> str:
+    """A digest of the place that a job on this node reaches, or "" if that depends on a node that is not named.
+
+    A folder may differ on each node. A network or a secret URL may differ in each Swarm, and on each plain Engine.
+    """
+    is_local = bool(repository.network or not repository.url)
+    is_per_node = bool(repository.folder) or (is_local and is_plain)
+    if is_per_node and not node:
+        return ""
+    sources = sorted((*repository.secrets.items(), *repository.files.items()))
+    url = repository.url or [source for variable, source in sources if variable.startswith("RESTIC_REPOSITORY")]
+    place = (url, repository.network, cluster if is_local else "", node if is_per_node else "")
+    return hashlib.sha256(repr(place).encode()).hexdigest()[:16]
+
+
+def lost_id(record: UpkeepRecord, address: str, found_id: str, *, has_backups: bool) -> str:
+    """The ID of the repository that is no longer at this address, or "". `found_id` is empty if none is there."""
+    if not record.ids and has_backups and not found_id:
+        return UNKNOWN_ID
+    known_id = record.ids.get(address, "")
+    return "" if known_id == found_id else known_id
+
+
+def with_id(record: UpkeepRecord, address: str, found_id: str, lost: str, now_s: float) -> UpkeepRecord:
+    """A loss ends if its repository is back, like a folder that is mounted again."""
+    if not (found_id or lost):
+        return record
+    losses = {place: loss for place, loss in record.losses.items() if (place, loss.id) != (address, found_id)}
+    losses |= {address: Loss(lost, now_s)} if lost else {}
+    return replace(record, ids={**record.ids, address: found_id}, losses=losses)
+
+
+def with_loss(document: StoredTransfers, found_id: str, lost: str) -> StoredTransfers:
+    """The document of a volume whose last backup went to that address."""
+    if not document.lost_with:
+        return replace(document, lost_with=lost)
+    return replace(document, lost_with="") if document.lost_with == found_id else document

@@ -1,0 +1,63 @@
+"""When a repository counts as damaged or lost."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.model.restic import Check, Done, Repository
+from skep.model.upkeep import Chore, Loss
+from skep.planner.backups.findings import address_of, lost_id, with_damage
+from skep.planner.backups.problems import loss_problems
+from skep.planner.backups.upkeep import DAY_S, Task, after, next_task, orders, without_obsolete
+from tests.planner.backups.test_upkeep import DATA, NEW, NOW_S, OFFSITE, USE
+
+FOLDER = replace(OFFSITE, url="/backups")
+
+
+@pytest.mark.parametrize(
+    ("repository", "on_swarms", "on_engines"),
+    [(OFFSITE, 1, 1), (FOLDER, 3, 3), (replace(OFFSITE, network="backups"), 2, 3), (replace(OFFSITE, url=""), 2, 3)],
+)
+def test_nodes_that_may_reach_other_storage_have_other_addresses(repository: Repository, on_swarms, on_engines):
+    places = (("prod", "a"), ("prod", "b"), ("test", "c"))
+    counts = [len({address_of(repository, *place, is_plain=plain) for place in places}) for plain in (False, True)]
+    assert counts == [on_swarms, on_engines]
+
+
+def test_a_folder_on_an_unknown_node_has_no_address() -> None:
+    assert address_of(FOLDER, "prod", "", is_plain=False) == ""
+
+
+LOSSES = {
+    "first use": ({}, "", False, ""),
+    "the same": ({"here": "x"}, "x", True, ""),
+    "emptied": ({"here": "x"}, "", False, "x"),
+    "made anew by others": ({"here": "x"}, "y", True, "x"),
+    "made anew after the loss": ({"here": ""}, "y", True, ""),
+    "a new address": ({"there": "x"}, "", True, ""),
+    "after an upgrade": ({}, "x", True, ""),
+    "emptied after an upgrade": ({}, "", True, "unknown"),
+}
+
+
+@pytest.mark.parametrize(("ids", "found", "has_backups", "lost"), LOSSES.values(), ids=LOSSES)
+def test_only_a_repository_that_was_there_is_lost(ids, found, has_backups, lost) -> None:
+    assert lost_id(replace(NEW, ids=ids), "here", found, has_backups=has_backups) == lost
+
+
+@pytest.mark.parametrize(("volumes", "age_s", "count"), [([], DAY_S - 1, 1), ([], DAY_S, 0), (["data"], 9 * DAY_S, 1)])
+def test_a_loss_lasts_a_day_and_until_each_volume_has_a_backup(volumes, age_s, count) -> None:
+    assert len(loss_problems(replace(NEW, losses={"here": Loss("x", NOW_S)}), volumes, NOW_S + age_s)) == count
+
+
+def test_damage_ends_retention_even_without_scheduled_checks() -> None:
+    unchecked = replace(OFFSITE, check="")
+    record = without_obsolete(unchecked, with_damage(NEW, "pack 1 is missing", NOW_S), [DATA])
+    task = next_task(unchecked, record, [USE], NOW_S)
+    assert task is not None
+    assert (orders(unchecked, record, task)[0][0].action, task.due_s) == (Check(100), NOW_S + DAY_S)
+
+
+def test_a_check_of_a_sample_that_was_running_does_not_end_damage() -> None:
+    record = with_damage(NEW, "pack 1 is missing", NOW_S)
+    assert after(record, Task(Chore.CHECK, (USE,), NOW_S), Done(), NOW_S).is_damaged

@@ -1,0 +1,126 @@
+"""The backups that retention must spare, and the report of those that are gone."""
+
+from copy import deepcopy
+from dataclasses import replace
+
+import pytest
+
+from skep.controller.repository.records import RESTORED_PATH
+from skep.model.overview import Attention
+from skep.model.transfers import TransferKind, TransferRequest
+from skep.model.views import ApplyOptions, Caller
+from skep.store.memory import MemoryStore
+from tests.fakes.restic import REPOSITORY
+from tests.sim.data.backed_up import BackedUp, with_repository
+from tests.sim.database import VOLUME
+from tests.sim.stack_files import request
+
+pytestmark = pytest.mark.slow
+
+
+async def begin(shop: BackedUp, **keep: int) -> None:
+    """Deploy a policy, and take its first backup. No check is due."""
+    shop.sim.repositories = {REPOSITORY.name: replace(REPOSITORY, check="0 0 29 2 *")}
+    await shop.restart()
+    shop.set_policy(keep=keep)
+    await shop.deploy()
+    shop.restic.write(shop.node().host, VOLUME, "row")
+    await shop.back_up_as_scheduled()
+
+
+def backups(shop: BackedUp) -> int:
+    return len(shop.restic.repository.tagged())
+
+
+async def restore_store(shop: BackedUp, documents) -> None:
+    await shop.life.kill()
+    shop.sim.store = MemoryStore()
+    for document in documents:
+        await shop.sim.store.put(document.key, document.value)
+    await shop.sim.store.put(RESTORED_PATH, b"1")
+    await shop.restart()
+
+
+@with_repository
+async def test_a_manual_backup_outlasts_the_next_one_of_its_day(shop: BackedUp):
+    await begin(shop, daily=7)
+    await shop.transfer(TransferKind.BACKUP)
+    for _ in range(2):
+        await shop.back_up_as_scheduled()
+    oldest, manual, _, newest = (transfer.snapshot for transfer in shop.history())
+    assert [snapshot.id for snapshot in shop.restic.repository.tagged()] == [oldest, manual, newest]
+
+
+@pytest.mark.parametrize("last", [1, 3])
+def test_a_restored_keep_waits_for_a_deploy_and_a_check(last: int):
+    async def test(shop: BackedUp):
+        await begin(shop, last=1)
+        documents = await shop.sim.store.list("")
+        shop.set_policy(keep={"last": 3})
+        await shop.deploy()
+        await shop.back_up_as_scheduled()
+        await restore_store(shop, documents)
+        await shop.restart()
+        shop.set_policy(keep={"last": 1})
+        await shop.core.commands.apply(request(shop.spec()), Caller("page"), ApplyOptions(is_from_store=True))
+        await shop.sim.clock.sleep(10)
+        await shop.back_up_as_scheduled()
+        [problem] = (await shop.problems(0)).values()
+        assert (problem.reason, "stack/shop" in problem.advice, backups(shop)) == ("RetentionHeld", True, 3)
+        shop.set_policy(keep={"last": last})
+        await shop.deploy()
+        await shop.back_up_as_scheduled()
+        assert (await shop.problems(30), backups(shop), shop.jobs("check")) == ({}, last, 1)
+
+    with_repository(test)()
+
+
+@with_repository
+async def test_damage_that_a_restore_finds_ends_retention_for_good(shop: BackedUp):
+    await begin(shop, last=1)
+    shop.restic.repository.lost_rows, documents = {"row"}, await shop.sim.store.list("")
+    await shop.core.transfers.start(TransferRequest(TransferKind.RESTORE, VOLUME, "ann", force=True))
+    assert "RepositoryDamaged" in await shop.problems(30)
+    await shop.back_up_as_scheduled()
+    await restore_store(shop, documents)
+    await shop.deploy()
+    await shop.back_up_as_scheduled()
+    assert ([*await shop.problems(0)], backups(shop)) == (["RepositoryDamaged"], 3)
+
+
+@pytest.mark.parametrize("is_made_anew", [False, True])
+def test_an_emptied_repository_needs_you_and_backups_go_on(is_made_anew: bool):
+    async def test(shop: BackedUp):
+        shop.db["volumes"] += ["log:/log"]
+        shop.set_policy("log")
+        await begin(shop, last=2)
+        await shop.transfer(TransferKind.BACKUP, "shop_log")
+        repository, password = shop.restic.repository, shop.restic.repository.password
+        repository.empty()
+        if is_made_anew:
+            repository.password, repository.id = password, "another"
+        await shop.back_up_as_scheduled()
+        await shop.restart()
+        [problem] = (await shop.problems(10)).values()
+        assert (problem.reason, problem.attention, backups(shop)) == ("RepositoryLost", Attention.NEEDS_YOU, 1)
+        assert problem.advice.endswith("for shop_log.")
+        volumes = (await shop.core.volumes.list()).volumes
+        assert [(bool(volume.backup_s), volume.is_backup_lost) for volume in volumes] == [(True, False), (False, True)]
+
+    with_repository(test)()
+
+
+@with_repository
+async def test_a_repository_that_returns_or_gets_a_new_url_is_not_lost(shop: BackedUp):
+    await begin(shop, last=2)
+    before = deepcopy(shop.restic.repository)
+    shop.restic.repository.empty()
+    await shop.core.transfers.history(VOLUME)
+    assert [*await shop.problems(5)] == ["RepositoryLost"]
+    shop.restic.repositories[REPOSITORY.url] = before
+    await shop.core.transfers.history(VOLUME)
+    assert (await shop.problems(5), (await shop.core.volumes.list()).volumes[0].backup_s > 0) == ({}, True)
+    shop.sim.repositories = {REPOSITORY.name: replace(REPOSITORY, url="rest:http://new.test")}
+    await shop.restart()
+    await shop.back_up_as_scheduled()
+    assert await shop.problems(0) == {}
