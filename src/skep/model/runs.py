@@ -96,6 +96,11 @@ class Run:
     failure: RunFailure | None = None
     message: str = ""
 
+    @property
+    def result_s(self) -> float:
+        """The time that orders ended runs. skep 0.3 stored no end for a run that never started."""
+        return self.ended_s or self.created_s
+
 
 @dataclass(frozen=True, slots=True)
 class RunHistory:

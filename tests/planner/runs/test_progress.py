@@ -5,8 +5,9 @@ from dataclasses import replace
 import pytest
 
 from skep.model.engine import Node, Task
-from skep.model.runs import Run, RunFailure, RunState, Stage, StoredRun
-from skep.planner.runs.progress import observed, task_parts
+from skep.model.runs import Run, RunFailure, RunState, Stage, StoredRun, Verdict
+from skep.planner.runs.history import standing_failure
+from skep.planner.runs.progress import ended, observed, task_parts
 
 NODE = Node("n", 1, "worker-1", "", "worker", "active", "ready", "", "", False, "", {}, {})
 STORED = StoredRun(Run("web-1", "web", RunState.RUNNING, deadline_s=60), Stage.CREATED, timeout_s=60)
@@ -32,6 +33,17 @@ def task(state: str, desired: str = "running", error: str = "", slot: int = 1) -
 def test_a_task_fails_its_run(found: Task, node_state: str, failure: RunFailure, exit_code: int | None) -> None:
     run = observed(STORED, task_parts([found], [replace(NODE, state=node_state)]), 10).run
     assert (run.state, run.failure, run.exit_code) == (RunState.FAILED, failure, exit_code)
+
+
+@pytest.mark.parametrize("failure", RunFailure)
+def test_a_run_that_never_started_ends_when_it_fails(failure: RunFailure) -> None:
+    stored = StoredRun(Run("web-2", "web", RunState.STARTING, created_s=90), verdict=Verdict(RunState.FAILED, failure))
+    assert ended(stored, 100).run.ended_s == 100
+
+
+def test_a_stored_failure_without_an_end_follows_an_earlier_success() -> None:
+    failed = Run("web-2", "web", RunState.FAILED, created_s=90)
+    assert standing_failure([failed, Run("web-1", "web", RunState.SUCCEEDED, ended_s=50)]) == failed
 
 
 def test_a_run_is_active_until_its_container_has_stopped() -> None:

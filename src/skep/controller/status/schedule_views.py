@@ -74,7 +74,7 @@ class ScheduleViews:
             0.0 if suspended or next_s == math.inf else float(next_s),
             suspended,
             len(history.active),
-            max((run for run in history.of_job if not run.state.is_active), key=lambda run: run.ended_s, default=None),
+            max((run for run in history.of_job if not run.state.is_active), key=lambda run: run.result_s, default=None),
         )
 
 

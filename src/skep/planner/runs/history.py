@@ -108,7 +108,7 @@ def surplus(runs: StoredRuns) -> dict[str, float]:
     """The runs that are not kept, each with the wall time from which it may be removed."""
     seen: Counter[tuple[bool, RunState]] = Counter()
     found = {}
-    for one in sorted((one for one in runs.runs if not one.run.state.is_active), key=lambda one: -one.run.ended_s):
+    for one in sorted((one for one in runs.runs if not one.run.state.is_active), key=lambda one: -one.run.result_s):
         run, kind = one.run, (bool(one.run.program), one.run.state)
         seen[kind] += 1
         if seen[kind] > KEPT[run.state] and not claimed_volumes(one):
@@ -119,7 +119,7 @@ def surplus(runs: StoredRuns) -> dict[str, float]:
 def standing_failure(runs: Iterable[Run]) -> Run | None:
     """The failed run of the workload's own command that no success has followed."""
     results = [run for run in runs if not run.program and run.state in (RunState.SUCCEEDED, RunState.FAILED)]
-    last = max(results, key=lambda run: run.ended_s, default=None)
+    last = max(results, key=lambda run: run.result_s, default=None)
     return last if last and last.state is RunState.FAILED else None
 
 

@@ -195,6 +195,6 @@ def ended(stored: StoredRun, now_s: float, parts: Sequence[JobPart] = ()) -> Sto
     if verdict is None or not run.state.is_active:
         return stored
     exits = [part.task.since_s for part in parts if part.task and verdict.exit_code is not None]
-    ended_s = _within(max(exits, default=0.0), run.started_s, now_s)
+    ended_s = _within(max(exits, default=now_s), run.started_s or run.created_s, now_s)
     run = replace(run, state=verdict.state, failure=verdict.failure, exit_code=verdict.exit_code)
     return replace(stored, run=replace(run, ended_s=ended_s, message=verdict.message), command=())

@@ -44,7 +44,7 @@ def run_problem(runs: Iterable[Run]) -> ProblemView | None:
     """The problem of a scheduled workload whose last result is a failure."""
     if (run := standing_failure(runs)) is None:
         return None
-    problem = _problem(run.workload, run.cluster, "RunFailed", "its last run failed", run.ended_s)
+    problem = _problem(run.workload, run.cluster, "RunFailed", "its last run failed", run.result_s)
     command = f"skep job logs {run.workload} --failed" if run.started_s else problem.command
     return replace(problem, error=run.message, command=command)
 
