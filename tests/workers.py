@@ -27,6 +27,7 @@ LONGEST_FIRST = (
     "tests/e2e/data/test_backups.py",
     "tests/e2e/data/test_backup_faults.py",
     "tests/e2e/data/test_damaged_repositories.py",
+    "tests/e2e/operations/test_service_alerts.py",
     "tests/e2e/containers/test_state_manager_document.py",
     "tests/e2e/hosts/test_own_hosts.py",
     "tests/contract/test_workload.py",

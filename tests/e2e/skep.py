@@ -147,7 +147,7 @@ class Skep:
 
         Observations do not count. They may belong to an earlier test, or tell that a busy manager answered late.
         """
-        observations = ("UnderWay", "Resolved", "Unavailable", "Available")
+        observations = ("UnderWay", "Resolved", "Unavailable", "Available", "Ended")
         acts = (event for event in self.read("events") if event["reason"] not in observations)
         return max((event["seq"] for event in acts), default=0)
 

@@ -467,6 +467,9 @@ class Orchestrator:
         self._end_container(task)
         if service.once:
             task.desired = "shutdown"
+        if was_wanted and state == "complete" and service.restarts_only_failures:
+            task.desired = "shutdown"
+            service.given_up.add((slot_of(service, task), task.template))
         if was_wanted:
             restart_s = self._kernel.timings.restart_s
             service.not_before[slot_of(service, task)] = self._kernel.now_s() + restart_s

@@ -119,6 +119,10 @@ class SimService:
         return bool(self._restarts.get("Condition") == "none")
 
     @property
+    def restarts_only_failures(self) -> bool:
+        return bool(self._restarts.get("Condition") == "on-failure")
+
+    @property
     def attempts_max(self) -> int:
         """How often what ends is made anew, 0 for ever; of no window."""
         return int(self._restarts.get("MaxAttempts") or 0)

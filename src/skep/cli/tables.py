@@ -119,9 +119,9 @@ def reconcile_error(view: View) -> str:
 
 
 def shown_state(view: View) -> State:
-    """Like `state_of`, but an object that runs without its data is not shown as Ready. No wait depends on that."""
+    """Like `state_of`, but an object that lacks its data or crashes often is not Ready. No wait depends on that."""
     state = state_of(view)
-    strays = [one["message"] for one in view["conditions"] if one["reason"] == "DataLeftBehind"]
+    strays = [one["message"] for one in view["conditions"] if one["reason"] in ("DataLeftBehind", "FrequentCrashes")]
     strays += [f"{one['slot']}: {one['detail']}" for one in view["members"] if one["life"] == "degraded"]
     return State("Degraded", plain(strays[0])) if strays and state.word == "Ready" else state
 

@@ -89,6 +89,7 @@ class NoteKind(StrEnum):
     BACKING_OFF = "BackingOff"
     CRASH_LOOPING = "CrashLooping"
     RETRIES_EXHAUSTED = "RetriesExhausted"
+    SERVER_EXITED = "ServerExited"
     UNPLACEABLE = "Unplaceable"
     PARTITION_SUSPECTED = "PartitionSuspected"
     IMAGE_PULL_FAILED = "ImagePullFailed"

@@ -101,6 +101,12 @@ class StackContents:
     configs: tuple[StackData, ...] = ()
     secrets: tuple[StackData, ...] = ()
 
+    @property
+    def awaited(self) -> set[str]:
+        """The services that others wait for to complete."""
+        needs = (need for service in self.services for need in service.depends_on)
+        return {need.service for need in needs if need.condition == "completed"}
+
 
 @dataclass(frozen=True, slots=True)
 class StackOrigin:

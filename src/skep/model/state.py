@@ -63,6 +63,31 @@ class Crash:
 
 
 @dataclass(frozen=True, slots=True)
+class Exit:
+    """The end of a replica's task at the wall time `at_s`. `lived_s` is 0 if its program never ran.
+
+    is_crash: its program ran, and is not one that may have ended on purpose.
+    """
+
+    replica: str
+    at_s: float
+    lived_s: float
+    error: str
+    is_crash: bool = True
+    out_of_memory: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class CrashHistory:
+    """A service's `last` reported crash, and the wall times of those that count for the spec with `fingerprint`."""
+
+    fingerprint: str = ""
+    last: Exit | None = None
+    times_s: tuple[float, ...] = ()
+    is_frequent: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class MoveAdvice:
     """A node that suits a volume and that no group is about to remove. `node` is empty if there is none.
 
@@ -99,6 +124,8 @@ class Member:
     spec_ms: the time of the spec that created or last updated it, or 0 (model/spec_time.py).
     volumes: the pinned volumes on a machine's disk (planner/data_holds.py).
     advice: the moves that would free it, if it is kept for its volumes and the Swarm could be read.
+    exits: those of a service's newest release that Swarm still lists.
+    server_exit: a message if replicas of a server have exited with code 0, and Swarm leaves them down.
     """
 
     id: str
@@ -135,6 +162,8 @@ class Member:
     volumes: tuple[str, ...] = ()
     cause: Cause | None = None
     advice: tuple[MoveAdvice, ...] = ()
+    exits: tuple[Exit, ...] = ()
+    server_exit: str = ""
 
     @property
     def healthy(self) -> bool:
@@ -496,6 +525,8 @@ class ConditionType(StrEnum):
     """Swarm may start a service without its data, or has done so."""
     DRIFTED = "Drifted"
     """Another tool has removed services of a stack, until the next deploy, or has promoted a worker's host."""
+    UNSTABLE = "Unstable"
+    """A service crashes often, although it is ready in between."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -532,6 +563,7 @@ class Record:
     failed: the most recent generations that skep has given up on at some time, oldest first.
     volume_originals: for each volume of a stack that keeps its old settings, its name and a keyed hash of those.
     completed_on: the ID of the Swarm, formed by a group, for which the ledger's completion counts.
+    crashes: those of a Swarm service (planner/crashes.py).
     """
 
     key: Key
@@ -563,6 +595,7 @@ class Record:
     volume_originals: tuple[tuple[str, str], ...] = ()
     unresolved: Unresolved | None = None
     completed_on: str = ""
+    crashes: CrashHistory = CrashHistory()
 
 
 @dataclass(frozen=True, slots=True)

@@ -102,6 +102,8 @@ def _update_in_place(draft: Draft) -> None:
         if member.failed and not outdated:
             kind = NoteKind.JOB_FAILED if desired.once else NoteKind.RETRIES_EXHAUSTED
             draft.note(kind, detail=member.detail)
+        elif member.server_exit and not outdated:
+            draft.note(NoteKind.SERVER_EXITED, detail=member.server_exit)
         elif member.trouble is not None and not (member.healthy and member.well_s >= LASTING_MAX_S):
             draft.note(member.trouble, detail=member.detail, cause=member.cause)
         if member.foreign:
@@ -112,7 +114,7 @@ def _update_in_place(draft: Draft) -> None:
             draft.note_hold()
         elif outdated:
             draft.try_act(Action(ActionKind.UPDATE, Reason.OUTDATED, member.slot, member.id, member.drift))
-        elif member.drift and member.life is Life.RUNNING:
+        elif member.drift and member.life is Life.RUNNING and (member.running or not member.server_exit):
             draft.try_act(Action(ActionKind.UPDATE, Reason.DRIFTED, member.slot, member.id, member.drift))
 
 

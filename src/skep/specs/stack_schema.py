@@ -163,8 +163,7 @@ def _workload_faults(service: StackService, stack: StackSpec, path: str) -> list
         workload = workload_of(service, stack.name, stack.cluster)
     except InvalidError as error:
         return prefixed(error.faults, f"{path}.EngineOnly")
-    awaited = {d.service for one in stack.contents.services for d in one.depends_on if d.condition == "completed"}
-    if service.name in awaited and workload.restart.policy == "always":
+    if workload.restart.policy == "always" and service.name in stack.contents.awaited:
         message = "another service waits for it to complete, but it always restarts. Set `restart` to no or on-failure"
         return [Fault(message, path)]
     if workload.schedule and workload.never_exits:

@@ -12,6 +12,7 @@ from functools import partial
 from skep.controller.admission.volume_checks import with_notes
 from skep.controller.commands.deletion import keys_in, to_delete
 from skep.controller.commands.intake import Admitted, Intake
+from skep.controller.commands.lifecycle import restarted
 from skep.controller.commands.writer import WRITE_ATTEMPTS, SpecWriter, changed_too_often
 from skep.controller.groups.homes import GroupHomes
 from skep.controller.kinds.handler import Update
@@ -183,8 +184,22 @@ class Commands:
     # --- New generations of the stored spec
 
     async def retry(self, key: Key, by: Caller) -> ChangeView:
-        """Store the same spec as a new generation, which resets the back-off (W38)."""
-        return (await self._finished([await self._writer.update(key, by, self._kinds[key.kind].retried)]))[0]
+        """Store the same spec as a new generation, which resets the back-off (W38). Exited servers restart."""
+        return (await self._finished([await self._writer.update(key, by, partial(self._retried, by))]))[0]
+
+    async def _retried(self, by: Caller, document: SpecDocument) -> Update:
+        """A stack's servers go first, or its deploy would fail on them at once."""
+        update = await self._kinds[document.key.kind].retried(document)
+        for workload in await self._observations.owned_by(document.key):
+            if self._has_exited(workload):
+                await self._writer.update(workload.key, Caller(by.who, by.why), restarted)
+        return replace(update, restart=self._has_exited(document))
+
+    def _has_exited(self, document: SpecDocument) -> bool:
+        if document.key.kind is not Kind.WORKLOAD or document.removed or document.stopped:
+            return False
+        seen = self._observations.seen(document.key)
+        return seen is not None and any(member.server_exit for member in seen.observed.members)
 
     async def scale(self, key: Key, count: int, by: Caller) -> ChangeView:
         """Change only the count. Raises RefusedError for global workloads and groups with logical IDs."""

@@ -99,7 +99,7 @@ class Lifecycle:
             if plan.change == "unchanged":
                 continue
             if verb == "restart":
-                change = await self._writer.update(target.document.key, Caller(by.who, by.why), _restarted)
+                change = await self._writer.update(target.document.key, Caller(by.who, by.why), restarted)
                 generations[change.key] = change.generation
             else:
                 step = partial(_stopped if verb == "stop" else _started, stop, waits=bool(target.after))
@@ -217,7 +217,10 @@ class Lifecycle:
         if not members:
             return bool(record.ledger.completed)
         is_same = seen is not None and all(is_current(seen.desired, one) for one in members)
-        has_ended = all(one.finished or one.failed or one.life is Life.DEAD for one in members)
+        has_ended = all(
+            one.finished or one.failed or (one.server_exit and not one.running) or one.life is Life.DEAD
+            for one in members
+        )
         return is_same and has_ended and with_restart(target.spec).restart.may_complete
 
     def _pace(self, target: _Target) -> tuple[str, ...]:
@@ -314,7 +317,8 @@ def _stop_warnings(target: _Target) -> tuple[str, ...]:
 # --- The next stored state
 
 
-async def _restarted(document: SpecDocument) -> Update:
+async def restarted(document: SpecDocument) -> Update:
+    """The update that replaces all replicas of a workload."""
     return Update(spec_of(document.spec), again=True, restart=True)
 
 

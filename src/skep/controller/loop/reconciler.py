@@ -43,6 +43,7 @@ from skep.model.phrases import CREATING_MEMBERS, REMOVING_MEMBERS, UNDONE
 from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, Observed, Phase, Record
+from skep.planner.crashes import count_crashes, crash_conditions
 from skep.planner.data_holds import without_advice
 from skep.planner.explain.conditions import conditions, is_converged, is_deletion_done, is_rolled_out
 from skep.planner.explain.messages import HALTED, STOPPED, STOPPING, events_between, explain_action
@@ -388,13 +389,16 @@ class Reconciler:
             kept = tuple(a for a in plan.actions if _keeps_members(a, desired))
             plan = replace(plan, actions=kept, notes=(Note(NoteKind.HELD, detail=desired.hold),))
         ledger, begun = ledgers.begin(settled.ledger, plan.actions, desired, self._new_request_id, self._clock.wall_s())
-        updated = self._updated_record(record, desired, observed, plan, ledger)
+        history, crashes = count_crashes(record.crashes, desired, observed, self._clock.wall_s())
+        updated = self._updated_record(replace(record, crashes=history), desired, observed, plan, ledger)
         try:
             await self._records.write(updated)
         except UnavailableError:  # nothing can be repaired, but status must not go on counting lost members
             self._last_inputs.pop(key, None)
             self._seen[key] = self._last_reconcile(resolved, state, plan)
             raise
+        for crash in crashes:
+            self._event_log.report(key, "Ended", f"{crash.replica}: {crash.error}")
         for one in events_between(record, updated, numbered=desired.numbered, now_s=self._clock.monotonic_s()):
             was_stopped = any(condition.reason in (STOPPING, STOPPED, HALTED) for condition in record.conditions)
             is_asked = was_stopped or updated.observed_generation != record.observed_generation
@@ -431,7 +435,7 @@ class Reconciler:
         seen, last = self._seen.get(key), self._last_inputs.get(key)
         if seen is None or last is None or seen.plan.actions or seen.plan.recheck_after_s is not None:
             return False
-        if before.running or before.outcomes or resolved.desired.removed:
+        if before.running or before.outcomes or resolved.desired.removed or resolved.record.crashes.is_frequent:
             return False
         tracked = resolved.record.ledger
         known = (last.desired, last.record, last.listed)
@@ -542,7 +546,7 @@ class Reconciler:
         return replace(
             record,
             observed_generation=desired.generation,
-            conditions=stated,
+            conditions=(*stated, *crash_conditions(record.crashes, desired, record.conditions)),
             ledger=ledger,
             begun=record.begun if waits else desired.generation,
             settled=desired.generation if done else record.settled,

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from skep.model.views import KeyView, MemberView
+from skep.planner.crashes import FREQUENT_CRASHES
 from skep.planner.stacks.deploy import (
     UP,
     ServiceFacts,
@@ -54,7 +55,8 @@ def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dic
 
 def _row(stack: str, service: ServiceFacts, status: ServiceStatus, count: int) -> MemberView:
     view = service.view
-    stray = next((one.message for one in (view.conditions if view else ()) if one.reason == "DataLeftBehind"), "")
+    flaws = ("DataLeftBehind", FREQUENT_CRASHES)
+    stray = next((one.message for one in (view.conditions if view else ()) if one.reason in flaws), "")
     if stray and status.state in UP:  # only in the view: no deploy can mend this, so none waits for it
         status = ServiceStatus(ServiceState.DEGRADED, stray)
     return MemberView(

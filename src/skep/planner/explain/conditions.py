@@ -65,6 +65,7 @@ _FINAL = frozenset(
         NoteKind.REVISION_FAILED,
         NoteKind.ROLL_REFUSED,
         NoteKind.RETRIES_EXHAUSTED,
+        NoteKind.SERVER_EXITED,
         NoteKind.PROGRESS_DEADLINE_EXCEEDED,
         NoteKind.JOB_FAILED,
         NoteKind.PAUSED,

@@ -127,6 +127,7 @@ _NOTES = {
     NoteKind.BACKING_OFF: "will be retried",
     NoteKind.CRASH_LOOPING: "container keeps exiting",
     NoteKind.RETRIES_EXHAUSTED: with_advice("no restart attempts left", CHANGE_OR_RETRY),
+    NoteKind.SERVER_EXITED: with_advice("the restart policy on-failure leaves it down", CHANGE_OR_RETRY),
     NoteKind.UNPLACEABLE: "cannot place a replica",
     NoteKind.PROGRESS_DEADLINE_EXCEEDED: "the rollout has stalled",
     NoteKind.JOB_FAILED: with_advice("the job failed", CHANGE_OR_RETRY),

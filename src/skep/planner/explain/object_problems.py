@@ -7,14 +7,15 @@ report.
 
 import math
 from collections.abc import Iterator
-from dataclasses import astuple, dataclass, replace
+from dataclasses import astuple, dataclass, field, replace
 
 from skep.model.overview import Attention, ProblemView, Remedy
 from skep.model.phrases import LIVES_ELSEWHERE
 from skep.model.plan import Cause, Note
 from skep.model.spec import Kind
-from skep.model.state import Condition, ConditionType, VolumeTrouble
+from skep.model.state import Condition, ConditionType, CrashHistory, VolumeTrouble
 from skep.model.views import KeyView
+from skep.planner.crashes import FREQUENT_CRASHES, QUIET_S, crash_count
 from skep.planner.members import LASTING_MAX_S
 
 AT_ONCE, NEVER = 0.0, math.inf
@@ -78,6 +79,7 @@ class ObjectFacts:
     vanished: its service was removed together with the rest of its stack.
     has_sick_holder: a machine with pinned data is not healthy.
     release: its newest release, if that has begun and a rollback would undo it.
+    was_up: it ran well before its newest exit, so `crashes` decides whether its exits are a problem.
     """
 
     view: KeyView
@@ -98,6 +100,8 @@ class ObjectFacts:
     has_sick_holder: bool = False
     release: Release | None = None
     volume_trouble: VolumeTrouble | None = None
+    was_up: bool = False
+    crashes: CrashHistory = field(default_factory=CrashHistory)
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,12 +166,26 @@ RULES = {
     "RevisionFailed": Rule(AT_ONCE, "the release of generation {generation} failed", _FIX_RELEASE, _UNDO, ""),
     "Failed": Rule(AT_ONCE, "the job failed", _FIX_AND_RETRY, _LOGS, ""),
     "RetriesExhausted": Rule(AT_ONCE, "no restart attempts are left", _FIX_AND_RETRY, _LOGS, ""),
+    "ServerExited": Rule(
+        AT_ONCE,
+        "a server has exited, and the restart policy on-failure leaves it down",
+        f"Read `{_LOGS}`, and retry. To have it restarted, remove that policy. If it should exit, make it a job.",
+        replace(_UNDO, action="retry"),
+        "",
+    ),
     "NameConflict": Rule(AT_ONCE, "the name is taken", "Rename it, or remove or adopt the other object."),
     "PartitionSuspected": Rule(
         AT_ONCE, "most engines are unreachable", "Check the network of skep's host.", _CLUSTERS, _WHEN_IT_RESPONDS
     ),
     "ImagePullFailed": Rule(AT_ONCE, "cannot pull image {image}", "Push the image, or fix its name or the login."),
     "CrashLooping": Rule(AT_ONCE, "containers keep exiting", "Read their output, and fix the cause.", _LOGS),
+    FREQUENT_CRASHES: Rule(
+        AT_ONCE,
+        "containers keep exiting",
+        "Read their output, and fix the cause.",
+        _LOGS,
+        f"resolved after {QUIET_S / 60:g} minutes without a crash",
+    ),
     "Unplaceable": Rule(
         AT_ONCE, "no node fits {short}", "Add a node, or change the constraints, resources, ports or replica count."
     ),
@@ -306,6 +324,10 @@ def object_problems(facts: ObjectFacts) -> tuple[ProblemView, ...]:
     stated = {_reason(condition): condition for condition in view.conditions}
     if view.observed_generation < view.generation:
         stated = {reason: condition for reason, condition in stated.items() if reason in _OF_ANY_GENERATION}
+    if FREQUENT_CRASHES in stated:  # the reason is that of a loop, so that a change of pace sends no second alert
+        stated["CrashLooping"] = stated[FREQUENT_CRASHES]
+    elif facts.was_up:
+        stated.pop("CrashLooping", None)
     reason = _stack_reason(view, stated) if view.kind == Kind.STACK else _main_reason(facts, stated)
     main = [_problem(facts, reason, _rule(facts, reason, stated), stated.get(reason))] if reason else []
     return (*main, *(replace(p, id=f"{p.id}/{p.reason}", nodes=()) for p in _side_problems(facts, stated, reason)))
@@ -324,7 +346,7 @@ def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
     if view.converged and facts.blocked and "Held" in stated:
         return "Held"
     if view.converged:
-        return "CrashLooping" if "CrashLooping" in stated and not facts.stable else ""
+        return "CrashLooping" if FREQUENT_CRASHES in stated or ("CrashLooping" in stated and not facts.stable) else ""
     reasons = set(stated)
     if view.observed_generation < view.generation or view.observed_age_s < 0:
         reasons.add("Pending")
@@ -353,9 +375,18 @@ def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule
         return replace(RULES[reason], advice=_PULL_ADVICE[cause])
     if reason == "HoldsData" and facts.has_sick_holder:
         return replace(RULES[reason], advice="To keep the data, repair the machine.")
+    if reason == "CrashLooping" and FREQUENT_CRASHES in stated:
+        return _frequent_rule(facts.crashes)
     if reason == "CrashLooping":
         return _crash_rule(facts.release, stated[reason], _CRASH_CAUSES.get(cause) if cause else None)
     return _DEPLOY_AGAIN if reason == "DeployFailed" and "ObjectMissing" in stated else RULES[reason]
+
+
+def _frequent_rule(crashes: CrashHistory) -> Rule:
+    rule = RULES[FREQUENT_CRASHES]
+    if crashes.last and crashes.last.out_of_memory:
+        rule = replace(_CRASH_CAUSES[Cause.OUT_OF_MEMORY], next=rule.next)
+    return replace(rule, cause=f"{rule.cause} ({crash_count(crashes)})")
 
 
 def _crash_rule(release: Release | None, loop: Condition, known: Rule | None) -> Rule:
@@ -494,7 +525,8 @@ def _error(facts: ObjectFacts, reason: str, condition: Condition | None) -> str:
     if condition is None or reason in ("Repairing", "Updating", "Removing", "Running"):
         current = (one for one in facts.shortfalls if not (one.outdated and reason == "Updating"))
         return next((one.error for one in current if one.error), "")
-    return next((note.detail for note in facts.notes if note.kind == reason), condition.message)
+    last = facts.crashes.last if condition.reason == FREQUENT_CRASHES else None
+    return next((note.detail for note in facts.notes if note.kind == reason), last.error if last else condition.message)
 
 
 def _since_s(facts: ObjectFacts, reason: str, condition: Condition | None) -> float:

@@ -345,6 +345,11 @@ def has_health_check(spec: WorkloadSpec) -> bool:
     return spec.health_check is not None and spec.health_check.test[:1] != ("NONE",)
 
 
+def serves(spec: WorkloadSpec) -> bool:
+    """Whether the spec has the marks of a server: a health check or a published port."""
+    return has_health_check(spec) or bool(spec.ports)
+
+
 def clash_of(spec: WorkloadSpec) -> str:
     """Why a replica cannot run beside its replacement, to follow "both would". Empty if it can."""
     numbered = any(placeholders.NUMBER in placeholders.asked_for(m.source) and not m.read_only for m in spec.mounts)

@@ -28,6 +28,7 @@ def task(state: str, error: str = "", ago_s: float = 5.0) -> Task:
 
 ENDED, REJECTED = task("failed", EXIT), task("rejected", NO_IMAGE)
 PENDING, COMING, RUNS = task("pending", NOWHERE), task("ready"), task("running")
+LASTED, MOVING = task("shutdown"), replace(COMING, created_s=60)
 
 
 @pytest.mark.parametrize(
@@ -53,6 +54,9 @@ PENDING, COMING, RUNS = task("pending", NOWHERE), task("ready"), task("running")
         ("it was got after many attempts", [[*[REJECTED] * 4, RUNS]], None, NO_IMAGE),
         ("one failed pull and one exit", [[REJECTED, ENDED, COMING]], None, EXIT),
         ("a failed pull hides no crashes", [[ENDED, ENDED, REJECTED, RUNS]], N.CRASH_LOOPING, EXIT),
+        ("it was mended, and then moved", [[ENDED, ENDED, LASTED, MOVING]], None, EXIT),
+        ("it got its image, and then moved", [[REJECTED, LASTED, MOVING]], None, NO_IMAGE),
+        ("it was moved between two crashes", [[ENDED, ENDED, LASTED, COMING]], N.CRASH_LOOPING, EXIT),
         ("no node fits", [[PENDING]], N.UNPLACEABLE, NOWHERE),
         ("it waits its turn", [[task("pending")]], None, ""),
         ("most decide", [[REJECTED, COMING], [ENDED, ENDED], [ENDED, ENDED]], N.CRASH_LOOPING, EXIT),
@@ -139,3 +143,9 @@ def test_an_unplaced_replica_names_its_constraints(error: str, added: str) -> No
     spec = WorkloadSpec(name="web", image="web:1", count=1, constraints=("node.id==a",))
     service = Service("s1", 1, "web", {}, {}, "", "", 0.0)
     assert counted(spec, service, [task("pending", error)], ()).trouble == Trouble(N.UNPLACEABLE, error + added)
+
+
+def test_the_error_of_a_node_that_has_left_is_over() -> None:
+    agent, service = WorkloadSpec("agent", "web:1", 0, mode="global"), Service("s1", 1, "agent", {}, {}, "", "", 0)
+    left, joining = replace(REJECTED, slot=0, desired_state="shutdown"), replace(COMING, slot=0, node_id="n2")
+    assert counted(agent, service, [left, joining], (), NOW_S).trouble == Trouble(None, NO_IMAGE, is_over=True)

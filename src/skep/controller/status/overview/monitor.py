@@ -181,6 +181,8 @@ class Monitor:
         if kind in ("node", "cluster"):
             groups = (one for one in self._groups.values() if one.view.cluster == cluster)
             return all(one.seen for one in groups) and all(key.kind is not Kind.GROUP for key in self._unseen)
+        if f"{id}/Halted" in self._problems:
+            return False  # a stop for a backup mends nothing
         main = self._problems.get(f"{kind}/{name}")
         is_unseen = kind in tuple(Kind) and Key(Kind(kind), name) in self._unseen
         return not is_unseen and not (main and main.reason in ("Pending", "LookFailed"))

@@ -23,6 +23,7 @@ from skep.model.overview import (
 )
 from skep.model.spec import GroupSpec, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, ConditionType, Life, Member
+from skep.planner.crashes import was_up_before_exit
 from skep.planner.explain.object_problems import NO_STEP, ObjectFacts, Shortfall, Step, object_problems
 from skep.planner.explain.problems import Symptom
 from skep.planner.members import LASTING_MAX_S, take
@@ -139,6 +140,8 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
         restarting=document.restarted is not None and document.restarted.generation == document.generation,
         release=undoable_release(state) if is_crashing else None,
         volume_trouble=seen.desired.volume_trouble if seen else None,
+        was_up=is_crashing and seen is not None and was_up_before_exit(seen.observed, record.conditions),
+        crashes=record.crashes,
     )
 
 

@@ -143,7 +143,7 @@ class _SwarmReplicas:
         if task.runs:
             is_old = self.view.outdated and task.template != self.template
             return ReplicaState.OLD if is_old else ReplicaState.RUNNING
-        if task.state == "complete" and self.spec.restart.may_complete:
+        if task.state == "complete" and self.spec.restart.may_complete and not task.error:
             return ReplicaState.COMPLETED
         if task.state in ENDED or task.desired_state not in LIVE:
             return ReplicaState.MISSING if task.state == "rejected" else ReplicaState.DEAD

@@ -4,6 +4,7 @@ import contextlib
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any, TypeVar
 
 from skep.controller.clusters import service_pages
@@ -171,7 +172,9 @@ class ServiceActuator:
         """STARTED or RESTARTED if the next update must create new tasks, otherwise empty."""
         if is_stopped(live.spec):
             return STARTED
-        return RESTARTED if self._workload.awaits_restart(live) and not has_completed(live, tasks) else ""
+        workload = self._workload
+        is_due = workload.awaits_restart(live) and (workload.is_server or not has_completed(live, tasks))
+        return RESTARTED if is_due else ""
 
     async def _as_stopped(self, engine: Engine, member: Member) -> Member:
         if self._live is None:  # it has completed, and was removed
@@ -270,7 +273,7 @@ class ServiceActuator:
         spec = last.spec if last and in_old_mode else workload.spec
         if "replicas" in workload.left(found, desired.fingerprint):
             spec = replace(spec, count=stack_service.replicas_of(found.spec))
-        counted = service_status.counted(spec, found, tasks, nodes, self._clock.wall_s())
+        counted = service_status.counted(spec, found, tasks, nodes, self._clock.wall_s(), is_server=workload.is_server)
         renewed = self._wants_renewal(found, tasks, counted)
         member = self._member(workload, desired, found, counted, interrupted=interrupted, renewed=renewed)
         if new := self._unmonitored(found, tasks):
@@ -316,6 +319,9 @@ class ServiceActuator:
 
     async def _explained(self, engine: Engine, tasks: Sequence[Task]) -> Sequence[Task]:
         workload = self._workload
+        if workload.is_server:
+            reason = partial(service_status.exit_reason, workload.spec)
+            tasks = [replace(task, error=reason(task)) if task.state == "complete" else task for task in tasks]
         kills, limited = workload.memory_kills, bool(workload.spec.resources.limit_memory_bytes)
         return await kills.explained(workload.cluster, engine, tasks, limited=limited) if kills else tasks
 
@@ -431,6 +437,8 @@ class ServiceActuator:
             trouble=counted.trouble.kind,
             cause=counted.trouble.cause,
             crash=counted.crash,
+            exits=counted.exits,
+            server_exit=counted.server_exit,
             recovered=counted.trouble.is_over,
         )
 
@@ -489,7 +497,7 @@ class ServiceActuator:
             await self._undo(advance)
         is_failed = bool(member.failed) and member.fingerprint == desired.fingerprint
         # Repairing drift does not run a failed job again (W54).
-        is_retry = MOVED in member.drift or (is_failed and entry.reason is Reason.OUTDATED)
+        is_retry = MOVED in member.drift or (is_failed and entry.reason is Reason.OUTDATED) or revives(desired, member)
         if entry.reason is Reason.OUTDATED and not await self._passes_canary(desired):
             return
         await self._apply(desired.fingerprint, advance, is_retry, entry.reason)
@@ -720,6 +728,11 @@ class ServiceActuator:
         if workload.engine is None or not workload.rendered:
             raise NotReadyError(f"cluster {workload.cluster} is unreachable")
         return workload, workload.engine
+
+
+def revives(desired: Desired, member: Member) -> bool:
+    """Whether an update starts an exited server. An unchanged deploy must not: it may be a migration after all."""
+    return bool(member.server_exit) and member.fingerprint not in ("", desired.fingerprint)
 
 
 def is_reached(actuator: Actuator) -> bool:

@@ -170,7 +170,7 @@ class ServiceBackend:
         )
         prepare = self._prepare_stack_service if spec.stack else self._prepare
         prepared = await prepare(asked, record, workload, self._desired(document, spec))
-        record, actuator, missing = prepared.record, prepared.actuator, prepared.missing
+        record, actuator, missing = _record_of(prepared), prepared.actuator, prepared.missing
         refusal = "" if document.removed else prepared.refusal or (missing if engine is not None else "")
         nowhere = self._unknown_cluster(document, record, workload, world)
         hold = prepared.desired.hold or refusal or nowhere or hold or missing or loading
@@ -242,7 +242,7 @@ class ServiceBackend:
             lambda: {f: service_spec.render(spec, image, self._controller, names, f) for f in formats},
         )
         workload = replace(
-            workload,
+            workload.as_server() if completions.is_server(spec) else workload,
             rendered=rendered,
             login=await self._login(image) if engine else "",
             drops_grace=spec.stop_grace_s == 0 and _grace_before(document) != 0,
@@ -340,6 +340,10 @@ class ServiceBackend:
         self._timers.forget(document.key)
         self._results.forget(document.key)
         self._returning_drift.forget(document.key)
+
+
+def _record_of(prepared: Prepared) -> Record:
+    return completions.forgotten(prepared.record) if prepared.actuator.workload.is_server else prepared.record
 
 
 async def _with_live_image(

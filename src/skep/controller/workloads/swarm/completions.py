@@ -8,8 +8,10 @@ from dataclasses import replace
 
 from skep.model.engine import Service, Task
 from skep.model.service_update import last_tasks
+from skep.model.spec import WorkloadSpec
 from skep.model.state import Health, Member, Observed, Record
-from skep.planner.render.service_spec import LEFT_SO, spec_fields
+from skep.planner.render.left_fields import is_scheduled
+from skep.planner.render.service_spec import LEFT_SO, serves, spec_fields
 
 UNREPAIRED = "Unrepaired"
 
@@ -17,10 +19,25 @@ _BESIDE_TASKS = ("Labels", "UpdateConfig", "RollbackConfig")
 """The fields whose repair runs nothing."""
 
 
+def is_server(spec: WorkloadSpec) -> bool:
+    """Whether exit code 0 is a failure although Swarm restarts nothing, unless another service awaits that exit.
+
+    Swarm's records are the same for a task that has finished, and for one that it stopped after a failed health check.
+    """
+    if spec.restart.policy != "on-failure" or not serves(spec):
+        return False
+    return not (spec.schedule or is_scheduled({"Labels": dict((*spec.labels, *spec.service_labels))}))
+
+
+def forgotten(record: Record) -> Record:
+    """The record without its completion."""
+    return replace(record, ledger=replace(record.ledger, completed=(), completed_of=""))
+
+
 def on_swarm(record: Record, swarm_id: str) -> Record:
     """A group that forms a new Swarm has lost what a service did on the old one, so the service runs again."""
     if record.completed_on not in ("", swarm_id):
-        record = replace(record, ledger=replace(record.ledger, completed=(), completed_of=""))
+        record = forgotten(record)
     return replace(record, completed_on=swarm_id)
 
 

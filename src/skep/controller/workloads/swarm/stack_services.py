@@ -24,9 +24,10 @@ from skep.controller.repository.image_digests import (
 )
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
+from skep.controller.workloads.swarm import completions
 from skep.controller.workloads.swarm import status as service_status
 from skep.controller.workloads.swarm import undo as service_undo
-from skep.controller.workloads.swarm.actuator import ServiceActuator, Timers, drained_nodes, service_named
+from skep.controller.workloads.swarm.actuator import ServiceActuator, Timers, drained_nodes, revives, service_named
 from skep.controller.workloads.swarm.backend import MarkOfLogin, Prepared, look_up_names, released_fields
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.stack_removals import UNDECIDED, StackRemovals
@@ -244,7 +245,7 @@ class StackServices:
         elif deploy.orphaned:
             record = replace(record, removed_in=0)
         workload = replace(
-            workload,
+            workload.as_server() if _is_server(workload, stack) else workload,
             rendered={} if missing else {FORMAT: stack_service.with_ids(service, names)},
             login=self._hash(await self.mark_of_login(image.reference)),
             released=released_fields(document, record, spec),
@@ -289,6 +290,15 @@ def _declares(stack: SpecDocument, spec: WorkloadSpec) -> bool:
     """An unreadable stack is assumed to declare all its workloads."""
     name = origin_of(spec).service
     return bool(stack.fault) or any(one.name == name for one in stack_of(stack.spec).contents.services)
+
+
+def _is_server(workload: Workload, stack: SpecDocument | None) -> bool:
+    """Without a file that tells whether the service is awaited, its completion stands."""
+    if not completions.is_server(workload.spec):
+        return False
+    if stack is None or stack.fault or not _declares(stack, workload.spec):
+        return not workload.completed_of
+    return origin_of(workload.spec).service not in stack_of(stack.spec).contents.awaited
 
 
 async def _was_removed(workload: Workload, deploy: Deploy, record: Record, *, lacks_objects: bool) -> bool:
@@ -350,7 +360,9 @@ class StackServiceActuator(ServiceActuator):
         spec = stack_service.with_mode_of(self._workload.spec, found.spec)
         self.tasks, self.template = service_status.shown_tasks(spec, tasks), found.template
         nodes = await service_pages.nodes_of(engine, found) if service_status.needs_nodes(spec, found, tasks) else ()
-        counts = service_status.counted(spec, found, tasks, nodes, self._clock.wall_s())
+        counts = service_status.counted(
+            spec, found, tasks, nodes, self._clock.wall_s(), is_server=self._workload.is_server
+        )
         changed = self._differences(found, desired.fingerprint)
         member = self._counted_member(found, counts, desired.fingerprint)
         if self._is_deployed_elsewhere(found, changed):
@@ -392,6 +404,8 @@ class StackServiceActuator(ServiceActuator):
             trouble=counts.trouble.kind,
             cause=counts.trouble.cause,
             crash=counts.crash,
+            exits=counts.exits,
+            server_exit=counts.server_exit,
             recovered=counts.trouble.is_over,
         )
 
@@ -458,7 +472,7 @@ class StackServiceActuator(ServiceActuator):
 
     async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         is_retry = MOVED in member.drift or (bool(member.failed) and entry.reason is Reason.OUTDATED)
-        await self._apply(desired.fingerprint, advance, is_retry, entry.reason)
+        await self._apply(desired.fingerprint, advance, is_retry or revives(desired, member), entry.reason)
 
     async def _apply_to(
         self, found: Service, fingerprint: str, advance: Advance, is_retry: bool, reason: Reason
@@ -473,6 +487,7 @@ class StackServiceActuator(ServiceActuator):
         replaces = is_job(live.spec) or any(one.replaces_tasks for one in changed)
         is_stuck = found.update_state == "paused" and service_undo.is_mixed(found, tasks)
         force = (is_retry or is_stuck or bool(self._request(found, tasks))) and not replaces
+        force |= is_retry and workload.is_server  # after a change of ports, its exited task would still look current
         desired = left_fields.with_left(self._labelled(fingerprint), live.spec, workload.left(live, fingerprint))
         spec = workload.with_restart(stack_service.update_spec(live.spec, desired, changed, force=force))
         await advance(Phase.BEGUN)

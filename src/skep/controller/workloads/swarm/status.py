@@ -4,14 +4,14 @@ import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import takewhile
+from itertools import pairwise, takewhile
 
 from skep.model.engine import ENDED, EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.json import value_at
 from skep.model.plan import Cause, NoteKind
 from skep.model.service_drain import is_halted
 from skep.model.spec import Restart, WorkloadSpec
-from skep.model.state import Crash
+from skep.model.state import Crash, Exit
 from skep.model.swarm_errors import (
     NODE_DIED_CODE,
     blames_constraints,
@@ -21,9 +21,10 @@ from skep.model.swarm_errors import (
     is_failed_start,
     is_node_fault,
 )
+from skep.planner.explain.object_problems import listing
 from skep.planner.members import LASTING_MAX_S
 from skep.planner.render.constraints import is_open, may_run
-from skep.planner.render.service_spec import has_health_check
+from skep.planner.render.service_spec import has_health_check, serves
 from skep.planner.restarts import CRASH_LOOP_ENDS
 
 # --- Task errors
@@ -49,13 +50,19 @@ class Trouble:
     cause: Cause | None = None
 
 
-def trouble_of(places: Mapping[tuple[int, str], Sequence[Task]], wall_s: float, window_s: float) -> Trouble:
+def trouble_of(
+    places: Mapping[tuple[int, str], Sequence[Task]],
+    wall_s: float,
+    window_s: float,
+    vacated: Collection[tuple[int, str]] = (),
+) -> Trouble:
     """The most common current or recent error (W30, W32, W52).
 
     `places` holds each replica's tasks of the newest template, oldest first. Only failures within `window_s` count
-    towards a crash loop.
+    towards a crash loop. The errors of `vacated` places, which need no replica any more, are over.
     """
-    now = [found for found in (_replica_trouble(tasks, wall_s, window_s) for tasks in places.values()) if found.kind]
+    histories = (_since_recovery(tasks) for place, tasks in places.items() if place not in vacated)
+    now = [found for found in (_replica_trouble(tasks, wall_s, window_s) for tasks in histories) if found.kind]
     if now:
         kinds = Counter(found.kind for found in now)
         worst = max(_ORDER, key=lambda kind: (kinds[kind], -_ORDER.index(kind)))
@@ -65,6 +72,22 @@ def trouble_of(places: Mapping[tuple[int, str], Sequence[Task]], wall_s: float, 
         return _most_common([Trouble(None, error) for error in retried])
     earlier = (t.error for tasks in places.values() for t in tasks if t.error and t.state in FAILED)
     return _most_common([Trouble(None, error, is_over=True) for error in [error for error, _ in down] or earlier])
+
+
+def _since_recovery(tasks: Sequence[Task]) -> Sequence[Task]:
+    """A replica's tasks from the last one that stayed up until it was moved or lost its node."""
+    if sum(exit_code(task.error) == NODE_DIED_CODE for task in tasks) >= FULL_HISTORY:
+        return tasks
+    start = 0
+    ends_s = [
+        *(successor.created_s for successor in tasks[1:]),
+        tasks[-1].since_s if tasks[-1].state == "failed" else 0.0,
+    ]
+    for index, (task, end_s) in enumerate(zip(tasks, ends_s, strict=True)):
+        was_well = task.state not in FAILED or is_node_fault(task.error)
+        if was_well and end_s - task.created_s >= LASTING_MAX_S:
+            start = index
+    return tasks[start:]
 
 
 def _error_since_last_run(tasks: Sequence[Task]) -> str:
@@ -108,6 +131,27 @@ def _last_crash(places: Iterable[Sequence[Task]], since_s: float, wall_s: float)
     task, last = max(crashes, key=lambda pair: pair[0].since_s)
     is_over = last.desired_state not in LIVE or (last.runs and wall_s - last.since_s >= LASTING_MAX_S)
     return Crash(task.id, task.since_s - task.created_s, is_over)
+
+
+def _exits(spec: WorkloadSpec, tasks: Sequence[Task]) -> list[Exit]:
+    """The exits of one replica. Code 255 is blamed on its node, unless the task before it ended likewise."""
+    repeats = {b.id for a, b in pairwise(tasks) if exit_code(a.error) == exit_code(b.error) == NODE_DIED_CODE}
+    failed = (task for task in tasks if task.state in FAILED)
+    return [_exit(spec, task) for task in failed if task.id in repeats or not is_node_fault(task.error)]
+
+
+def _exit(spec: WorkloadSpec, task: Task) -> Exit:
+    """Many workers exit with code 0 every few minutes, to be started afresh. Other errors may quote the spec."""
+    is_clean = task.error in (EXITED, EXITED_UNHEALTHY)
+    if not is_clean and exit_code(task.error) is None:
+        return Exit(_replica_name(spec, task), task.since_s, 0.0, "", is_crash=False)
+    lived_s = task.since_s - task.created_s - (spec.restart.delay_s or 0.0)
+    is_crash = serves(spec) or not is_clean
+    return Exit(_replica_name(spec, task), task.since_s, lived_s, task.error, is_crash, task.oom_killed)
+
+
+def _replica_name(spec: WorkloadSpec, task: Task) -> str:
+    return f"{spec.name}.{task.slot or task.node_id}"
 
 
 def _most_common(found: Sequence[Trouble]) -> Trouble:
@@ -154,6 +198,8 @@ class TaskCounts:
     stranded: bool = False
     doubled: bool = False
     crash: Crash | None = None
+    exits: tuple[Exit, ...] = ()
+    server_exit: str = ""
 
 
 def needs_nodes(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> bool:
@@ -170,7 +216,13 @@ def needs_nodes(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> 
 
 
 def counted(
-    spec: WorkloadSpec, service: Service, tasks: Sequence[Task], nodes: Sequence[Node], wall_s: float = 0.0
+    spec: WorkloadSpec,
+    service: Service,
+    tasks: Sequence[Task],
+    nodes: Sequence[Node],
+    wall_s: float = 0.0,
+    *,
+    is_server: bool = False,
 ) -> TaskCounts:
     """Count a service's tasks, including exited ones. `nodes` is needed only if `needs_nodes` says so."""
     tasks = _of_this_run(service, tasks, nodes) if spec.mode == "global" and spec.restart.once else tasks
@@ -179,10 +231,11 @@ def counted(
     last = _last(tasks)
     live = {place_of(t) for t in tasks if t.desired_state in LIVE}
     over = [t for place, t in last.items() if place not in live and t.desired_state == "shutdown"]
-    completed, given_up = _not_replaced(spec, [t for t in over if _is_current(service, t)], len(live), nodes)
+    exited, given_up = _not_replaced(spec, [t for t in over if _is_current(service, t)], len(live), nodes)
+    completed = 0 if is_server else len(exited)
     was_stopped = any(t.state not in EXITED_STATES for t in given_up)
     stranded = was_stopped and spec.mode != "global" and spec.restart.policy != "none"
-    running, wanted = sum(t.runs for t in tasks), _wanted(spec, service, tasks, nodes, completed + len(given_up))
+    running, wanted = sum(t.runs for t in tasks), _wanted(spec, service, tasks, nodes, len(exited) + len(given_up))
     has_older = any(t.runs and _is_outdated(service, t, last[place_of(t)]) for t in tasks)
     is_left = any(
         place_of(t) not in live or not _starts_first(service) for t in running_on(tasks, nodes) if _is_stopping(t)
@@ -192,7 +245,12 @@ def counted(
         ended["failed"] += _over_limit(spec.restart, [t for t in tasks if place_of(t) in live])
     release = _release_tasks(spec, service, tasks)
     window_s = Restart().window_s if math.isinf(spec.restart.window_s) else spec.restart.window_s
-    trouble = trouble_of(release, wall_s, window_s)
+    explains_failure = spec.restart.once or service.update_state in UNDONE or len(live) < wanted
+    vacated = () if explains_failure else release.keys() - live
+    trouble = trouble_of(release, wall_s, window_s, vacated)
+    server_exit = _server_exit(spec, exited) if is_server and exited else ""
+    if server_exit and not (trouble.kind or given_up):
+        trouble = Trouble(None, server_exit)
     if not trouble.text and (ended["shutdown"] or (was_stopped and spec.restart.policy == "none")):
         trouble = Trouble(None, STOPPED)
     return TaskCounts(
@@ -208,7 +266,13 @@ def counted(
         stranded=stranded,
         doubled=_is_doubled(t for t in tasks if t.runs and _is_current(service, t)),
         crash=_last_crash(release.values(), service.update_began_s, wall_s),
+        exits=tuple(exit for history in release.values() for exit in _exits(spec, history)),
+        server_exit=server_exit,
     )
+
+
+def _server_exit(spec: WorkloadSpec, exited: Sequence[Task]) -> str:
+    return f"{listing(sorted(_replica_name(spec, task) for task in exited))} {exit_reason(spec, exited[-1])}"
 
 
 def update_state(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> str:
@@ -312,20 +376,20 @@ def _wanted(spec: WorkloadSpec, service: Service, tasks: Sequence[Task], nodes: 
 
 def _not_replaced(
     spec: WorkloadSpec, over: Sequence[Task], live: int, nodes: Sequence[Node]
-) -> tuple[int, Sequence[Task]]:
-    """The number of tasks in `over` that completed, and the tasks that used up their restart attempts (W38).
+) -> tuple[Sequence[Task], Sequence[Task]]:
+    """The tasks in `over` that completed, and the tasks that used up their restart attempts (W38).
 
     Swarm counts rescheduling as an attempt. Tasks left by scaling down, or on ineligible nodes, do not count.
     """
     if spec.restart.once:
-        return 0, ()
+        return (), ()
     if spec.mode == "global":
         fit = {n.id for n in nodes if may_run(spec, n)}
         over = [t for t in over if t.node_id in fit]
     missing = len(over) if spec.mode == "global" else max(0, spec.count - live)
     failed = [t for t in over if t.state != "complete" or not spec.restart.may_complete]
-    completed = min(len(over) - len(failed), missing)
-    return completed, failed[: missing - completed] if has_restart_limit(spec) else ()
+    completed = [t for t in over if t.state == "complete" and spec.restart.may_complete][:missing]
+    return completed, failed[: missing - len(completed)] if has_restart_limit(spec) else ()
 
 
 def _over_limit(restart: Restart, tasks: Sequence[Task]) -> int:
@@ -337,11 +401,6 @@ def _over_limit(restart: Restart, tasks: Sequence[Task]) -> int:
 def has_restart_limit(spec: WorkloadSpec) -> bool:
     """Whether Swarm may leave a failed replica stopped."""
     return bool(spec.restart.attempts_max) or spec.restart.policy in ("none", "never")
-
-
-def has_completed(tasks: Sequence[Task]) -> bool:
-    """Whether the newest task of some replica exited with code 0."""
-    return any(task.state == "complete" for task in _last(tasks).values())
 
 
 def shown_tasks(spec: WorkloadSpec, tasks: Sequence[Task]) -> tuple[Task, ...]:
@@ -429,6 +488,11 @@ def error_of(spec: WorkloadSpec, task: Task) -> str:
     """The task's error. Swarm reports none for exit code 0, even after a failed health check, so skep adds one."""
     if task.error or task.state != "complete" or spec.restart.may_complete:
         return task.error
+    return exit_reason(spec, task)
+
+
+def exit_reason(spec: WorkloadSpec, task: Task) -> str:
+    """The error of a task that should not have exited with code 0."""
     return EXITED_UNHEALTHY if _may_be_unhealthy(spec, task) else EXITED
 
 

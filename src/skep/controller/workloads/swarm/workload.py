@@ -1,7 +1,7 @@
 """A workload as its Swarm service should be: the rendered request, and the comparison with the live service."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from skep.controller.workloads.ownership import Owner
 from skep.controller.workloads.swarm.group_images import GroupImages
@@ -39,6 +39,7 @@ class Workload:
     completed_of: the fingerprint with which all replicas have completed, or empty.
     released: the fields that this release sets even if they are left to another tool.
     restarted: its newest restart. It is over once `settled`, the newest rolled-out generation, has reached it.
+    is_server: a replica that exits with code 0 has failed, although Swarm leaves it down.
     """
 
     spec: WorkloadSpec
@@ -65,6 +66,11 @@ class Workload:
     returning_drift: ReturningDrift | None = None
     restarted: Restarted | None = None
     settled: int = 0
+    is_server: bool = False
+
+    def as_server(self) -> "Workload":
+        """A server never completes, even if an earlier version of skep has recorded that."""
+        return replace(self, is_server=True, completed_of="")
 
     def awaits_restart(self, found: Service) -> bool:
         """Whether a restart has yet to reach the service. An adoption restarts nothing."""
