@@ -41,13 +41,17 @@ ANSWER_CHECKS = CHECKS.get_by_names(
 )
 
 
-@pytest.fixture(scope="module")
-def whole(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
+def _whole(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
     front = WholeFront()
     with running(front, tmp_path_factory.mktemp("api") / "s") as server:
         server.run(front.start())
         yield server
         server.run(front.stop())
+
+
+whole = pytest.fixture(_whole, scope="module", name="whole")
+with_objects = pytest.fixture(_whole, scope="module", name="with_objects")
+"""For the test that applies files: a cluster that is still forming would make other routes answer 503."""
 
 
 @pytest.fixture(scope="module")
@@ -164,8 +168,8 @@ TEXTS = (WORKLOADS | GROUPS | VALUES).map(json.dumps) | st.text("{}[]\"'&*!|>-:,
 
 @settings(max_examples=150, suppress_health_check=list(HealthCheck))
 @given(text=TEXTS, path=st.sampled_from(["/v1/apply", "/v1/plan", "/v1/check", "/v1/delete", "/submit"]))
-def test_whatever_a_file_holds_the_answer_is_as_documented(whole: Running, text: str, path: str) -> None:
+def test_whatever_a_file_holds_the_answer_is_as_documented(with_objects: Running, text: str, path: str) -> None:
     """Real parsers, a real core: what they refuse they refuse in words."""
     body = text.encode() if path == "/submit" else {"files": [{"name": "fuzz", "text": text}]}
     case = schema[path]["POST"].Case(body=body, media_type="application/json")
-    case.call_and_validate(base_url=f"http://127.0.0.1:{whole.port}", checks=ANSWER_CHECKS)
+    case.call_and_validate(base_url=f"http://127.0.0.1:{with_objects.port}", checks=ANSWER_CHECKS)
