@@ -17,22 +17,22 @@ class Recurrence:
     """Work that has not succeeded since `since_s`, which is the start of its schedule if it never has.
 
     missed: the due times that skep could not start, each with the time at which it gave up.
-    is_active: an attempt is under way.
-    grace_s: that attempt gets at least this long, however many due times pass.
+    grace_s: the extra time for an attempt that is under way.
+    is_replaced: the next due time ends that attempt.
     """
 
     schedule: str
     timezone: str
     since_s: float
     missed: tuple[tuple[float, float], ...] = ()
-    is_active: bool = False
     grace_s: float = 0.0
+    is_replaced: bool = False
 
 
 def overdue_s(work: Recurrence) -> float:
     """When a second due time has passed, or one was missed by an hour. An attempt gets some time to succeed."""
     _, second_s, third_s = _next_three(work.schedule, work.timezone, work.since_s)
-    late_s = max(second_s + work.grace_s, min(third_s, second_s + (LATE_MAX_S if work.is_active else STARTING_S)))
+    late_s = min(second_s + max(STARTING_S, work.grace_s), third_s if work.is_replaced else math.inf)
     lost = (due_s + LATE_MAX_S for due_s, noted_s in work.missed if work.since_s < due_s <= noted_s - LATE_MAX_S)
     return min([late_s, *lost])
 

@@ -334,11 +334,11 @@ def test_a_full_node_that_cannot_be_reached_says_so() -> None:
 
 
 @pytest.mark.parametrize("automatic", [False, True])
-def test_without_its_image_no_job_is_created_and_only_the_setting_complains(automatic: bool) -> None:
+def test_without_its_image_no_job_is_created_and_that_is_a_problem(automatic: bool) -> None:
     async def body(site: Site) -> None:
         del site.world.registry[HELPER_IMAGE]
         reasons = [one.reason for one in await site.problems(HOUR_S)]
-        assert (reasons, site.world.acts["create service"]) == (["DiskNotMeasured"] * 3 * automatic, 0)
+        assert (reasons, site.world.acts["create service"]) == (["DiskNotMeasured"] * 3, 0)
         site.world.registry[HELPER_IMAGE] = "sha256:helper"
         assert await site.problems() == []
 
@@ -346,11 +346,11 @@ def test_without_its_image_no_job_is_created_and_only_the_setting_complains(auto
 
 
 @pytest.mark.slow
-def test_a_node_whose_job_fails_is_tried_less_and_less() -> None:
+def test_a_node_whose_job_fails_is_one_alert() -> None:
     async def body(site: Site) -> None:
         for host in site.hosts:
             site.world.probes.hosts[host.name].error = f"No such image: {HELPER_IMAGE}"
-        assert await site.problems(12 * HOUR_S) == []
-        assert (site.world.acts["create service"], site.alerts()) == (3, [])
+        assert {problem.reason for problem in await site.problems(HOUR_S)} == {"DiskNotMeasured"}
+        assert len(site.alerts()) == 1
 
     on_site(body)

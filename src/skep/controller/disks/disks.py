@@ -11,6 +11,7 @@ from skep.controller.disks.gauge import Gauge
 from skep.controller.disks.sweeps import Registries, Site, Sweeps
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
+from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.revisions import attribution
 from skep.model.cleaning import CleaningView, ImageView, NodeCleaningView
 from skep.model.doctor import NoReport
@@ -20,7 +21,7 @@ from skep.model.views import Caller
 from skep.planner.disks import levels
 from skep.planner.disks.images import node_view
 from skep.planner.disks.levels import Cleaned, DiskState
-from skep.ports import Clock, Store
+from skep.ports import Clock
 from skep.store.documents import PROBLEMS_PATH, ReportedProblems, decode
 from skep.system.logs import log
 
@@ -46,7 +47,7 @@ class DiskParts:
 
     sweeps: Sweeps
     gauge: Gauge
-    store: Store
+    store: LeaderStore
     event_log: EventLog
     clock: Clock
     publish: Callable[[str, Sequence[ProblemView]], None]
@@ -134,7 +135,11 @@ class Disks:
         return self._states[site.cluster][site.id]
 
     async def _measure(self, sites: Sequence[Site], limit_s: float = MEASURE_S) -> None:
+        """A job needs a mark in the store. If writes fail, that has a problem of its own, and is no node's fault."""
+        failed_writes = self._parts.store.failed_writes
         for site, reading in zip(sites, await self._parts.gauge.measure(sites, limit_s), strict=True):
+            if levels.percent_of(reading) is None and self._parts.store.failed_writes > failed_writes:
+                continue
             state = levels.with_reading(self._state(site), reading, self._clock.monotonic_s())
             self._states[site.cluster][site.id] = state
             if state.failures == 1 and isinstance(reading, NoReport):
@@ -164,10 +169,8 @@ class Disks:
 
     async def _check(self, cluster: str) -> None:
         sites, now_s = await self._parts.sweeps.sites(cluster), self._clock.monotonic_s()
-        is_automatic = cluster in self._automatic
-        due = [one for one in sites if is_automatic or not levels.rests(self._state(one), self._interval_s, now_s)]
-        await self._measure(due)
-        if is_automatic:
+        await self._measure(sites)
+        if cluster in self._automatic:
             full = [one for one in sites if levels.needs_cleaning(self._state(one), now_s)]
             await _each(full, partial(self._clean, Registries(self._parts.login_for), _AUTOMATIC))
         self._report(cluster, sites)

@@ -15,6 +15,7 @@ class LeaderStore:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._term: int | None = None
+        self.failed_writes = 0
         self.listeners: list[Callable[[str], object]] = []
 
     @property
@@ -50,6 +51,7 @@ class LeaderStore:
         try:
             yield
         except UnavailableError as error:
+            self.failed_writes += 1
             for listener in self.listeners:
                 listener(str(error))
             raise

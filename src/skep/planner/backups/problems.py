@@ -13,6 +13,7 @@ from skep.model.upkeep import Chore, Setback, UpkeepRecord
 from skep.planner.backups.upkeep import DAY_S, Task, is_held, retry_s
 from skep.planner.explain.object_problems import NAMES_SHOWN, listing
 from skep.planner.overdue import Recurrence, overdue_s
+from skep.planner.schedules import LATE_MAX_S
 
 VOLUME, REPOSITORY = "volume", "repository"
 """The kinds of these problems."""
@@ -110,7 +111,7 @@ def _recurrence(record: TransferRecord, policy: BackupPolicy, since_s: float) ->
     base_s = max(since_s, taken_s(last) if last else 0.0)
     missed = tuple((due.due_s, due.ended_s) for due in record.transfers if due.state is TransferState.MISSED)
     is_catching_up = record.active is not None and record.active.kind is not TransferKind.RESTORE
-    return Recurrence(policy.schedule, policy.timezone, base_s, missed, is_catching_up)
+    return Recurrence(policy.schedule, policy.timezone, base_s, missed, LATE_MAX_S if is_catching_up else 0.0)
 
 
 def taken_s(backup: Transfer) -> float:

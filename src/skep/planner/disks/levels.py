@@ -17,9 +17,6 @@ NEARLY_FULL, NOT_MEASURED = "DiskNearlyFull", "DiskNotMeasured"
 CLEANING_VALID_S = 3600.0
 """For so long, a cleaning that has left a disk too full is repeated only if the disk fills further."""
 
-REST_MAX_S = 86_400.0
-"""The longest pause after failed measurements, in a cluster that is not cleaned automatically."""
-
 FAILURES_REPORTED = 2
 """A single failure may be a node that reboots."""
 
@@ -61,11 +58,6 @@ def with_reading(state: DiskState, reading: Reading, now_s: float) -> DiskState:
     is_full = state.is_full if percent is None else percent >= limit
     cleaned = state.cleaned if is_full else None
     return DiskState(reading, now_s, state.failures + 1 if has_failed else 0, is_full, cleaned)
-
-
-def rests(state: DiskState, interval_s: float, now_s: float) -> bool:
-    """Whether to leave a node out of a periodic measurement. Each failed job makes the pause four times as long."""
-    return state.failures > 0 and now_s - state.read_s < min(REST_MAX_S, interval_s * 4 ** min(state.failures, 10))
 
 
 def needs_cleaning(state: DiskState, now_s: float) -> bool:
@@ -127,12 +119,15 @@ def disk_problem(
         return _full(blank, state, now_s) if state.is_full else None
     if state.is_full and before:
         return replace(before, error=f"it cannot be measured again: {reading.message}")
-    if not is_automatic or state.failures < (1 if before else FAILURES_REPORTED):
+    if state.failures < (1 if before else FAILURES_REPORTED):
         return None
-    cause = "disk cannot be measured, so clean_images has no effect"
+    effect = "clean_images has no effect" if is_automatic else "skep would not notice if it fills up"
+    cause = f"disk cannot be measured, so {effect}"
     image = "Let the node pull the image of the setting backup_image, or load it there."
-    advice = f"{image if reading.obstacle is Obstacle.NO_IMAGE else 'Fix the error.'} Until then, clean by hand."
-    return replace(_named(blank, NOT_MEASURED), cause=cause, error=reading.message, advice=advice)
+    way_past = "Until then, clean by hand." if is_automatic else "To measure no disks, set disk_check_s = 0."
+    advice = f"{image if reading.obstacle is Obstacle.NO_IMAGE else 'Fix the error.'} {way_past}"
+    problem = replace(_named(blank, NOT_MEASURED), cause=cause, error=reading.message, advice=advice)
+    return problem if is_automatic else replace(problem, command=f"{blank.command} --dry-run")
 
 
 def _named(blank: ProblemView, reason: str) -> ProblemView:

@@ -56,8 +56,8 @@ def job_overdue_s(history: RunHistory, start: ScheduleStart) -> float:
     missed = tuple((run.due_s, run.created_s) for run in runs if run.state is RunState.MISSED)
     is_replaced = any(run.state is RunState.CANCELLED and run.started_s > since_s for run in runs)
     usual_s = good.ended_s - good.created_s if good else 0.0
-    grace_s = max(LATE_MAX_S, 2 * usual_s) if history.active and not is_replaced else 0.0
-    return overdue_s(Recurrence(start.schedule, start.timezone, since_s, missed, bool(history.active), grace_s))
+    grace_s = max(LATE_MAX_S, 2 * usual_s) if history.active else 0.0
+    return overdue_s(Recurrence(start.schedule, start.timezone, since_s, missed, grace_s, is_replaced))
 
 
 def overdue_problem(workload: str, history: RunHistory, since_s: float) -> ProblemView:

@@ -192,7 +192,10 @@ function buttons(target, commands) {
     if (schedule && !desired) available.delete("scale");
   }
   if (
-    problems.every(({ attention, reason }) => attention === "on-purpose" || isRoutine(reason) || reason === "RunFailed")
+    problems.every(
+      ({ attention, reason }) =>
+        attention === "on-purpose" || isRoutine(reason) || ["RunFailed", "RunOverdue"].includes(reason),
+    )
   )
     available.delete("retry");
   const problem = mainProblem(target);

@@ -1,0 +1,113 @@
+"""Five hosts with every feature turned on, and a client that commits rows. Alerts are judged at the receiver."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from itertools import count
+from typing import Any
+
+from skep.model.alerts import Alert, AlertState, Receiver, ReceiverKind
+from skep.model.errors import UnavailableError
+from skep.model.transfers import Transfer, TransferKind, TransferRequest
+from skep.store.memory import MemoryStore
+from tests.fakes.restic import REPOSITORY, Content, writers
+from tests.sim.loop import run
+from tests.sim.maintenance.maintained import DB, HOSTS, WEB, Fleet
+from tests.sim.own_hosts import A, B, C, D, E, managers, workers
+
+CLUSTER, VOLUME = "managers", "data"
+JOB_S, BACKUP_S = 300, 600
+
+OPS = Receiver("ops", ReceiverKind.WEBHOOK, "https://example.org/ops", update_s=60)
+ALIVE = Receiver("alive", ReceiverKind.HEARTBEAT, "https://example.org/ping", on=())
+
+POLICY = {"To": REPOSITORY.name, "Schedule": f"@every {BACKUP_S}s", "Keep": {"Last": 3}}
+SAVED_DB = DB | {"Mounts": [{"Source": VOLUME, "Target": "/data", "Backup": POLICY}]}
+JOB = {"Name": "job", "Image": "web:1", "Args": ["exit 0"], "Schedule": f"@every {JOB_S}s"}
+
+
+class Disk(MemoryStore):
+    """Takes only documents of less than `free_bytes`."""
+
+    free_bytes = float("inf")
+
+    async def put(self, key: str, value: bytes, **checks: Any) -> int:
+        if len(value) >= self.free_bytes:
+            raise UnavailableError("cannot write to the store: database or disk is full")
+        return await super().put(key, value, **checks)
+
+
+class Installation(Fleet):
+    """`rows` are the acknowledged ones."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed)
+        sim, self.rows, self.restic = self.sim, list[int](), self.sim.world.restic
+        sim.store = self.disk = Disk()
+        sim.receivers, sim.doctor, sim.disk_check_s = (OPS, ALIVE), {CLUSTER: "@every 15m"}, 300
+        sim.repositories = {REPOSITORY.name: replace(REPOSITORY, check="@every 20m")}
+        sim.clean_images = frozenset({CLUSTER})
+
+    async def open(self, *documents: object) -> None:
+        await self.begin()
+        await self.site.apply(managers(A, B, C), workers(D, E))
+        await self.sim.converged(300)
+        self.restic.add_secret(self.site.swarm)
+        await self.site.apply(WEB, SAVED_DB, JOB)
+        await self.sim.converged(300)
+
+    async def commit(self) -> None:
+        for row in count(1):
+            hosts = [host.engine for host in self.site.hosts.values() if host.engine.alive]
+            serving = [host for host in hosts if "db" in writers(host, VOLUME)]
+            assert len(serving) <= 1, "two databases run"
+            for host in serving:
+                assert not self.copy_on(host.name).torn, f"the database runs on a torn copy on {host.name}"
+                self.restic.write(host, VOLUME, row)
+                self.rows.append(row)
+            await self.clock.sleep(2)
+
+    def copy_on(self, host: str) -> Content:
+        return self.restic.content(self.site.hosts[host].engine, VOLUME) or Content()
+
+    def lost_rows(self) -> set[int]:
+        """The rows that no intact volume and no readable snapshot has."""
+        repository = self.restic.repository
+        saved = (snapshot.content for snapshot in repository.snapshots if repository.can_read(snapshot))
+        return set(self.rows).difference(*(copy.rows for copy in (*saved, *map(self.copy_on, HOSTS)) if not copy.torn))
+
+    async def transfer(self, kind: TransferKind, **fields: Any) -> Transfer:
+        return await self.core.transfers.start(TransferRequest(kind, VOLUME, "ann", **fields))
+
+    # --- The receivers
+
+    def alerts(self) -> list[Alert]:
+        """Each problem that was told as new."""
+        messages = {message.id: message for message in self.sim.senders.accepted(OPS.name)}.values()
+        return [alert for message in messages for alert in message.problems if alert.state is AlertState.NEW]
+
+    def open_alerts(self) -> list[Alert]:
+        last = {alert.id: alert for message in self.sim.senders.accepted(OPS.name) for alert in message.problems}
+        return [alert for alert in last.values() if alert.state is not AlertState.RESOLVED]
+
+    def silence_s(self) -> float:
+        """The time since the last heartbeat."""
+        beats = (attempt.at_s for attempt in self.sim.senders.attempts if attempt.receiver == ALIVE.name)
+        return self.clock.monotonic_s() - max(beats, default=0.0)
+
+
+def installed(body: Callable[[Installation], Awaitable[None]], seed: int = 1) -> None:
+    async def main() -> None:
+        site = Installation(seed)
+        client = asyncio.create_task(site.commit())
+        try:
+            await site.open()
+            await body(site)
+            assert not client.done(), client.exception()
+            assert not site.life.task.done(), site.life.task.exception()
+        finally:
+            client.cancel()
+            await site.life.kill()
+        assert not site.sim.world.violations, site.sim.world.violations
+
+    run(main, 86_400)
