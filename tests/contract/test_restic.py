@@ -169,6 +169,7 @@ async def a_repository_that_is_made_anew_has_another_id(bed: Bed) -> None:
         await bed.jobs.create(order := bed.order(action))
         state = await bed.until(order, lambda state: state.outcome)
         await bed.jobs.remove(order)
+        assert state.backups_s == ((draft.time_s,) if isinstance(action, Confirm) else ())
         return state.repository_id
 
     draft = saved(await bed.run(Backup(await new_volume(bed))))

@@ -273,6 +273,7 @@ class JobState:
     total_bytes: 0 while unknown.
     detail: why it has not started, or the error after which restic is trying again.
     repository_id: restic's ID of the repository, after a listing or the confirmation of a backup.
+    backups_s: after a confirmation, the times of all backups that this origin has of the volume.
     """
 
     outcome: Outcome | None = None
@@ -282,3 +283,4 @@ class JobState:
     total_bytes: int = 0
     detail: str = ""
     repository_id: str = ""
+    backups_s: tuple[float, ...] = ()

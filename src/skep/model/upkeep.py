@@ -60,7 +60,7 @@ class UpkeepRecord:
     is_damaged: a job has found errors, and no check of all data has passed since.
     jobs: the number of jobs that have ended.
     ids, losses: by the digest of an address, restic's ID of the repository there or "", and the last one that vanished.
-    restored_keeps: those of a restored store, which no user has deployed since.
+    restored_keeps: those of a store that was found restored at `restored_s`, which no user has deployed since.
     needs_check: the store was restored since the last check, and may have forgotten damage.
     """
 
@@ -75,6 +75,7 @@ class UpkeepRecord:
     ids: Mapping[str, str] = field(default_factory=dict)
     losses: Mapping[str, Loss] = field(default_factory=dict)
     restored_keeps: tuple[DeclaredKeep, ...] = ()
+    restored_s: float = 0.0
     needs_check: bool = False
 
     def setback(self, chore: Chore, subject: str = "") -> Setback | None:

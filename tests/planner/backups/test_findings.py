@@ -1,15 +1,16 @@
-"""When a repository counts as damaged or lost."""
+"""When a repository counts as damaged or lost, and when it shows that the store has gone back in time."""
 
 from dataclasses import replace
 
 import pytest
 
 from skep.model.restic import Check, Done, Repository
+from skep.model.transfers import Cargo, StoredTransfer, StoredTransfers
 from skep.model.upkeep import Chore, Loss
 from skep.planner.backups.findings import address_of, lost_id, with_damage
 from skep.planner.backups.problems import loss_problems
-from skep.planner.backups.upkeep import DAY_S, Task, after, next_task, orders, without_obsolete
-from tests.planner.backups.test_upkeep import DATA, NEW, NOW_S, OFFSITE, USE
+from skep.planner.backups.upkeep import DAY_S, Task, after, has_gone_back, next_task, orders, without_obsolete
+from tests.planner.backups.test_upkeep import DATA, GOOD, NEW, NOW_S, OFFSITE, USE
 
 FOLDER = replace(OFFSITE, url="/backups")
 
@@ -61,3 +62,21 @@ def test_damage_ends_retention_even_without_scheduled_checks() -> None:
 def test_a_check_of_a_sample_that_was_running_does_not_end_damage() -> None:
     record = with_damage(NEW, "pack 1 is missing", NOW_S)
     assert after(record, Task(Chore.CHECK, (USE,), NOW_S), Done(), NOW_S).is_damaged
+
+
+BACKUPS = {
+    "older than the last one": (50, 40, 0, False),
+    "a stored draft": (50, 70, 0, False),
+    "unknown and newer": (50, 60, 0, True),
+    "from before a known restore": (50, 60, 65, False),
+    "from before the deploy into a new store": (None, 10, 0, False),
+    "the first, and forgotten": (None, 30, 0, True),
+}
+
+
+@pytest.mark.parametrize(("good_s", "found_s", "restored_s", "expected"), BACKUPS.values(), ids=BACKUPS)
+def test_a_forgotten_backup_reveals_an_older_store(good_s, found_s, restored_s, expected) -> None:
+    draft = StoredTransfer(GOOD, (Cargo("data", snapshot_s=70),))
+    document = StoredTransfers("prod", "data", (draft,), last_good=good_s and replace(GOOD, snapshot_s=good_s))
+    record, covered = replace(NEW, restored_s=restored_s), replace(DATA, changed_s=20)
+    assert has_gone_back(record, covered, [document], [found_s]) is expected

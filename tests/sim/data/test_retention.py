@@ -32,12 +32,13 @@ def backups(shop: BackedUp) -> int:
     return len(shop.restic.repository.tagged())
 
 
-async def restore_store(shop: BackedUp, documents) -> None:
+async def restore_store(shop: BackedUp, documents, *, is_marked: bool = True) -> None:
     await shop.life.kill()
     shop.sim.store = MemoryStore()
     for document in documents:
         await shop.sim.store.put(document.key, document.value)
-    await shop.sim.store.put(RESTORED_PATH, b"1")
+    if is_marked:
+        await shop.sim.store.put(RESTORED_PATH, b"1")
     await shop.restart()
 
 
@@ -51,19 +52,19 @@ async def test_a_manual_backup_outlasts_the_next_one_of_its_day(shop: BackedUp):
     assert [snapshot.id for snapshot in shop.restic.repository.tagged()] == [oldest, manual, newest]
 
 
-@pytest.mark.parametrize("last", [1, 3])
-def test_a_restored_keep_waits_for_a_deploy_and_a_check(last: int):
+@pytest.mark.parametrize(("last", "is_marked"), [(1, True), (3, True), (3, False)])
+def test_a_restored_keep_waits_for_a_deploy_and_a_check(last: int, is_marked: bool):
     async def test(shop: BackedUp):
         await begin(shop, last=1)
         documents = await shop.sim.store.list("")
         shop.set_policy(keep={"last": 3})
         await shop.deploy()
         await shop.back_up_as_scheduled()
-        await restore_store(shop, documents)
+        await restore_store(shop, documents, is_marked=is_marked)
         await shop.restart()
         shop.set_policy(keep={"last": 1})
         await shop.core.commands.apply(request(shop.spec()), Caller("page"), ApplyOptions(is_from_store=True))
-        await shop.sim.clock.sleep(10)
+        assert ("RetentionHeld" in await shop.problems(10)) is is_marked
         await shop.back_up_as_scheduled()
         [problem] = (await shop.problems(0)).values()
         assert (problem.reason, "stack/shop" in problem.advice, backups(shop)) == ("RetentionHeld", True, 3)

@@ -265,7 +265,8 @@ class ResticJobs:
             outcome = restic_output.result(order, place.origin, part.node_name, log)
         else:
             outcome = restic_output.failure(order, repository, part.node_name, part.end, log)
-        return JobState(outcome, part.may_run, part.has_started, repository_id=restic_output.repository_id(log))
+        id, backups_s = restic_output.repository_id(log), restic_output.backups_s(order, outcome, log)
+        return JobState(outcome, part.may_run, part.has_started, repository_id=id, backups_s=backups_s)
 
     async def _running(self, order: Order, driver: JobDriver, part: JobPart) -> JobState:
         now_s = self._clock.monotonic_s()

@@ -5,11 +5,14 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from skep.controller.backups.policies import owner_of
+from skep.controller.backups.policies import Policies, owner_of
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import workloads_of
+from skep.controller.repository.transfers import TransferRecords
+from skep.model.backup_policy import full_name
 from skep.model.errors import RefusedError
+from skep.model.restic import Confirm, JobState, Order, Repository
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.upkeep import DeclaredKeep, UpkeepRecord
 from skep.model.volumes import backup_policies
@@ -24,15 +27,28 @@ class RestoredKeeps:
 
     documents: Documents[UpkeepRecord]
     catalog: SpecCatalog
+    policies: Policies
+    transfers: TransferRecords
     clock: Clock
 
     async def hold(self) -> None:
-        """Call this in the first term of a restored store. An unreadable record stops its retention anyway."""
+        """Call this once for a restored store. An unreadable record stops its retention anyway."""
         stored = [*await self.catalog.list(Kind.STACK), *await self.catalog.list(Kind.WORKLOAD)]
         for name, keeps in _keeps_of([spec_of(document.spec) for document in stored if not document.fault]).items():
             with suppress(RefusedError):
                 new = UpkeepRecord(name, self.clock.wall_s())
-                await self.documents.update(name, new, partial(upkeep.restored, keeps=keeps))
+                await self.documents.update(name, new, partial(upkeep.restored, keeps=keeps, now_s=new.checked_s))
+
+    async def note(self, repository: Repository, order: Order, state: JobState) -> None:
+        """A store that was restored without skep has no marker. The next backup reveals it, before its retention."""
+        if not isinstance(order.action, Confirm) or (record := self.documents.known.get(repository.name)) is None:
+            return
+        covered = (await self.policies.all()).get(full_name(order.cluster, order.action.volume))
+        if covered and covered.policy.keep and covered.policy.to == repository.name:
+            volumes = (known.volume for known in self.transfers.all() if known.cluster == order.cluster)
+            documents = [self.transfers.document(order.cluster, volume) for volume in volumes]
+            if upkeep.has_gone_back(record, covered, documents, state.backups_s):
+                await self.hold()
 
     async def confirm(self, specs: Sequence[Spec]) -> None:
         """Call this with the specs that a user has applied, even if they are unchanged."""

@@ -42,7 +42,8 @@ class BackupFeature(Feature):
         policies, holds = Policies(core.catalog, core.topology), core.maintenance_holds
         self._repositories = repositories = Documents(core.store, UPKEEP_PATH, UpkeepRecord)
         jobs.listeners.append(Findings(repositories, records, places.is_plain, clock).note)
-        self.restored_keeps = RestoredKeeps(repositories, core.catalog, clock)
+        self.restored_keeps = RestoredKeeps(repositories, core.catalog, policies, records, clock)
+        jobs.listeners.append(self.restored_keeps.note)
         self._problems = BackupProblems(
             core.store, policies, records, repositories, options.repositories, clock, core.publish, holds.excuses
         )

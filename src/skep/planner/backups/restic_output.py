@@ -189,6 +189,14 @@ def repository_id(log: Sequence[LogLine]) -> str:
     return next((found[1] for line in log if line.stderr and (found := _ID.match(line.text))), "")
 
 
+def backups_s(order: Order, outcome: Outcome, log: Sequence[LogLine]) -> tuple[float, ...]:
+    """The times of the backups beside a confirmed one, from the same cluster and origin."""
+    if not (isinstance(order.action, restic.Confirm) and isinstance(outcome, Snapshot)):
+        return ()
+    own, listed = (SnapshotKind.BACKUP, outcome.cluster, outcome.origin), map(_snapshot, list_at(_output(log)))
+    return tuple(found.time_s for found in listed if found and (found.kind, found.cluster, found.origin) == own)
+
+
 def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Outcome:
     match order.action:
         case restic.Backup(volume):

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from skep.model.backup_policy import MANUAL_DAYS, CoveredVolume, utc_day
 from skep.model.restic import Cause, Check, Failure, Order, Outcome, Prune, Repository, Retain
 from skep.model.timetable import next_due_s
-from skep.model.transfers import Transfer
+from skep.model.transfers import StoredTransfers, Transfer, TransferKind
 from skep.model.upkeep import Chore, DeclaredKeep, Setback, UpkeepRecord
 from skep.planner.schedules import CORRECTION_S
 
@@ -164,10 +164,27 @@ def without_obsolete(repository: Repository, record: UpkeepRecord, covered: Sequ
 # --- After a restore of the store
 
 
-def restored(record: UpkeepRecord, keeps: Sequence[DeclaredKeep]) -> UpkeepRecord:
+def has_gone_back(
+    record: UpkeepRecord, covered: CoveredVolume, documents: Sequence[StoredTransfers], backups_s: Sequence[float]
+) -> bool:
+    """Whether the repository has a backup from the store's future. `documents` are those of the volume's cluster.
+
+    A backup that has failed may have been confirmed all the same, so each stored draft counts as known.
+    """
+    good = next((document.last_good for document in documents if document.volume == covered.volume), None)
+    transfers = (stored for document in documents for stored in document.transfers)
+    copies = (stored for stored in transfers if stored.transfer.kind is not TransferKind.RESTORE)
+    known = {cargo.snapshot_s for stored in copies for cargo in stored.cargo}
+    since_s = max(record.restored_s, good.snapshot_s if good else covered.changed_s)
+    return any(time_s > since_s and time_s not in known for time_s in backups_s)
+
+
+def restored(record: UpkeepRecord, keeps: Sequence[DeclaredKeep], now_s: float) -> UpkeepRecord:
     """The record in a store that has gone back in time, and has these rules."""
     checks = tuple(setback for setback in record.setbacks if setback.chore is Chore.CHECK)
-    return replace(record, restored_keeps=tuple(dict.fromkeys(keeps)), needs_check=True, setbacks=checks)
+    return replace(
+        record, restored_keeps=tuple(dict.fromkeys(keeps)), restored_s=now_s, needs_check=True, setbacks=checks
+    )
 
 
 def confirmed(record: UpkeepRecord, keeps: Sequence[DeclaredKeep]) -> UpkeepRecord:
