@@ -694,6 +694,16 @@ class Secrets(Protocol):
     def keyed_hash(self, value: str) -> str: ...
 
 
+class LogFiles(Protocol):
+    """Files of this server for the output of containers, which is too large and too private for the store."""
+
+    async def read(self, name: str) -> bytes:
+        """Empty if there is no such file."""
+
+    async def write(self, name: str, data: bytes, kept: Collection[str]) -> None:
+        """Replace the file, and remove all others but those in `kept`. Allows one writer at a time."""
+
+
 # --- Alerts
 
 

@@ -204,6 +204,7 @@ class FrontDouble:
         self.commands = self.dry_runs = self.status = self.stacks = self.logs = self.exec = self.event_log = self
         self.nodes = SimpleNamespace(list=self.list_nodes, drain=self.drain, activate=self.activate)
         self.clusters, self.lifecycle = _Clusters(self), SimpleNamespace(plan=self.of_verb, carry_out=self.carry_out)
+        self.previous_logs = SimpleNamespace(open=self.open_previous)
         self.runs = self.run_logs = self.schedules = self.service_changes = SimpleNamespace()
 
     async def examine(self, cluster: str) -> Checkup:
@@ -349,6 +350,9 @@ class FrontDouble:
 
     async def deployed(self, stack: str, only: Sequence[str]) -> Sequence[str]:
         return only or [member.id for member in (await self.view(Key(Kind.STACK, stack))).members]
+
+    async def open_previous(self, names: Sequence[str], options: LogOptions, cursor: str) -> LogStream:
+        raise NotFoundError(f"this server has no saved output of {', '.join(names)}")
 
     async def open_several(self, *arguments: Any) -> LogStream:
         return await self.containers.server().open_several(*arguments)

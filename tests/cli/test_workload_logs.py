@@ -51,6 +51,11 @@ def test_lines_have_aligned_prefixes_and_keep_their_stream(shell: Shell, first: 
     assert shell.skep(*LOGS) == Result(0, "web.1@node-a  | one\nweb.10@node-b | two\n", "web.1@node-a  | three\n")
 
 
+def test_previous_asks_for_the_saved_output(shell: Shell, first: LoggingContainer) -> None:
+    assert "no saved output of web" in shell.skep(*LOGS, "--previous").err
+    assert "cannot be combined" in shell.skep(*LOGS, "--previous", "--follow").err
+
+
 def test_flags_select_and_format_lines(shell: Shell, first: LoggingContainer, monkeypatch: pytest.MonkeyPatch) -> None:
     assert shell.skep(*LOGS, "-tn1", "--no-prefix").out == "2027-01-15T08:00:02.000000000Z two\n"
     assert shell.skep(*LOGS, "--since", "2027-01-15T08:00:02Z", "--tail", "all", "--no-prefix").out == "two\n"

@@ -7,6 +7,7 @@ from functools import partial
 from hashlib import sha256
 from itertools import count
 
+from skep.controller.node_facts.mounts import NODE_LABEL
 from skep.model.cleaning import HeldImage
 from skep.model.engine import KILLED_CODE, Container, ContainerOrigin, Image, Network, Volume, VolumeUse
 from skep.model.errors import ConflictError, NoImageError, NotFoundError, RejectedError, UnavailableError
@@ -39,6 +40,13 @@ class LocalCalls(Calls):
         host = await self._reach()
         if self._kernel.happens(self._kernel.faults.silent):
             raise UnavailableError(f"{self._endpoint}: connection reset")
+        if NODE_LABEL in labels and self._kernel.probes:  # no other listing needs the containers of tasks
+            return [
+                Container(
+                    id, id, "", "running", labels, 0.0, volumes=tuple(VolumeUse(m.volume, m.path) for m in mounts)
+                )
+                for id, mounts in self._kernel.probes.anonymous_mounts(host).items()
+            ]
         return [container.shown for container in host.containers.values() if carries(container.shown.labels, labels)]
 
     async def container(self, container: str) -> Container | None:

@@ -91,7 +91,10 @@ class LogCluster(LogCalls):
 
     def server(self) -> WorkloadLogs:
         """The log streams of a server that has just started."""
-        return WorkloadLogs(cast("Replicas", self), LogConnections(self._engine, self._manager), self._clock)
+        return WorkloadLogs(cast("Replicas", self), self.connections(), self._clock)
+
+    def connections(self) -> LogConnections:
+        return LogConnections(self._engine, self._manager)
 
     async def split(self, name: str) -> None:
         if self.deleted or name.partition(".")[0] not in self.workloads:

@@ -3,6 +3,8 @@
 It reads the arguments that skep sends, and prints what the scripts print. Tests set the faults by the host's name.
 """
 
+import hashlib
+import json
 from base64 import b64encode
 from collections import defaultdict
 from collections.abc import Callable, Iterator
@@ -17,7 +19,10 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from skep.model.disks import DiskUse
+from skep.model.doctor import AnonymousMount
+from skep.model.images import unaliased
 from skep.model.logs import SECOND_NS, LogLine
+from skep.planner.doctor.mounts import MOUNTS_SCRIPT
 from skep.planner.doctor.requests import DISK_SCRIPT, LIFE_S, NODE_SCRIPT
 from tests.fakes.kernel import Kernel
 
@@ -54,13 +59,17 @@ def certificate(from_s: float, until_s: float) -> str:
 
 
 class FakeProbes:
-    """`pairs` has the node IDs of each probe and peer that were ever tried."""
+    """`pairs` has the node IDs of each probe and peer that were ever tried.
+
+    `image_volumes` has the paths of each image's `VOLUME`s, and whether its containers have written there.
+    """
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self.hosts: defaultdict[str, Condition] = defaultdict(Condition)
         self.logs: dict[str, tuple[Host, list[LogLine]]] = {}
         self.pairs: set[tuple[str, str]] = set()
+        self.image_volumes: dict[str, dict[str, bool]] = {}
         self._running: dict[tuple[str, str], Callable[[], bool]] = {}
 
     def start(
@@ -77,6 +86,8 @@ class FakeProbes:
         self.logs[id], script = (node.host, log), container["Command"][2]
         if script == DISK_SCRIPT:
             seconds: Iterator[list[str]] = iter([[_disk(own.disk)]])
+        elif script == MOUNTS_SCRIPT:
+            seconds = iter([[*self._mounts(node.host, container["Args"]), "end"]])
         elif script == NODE_SCRIPT:
             seconds = chain([self._report(node.host, own, container["Args"])], repeat(["tick"], LIFE_S))
         else:
@@ -94,6 +105,31 @@ class FakeProbes:
             return None
 
         tick()
+
+    def anonymous_mounts(self, host: "Host") -> dict[str, list[AnonymousMount]]:
+        """By the ID of each task's container on the host. Only a mount at the very path replaces a `VOLUME`."""
+        found = {}
+        for service in host.swarm.services.listed() if host.swarm else ():
+            for task in host.swarm.services.named(service.name).tasks if host.swarm else ():
+                if task.container_id and task.node_id == host.node_id:
+                    mounted = {
+                        mount["Target"] for mount in json.loads(task.made_of)["ContainerSpec"].get("Mounts") or ()
+                    }
+                    found[task.container_id] = [
+                        AnonymousMount(hashlib.sha256(f"{task.id}{path}".encode()).hexdigest(), path, is_written)
+                        for path, is_written in self.image_volumes.get(
+                            unaliased(task.image).partition("@")[0], {}
+                        ).items()
+                        if path not in mounted
+                    ]
+        return found
+
+    def _mounts(self, host: "Host", containers: list[str]) -> Iterator[str]:
+        for id, mounts in self.anonymous_mounts(host).items():
+            if id in containers:
+                yield f"container {id}"
+                for mount in mounts:
+                    yield f'mount {id} {mount.volume} {"written" if mount.is_written else "unused"} "{mount.path}"'
 
     def _report(self, host: "Host", own: Condition, volumes: list[str]) -> list[str]:
         today_s = self._kernel.clock.wall_s() // DAY_S * DAY_S

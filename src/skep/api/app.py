@@ -99,11 +99,11 @@ def _routers(
         yield f"/v1/{kind}s", dry_run_router(dry_runs, kind)
         if kind is not Kind.GROUP:
             yield f"/v1/{kind}s", lifecycle_router(plane.lifecycle, kind)
-    yield "/v1/workloads", logs_router(plane.logs)
+    yield "/v1/workloads", logs_router(plane.logs, plane.previous_logs)
     yield "/v1/workloads", exec_router(plane.exec)
     yield "/v1/workloads", runs_router(plane.runs, plane.run_logs)
     yield "/v1/stacks", deploy_router(commands, dry_runs, parser.turn)
-    yield "/v1/stacks", services_router(plane.stacks, status, plane.logs)
+    yield "/v1/stacks", services_router(plane.stacks, status, plane.logs, plane.previous_logs)
     yield "/v1/stacks", service_changes_router(plane.service_changes, commands, dry_runs)
     yield "/v1/unmanaged-stacks", unmanaged_router(status)
     yield "/v1/clusters", clusters_router(plane.clusters, status)

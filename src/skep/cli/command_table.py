@@ -107,6 +107,7 @@ ONCE = switch("once", "--once", help="Print the whole overview and exit.")
 PRETEND = switch("pretend", "--pretend", help="Show the plan and change nothing.")
 
 REPLICA = argument("name", metavar="NAME[.REPLICA]", completes="replica")
+PREVIOUS = switch("previous", "-p", "--previous", help="Show the output from before the last backup or stop.")
 LOG_OPTIONS = (
     switch("follow", "-f", "--follow", help="Keep printing new output, also of new replicas."),
     option(
@@ -306,7 +307,7 @@ def _stack_commands() -> tuple[Command, ...]:
         Command("stack services", "stacks:services", [STACK, services, only_names, OUTPUT]),
         Command("stack ps", "stacks:ps", [STACK, services, only_ids, no_trunc, OUTPUT]),
         Command("stack describe", "stacks:describe", [STACK, OUTPUT]),
-        Command("stack logs", "stacks:logs", [STACK, services, *LOG_OPTIONS]),
+        Command("stack logs", "stacks:logs", [STACK, services, PREVIOUS, *LOG_OPTIONS]),
         Command("stack inspect", "objects:inspect", [STACK, OUTPUT_SPEC], fixed=fixed),
         Command("stack history", "stacks:history", [STACK, all_changes, OUTPUT]),
         Command("stack rollback", "stacks:rollback", [STACK, to, DRY_RUN, NO_PROGRESS, *changes]),
@@ -518,7 +519,7 @@ COMMANDS = (
     Command("workload submit", "apply:submit", [*SUBMIT, PRETEND, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, OUTPUT]),
     *_resource_commands("workload", "NAME", "rm"),
     *_lifecycle_commands("workload", argument("name", metavar="NAME", completes="workload")),
-    Command("workload logs", "workload_logs:logs", [REPLICA, *LOG_OPTIONS]),
+    Command("workload logs", "workload_logs:logs", [REPLICA, PREVIOUS, *LOG_OPTIONS]),
     *_stack_commands(),
     Command("node ls", "nodes:ls", [NODE_CLUSTER, OUTPUT_WIDE]),
     Command("drain", "nodes:drain", [NODE, NODE_CLUSTER, WHY_FOR_EVENT, *DRAIN, OUTPUT]),

@@ -43,7 +43,7 @@ COMMAND_HINTS = {
 }
 """What to run instead of the commands that users know from docker and kubectl."""
 
-CONTAINER_LOG_OPTIONS = ("--tail", "-n", "--timestamps", "-t", "--no-prefix")
+CONTAINER_LOG_OPTIONS = ("--tail", "-n", "--timestamps", "-t", "--no-prefix", "--previous", "-p")
 
 Read = tuple[Command, dict[str, Any]]
 

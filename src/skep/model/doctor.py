@@ -26,6 +26,7 @@ class Check(StrEnum):
     LOGS = "logs"
     IPVS = "ipvs"
     VOLUMES = "volumes"
+    MOUNTS = "mounts"
     NAMES = "names"
     OVERLAY = "overlay"
 
@@ -101,6 +102,15 @@ class NoReport:
 
     obstacle: Obstacle
     message: str
+
+
+@dataclass(frozen=True, slots=True)
+class AnonymousMount:
+    """A container's mount of a volume that Docker has named. `is_written`: a job has seen a new regular file in it."""
+
+    volume: str
+    path: str
+    is_written: bool = False
 
 
 class Ipvs(StrEnum):

@@ -106,12 +106,14 @@ class Outage:
     """An outage of `service`, or of the managers if that is empty. A wait for a pinned volume needs no force.
 
     `leavesData`: the service would start without its data on another node. No scheduled round accepts that.
+    `losesFiles`: it would lose the data in an anonymous volume. No round is started for such a node, even with force.
     """
 
     service: str
     detail: str
     needs_force: bool = True
     leaves_data: bool = False
+    loses_files: bool = False
 
     def __str__(self) -> str:
         return f"{self.service}: {self.detail}" if self.service else self.detail

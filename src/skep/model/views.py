@@ -410,7 +410,8 @@ class DrainEffectView:
 
     `effect` is move (replacements start first), replace (replicas stop first) or stop (no replacement). `needsForce`
     marks a loss of availability, which `detail` explains. `volumes` are the volumes and host paths left behind.
-    `pinned` says that a drain with `moveData` would take some of them along.
+    `pinned` says that a drain with `moveData` would take some of them along. `losesFiles`: the service writes a named
+    volume, and would lose the files in an anonymous one.
     """
 
     service: str
@@ -421,6 +422,7 @@ class DrainEffectView:
     needs_force: bool = False
     volumes: tuple[str, ...] = ()
     pinned: bool = False
+    loses_files: bool = False
 
 
 @dataclass(frozen=True, slots=True)

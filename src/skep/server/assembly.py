@@ -32,6 +32,7 @@ from skep.plugins.flavors.combo import ComboFlavor
 from skep.plugins.registry import PluginRegistry, UnavailableInstances
 from skep.ports import Fence, InstancePlugin, Store, no_fence
 from skep.settings import Settings
+from skep.store.log_files import LOGS_FOLDER, LogFolder
 from skep.store.state_dir import StoredSecrets, check_alone
 from skep.system.clock import SystemClock
 from skep.system.folders import home_or_root, plugins_folder
@@ -158,6 +159,7 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
         shared_volumes=frozenset(settings.shared_volumes),
         logins=SshLogins(ssh, keys),
         host_control=SshHostControl(ssh),
+        log_files=LogFolder(settings.state_dir / LOGS_FOLDER),
         fence=access.fence,
         server=_server(settings, host, engines, images),
     )

@@ -358,6 +358,25 @@ def test_jobs_start_when_their_volume_and_repository_are_free(stored, facts, exp
     check(advance(stored, facts), expected)
 
 
+@pytest.mark.parametrize(
+    "stored",
+    [*(at(kind, "wait") for kind in TransferKind), replace(at("move", "queued"), steps=(Step.CONSTRAIN,))],
+    ids=[*TransferKind, "pin"],
+)
+def test_no_container_is_replaced_before_a_look_at_its_files(stored) -> None:
+    assert steps.advance(stored, seen(stop_check=None)) is steps.PREPARE_STOP
+    check(steps.advance(stored, seen(stop_check=steps.StopCheck("no"))), {"error": "no", "is_halted": False})
+    warned = steps.advance(stored, seen(stop_check=steps.StopCheck(warning="unseen")))
+    check(warned, {"step": stored.steps[0], "warning": "unseen"})
+
+
+@pytest.mark.parametrize("size", [0, 1, None])
+def test_an_empty_snapshot_is_remarked_on(size) -> None:
+    turn = steps.advance(at("backup", "done", cargo=(replace(DATA, size_bytes=size),)), seen())
+    assert isinstance(turn, StoredTransfer)
+    assert (turn.transfer.state, "snapshot is empty" in turn.transfer.warning) == ("succeeded", size == 0)
+
+
 def test_an_undo_restores_the_saved_snapshot() -> None:
     turn = advance(at("restore", "undo", fill="partial", saved="saved"), seen())
     assert isinstance(turn, StoredTransfer)

@@ -14,6 +14,7 @@ from skep.model.spec import Key
 from skep.model.transfers import Step, Transfer, TransferKind, TransferRequest
 from skep.model.views import Caller
 from skep.model.volumes import Pin
+from skep.planner.backups.reports import EMPTY_SNAPSHOT
 from skep.store.documents import decode, pin_path
 from tests.fakes.host import Host
 from tests.fakes.instances import Machine
@@ -59,7 +60,8 @@ class Shop(Database):
         """A transfer that must succeed."""
         await self.start(kind, volume, **fields)
         transfer = await self.result(volume)
-        assert (transfer.state, transfer.warning) == ("succeeded", ""), transfer
+        warning = EMPTY_SNAPSHOT if kind is BACKUP and transfer.size_bytes == 0 else ""
+        assert (transfer.state, transfer.warning) == ("succeeded", warning), transfer
         return transfer
 
     async def reach(self, step: Step, volume: str = VOLUME) -> None:

@@ -92,7 +92,7 @@ async def test_each_fault_names_its_node(shop):
 @with_database
 async def test_a_node_that_cannot_report_is_never_ok_and_blames_no_other(shop):
     node, hosts = shop.workers[0], shop.sim.world.probes.hosts
-    unknown = of_node(name := node.host.name, "unknown")
+    unknown = of_node(name := node.host.name, "unknown") - {("mounts", name, "unknown")}  # it has no container
     for fault in (Condition(error="No such image: restic"), Condition(start_s=1000)):
         hosts[name] = fault
         assert await examined(shop) == unknown
@@ -108,7 +108,8 @@ async def test_drained_nodes_and_nodes_that_die_meanwhile_are_not_checked(shop):
     shop.sim.world.kernel.later(0.5, shop.sim.world.stop, shop.sim.world.machines[dying.host.name])
     unchecked = of_node(drained.host.name, "not-checked") | of_node(dying.host.name, "not-checked")
     manager = shop.swarm.leader.host.name
-    assert await examined(shop) == unchecked | {(check, manager, "unknown") for check in ("names", "overlay")}
+    at_first = unchecked - {("mounts", dying.host.name, "not-checked")}  # it has no container
+    assert await examined(shop) == at_first | {(check, manager, "unknown") for check in ("names", "overlay")}
     alone = {(check, manager, "not-checked") for check in ("names", "overlay")}
     assert await examined(shop) == unchecked | alone | {("nodes", dying.host.name, "warning")}
 

@@ -15,6 +15,7 @@ from starlette.types import Receive, Scope, Send
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import until_stop
 from skep.api.routes.events import HEARTBEAT, HEARTBEAT_S
+from skep.controller.operations.logs.previous import PreviousLogs
 from skep.controller.operations.logs.stream import LogStream, WorkloadLogs
 from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.logs import SECOND_NS, LogBatch, LogOptions
@@ -36,7 +37,7 @@ LOG_STREAM: dict[int | str, dict[str, Any]] = {
 }
 
 
-def logs_router(workload_logs: WorkloadLogs) -> APIRouter:
+def logs_router(workload_logs: WorkloadLogs, previous_logs: PreviousLogs) -> APIRouter:
     """GET /v1/workloads/{name}/logs."""
     router = APIRouter(
         default_response_class=StreamingResponse, responses=COMMON_ERRORS | problems(404, 502) | LOG_STREAM
@@ -50,20 +51,25 @@ def logs_router(workload_logs: WorkloadLogs) -> APIRouter:
         tail: Tail = None,
         since: Since = "0",
         failed: bool = False,
+        previous: bool = False,
         last_event_id: Annotated[str, Header()] = "",
     ) -> StreamingResponse:
         """The output of a workload, or of one replica such as `web.3`. tail: the last lines of each container. since: a
-        Unix time in seconds. failed: only the container that failed last; cannot be combined with follow."""
-        options = log_options(tail, since, follow)
-        if failed and follow:
-            raise InvalidError([Fault("cannot be combined with follow", "failed")])
+        Unix time in seconds. failed: only the container that failed last. previous: the output that skep saved
+        before it stopped the workload. Each of follow, failed and previous excludes the others."""
+        options = log_options(tail, since, follow, failed=failed, previous=previous)
+        if previous:
+            return await log_response(request, previous_logs.open([name], options, last_event_id))
         return await log_response(request, workload_logs.open(name, options, last_event_id, failed))
 
     return router
 
 
-def log_options(tail: int | None, since: str, follow: bool) -> LogOptions:
-    """Validate the query of a log request."""
+def log_options(tail: int | None, since: str, follow: bool, **selections: bool) -> LogOptions:
+    """Validate the query of a log request. The `selections` exclude each other, and `follow`."""
+    given = [name for name, is_given in {"follow": follow, **selections}.items() if is_given]
+    if given[1:]:
+        raise InvalidError([Fault(f"cannot be combined with {given[0]}", given[1])])
     if not re.fullmatch(UNIX_TIME, since):
         raise InvalidError([Fault("must be a Unix time in seconds, such as 1800000000 or 1800000000.5", "since")])
     return LogOptions(tail, min(int(Decimal(since) * SECOND_NS), TIME_NS_MAX), follow)

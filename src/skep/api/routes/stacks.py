@@ -21,6 +21,7 @@ from skep.api.routes.logs import LOG_STREAM, Since, Tail, log_options, log_respo
 from skep.api.schemas import Body, answer, answers
 from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
+from skep.controller.operations.logs.previous import PreviousLogs
 from skep.controller.operations.logs.stream import WorkloadLogs
 from skep.controller.stacks.requests import StackRequests
 from skep.controller.status.status import Status
@@ -165,7 +166,9 @@ def unmanaged_router(status: Status) -> APIRouter:
     return router
 
 
-def services_router(stacks: StackRequests, status: Status, logs: WorkloadLogs) -> APIRouter:
+def services_router(
+    stacks: StackRequests, status: Status, logs: WorkloadLogs, previous_logs: PreviousLogs
+) -> APIRouter:
     """GET /v1/stacks/{name}/services and /logs."""
     router = APIRouter(tags=["stacks"], responses=COMMON_ERRORS | problems(404))
 
@@ -193,13 +196,16 @@ def services_router(stacks: StackRequests, status: Status, logs: WorkloadLogs) -
         follow: bool = False,
         tail: Tail = None,
         since: Since = "0",
+        previous: bool = False,
         last_event_id: Annotated[str, Header()] = "",
     ) -> StreamingResponse:
         """The merged output of a stack's services. service: only this one; may be repeated. The other parameters work
         as for a workload."""
-        options = log_options(tail, since, follow)
+        options = log_options(tail, since, follow, previous=previous)
         selected = _select_services(await status.view(Key(Kind.STACK, name)), service) if service else ()
         workloads = partial(stacks.deployed, name, [one.id for one in selected])
+        if previous:
+            return await log_response(request, previous_logs.open(await workloads(), options, last_event_id))
         return await log_response(request, logs.open_several(workloads, options, last_event_id))
 
     return router

@@ -37,6 +37,7 @@ def logs(client: Client, name: str, **options: Any) -> int:
       skep workload logs web
       skep workload logs web --follow --tail 20
       skep workload logs web.3 --since 10m --timestamps
+      skep workload logs shop_db --previous
       skep workload logs web --no-prefix 2>&1 | grep ERROR
     """
     return print_logs(client, f"{path_of('workload', name)}/logs", name, **options)
@@ -52,20 +53,24 @@ def print_logs(
     timestamps: bool,
     no_prefix: bool,
     form: str,
+    previous: bool = False,
 ) -> int:
     """Print the log stream at the API path, and return the exit code. Messages refer to its source as `name`."""
+    if previous and follow:
+        raise Failure("--previous and --follow cannot be combined")
     at_ns, ago_s = since
     now_ns = time.time_ns()
     since_ns = max(0, at_ns) if ago_s is None else now_ns - int(min(ago_s * 1e9, now_ns))
     query = f"follow={int(follow)}&since={since_ns // 10**9}.{since_ns % 10**9:09d}"
     query += "" if tail is None else f"&tail={tail}"
+    query += "&previous=1" if previous else ""
     stream = EventStream(client, f"{path}{'&' if '?' in path else '?'}{query}")
     printer, code = _Printer(prefix=not no_prefix, timestamps=timestamps), 0
     if follow:
         _close_with_stdout(stream)
     for index, (kind, data) in enumerate(_resuming(stream, follow)):
         if kind == "sources":
-            if index == 0 and not data:
+            if index == 0 and not (data or previous):
                 _notify(f"no container of {name} has started{'; waiting' if follow else ''}. See `skep status`")
             printer.add_sources(data)
         elif kind == "lines" and form == "json":

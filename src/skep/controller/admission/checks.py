@@ -5,6 +5,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from skep.controller.admission.conflicts import ConflictCheck
+from skep.controller.admission.mount_checks import MountChecks
 from skep.controller.admission.subnet_checks import SubnetChecks
 from skep.controller.admission.swarm_safety import SafetyCheck
 from skep.controller.admission.validation import Validator
@@ -35,11 +36,14 @@ class Checks:
     safety: SafetyCheck
     volumes: VolumeChecks
     subnets: SubnetChecks
+    mounts: MountChecks
 
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
         """What each object's plan says about its data, and about the addresses of its networks."""
-        of_data, of_networks = await asyncio.gather(self.volumes.notes(requests), self.subnets.notes(requests))
-        return {key: (*of_data.get(key, ()), *of_networks.get(key, ())) for key in of_data | of_networks}
+        found = await asyncio.gather(*(check.notes(requests) for check in (self.mounts, self.volumes, self.subnets)))
+        return {
+            request.key: tuple(note for notes in found for note in notes.get(request.key, ())) for request in requests
+        }
 
     async def validate(self, origin: str, spec: Spec) -> None:
         """Validate a spec that a command has derived. Faults name `origin` as their file."""

@@ -150,10 +150,18 @@ class Driver:
             document = self._records.document(transfer.cluster, cargo.volume)
             if noted(stored, cargo, document) != document:
                 await self._records.change(transfer.cluster, cargo.volume, partial(noted, stored, cargo))
-        facts = await self._observe(stored, work)
+        facts = replace(await self._observe(stored, work), stop_check=None)
+        if steps.advance(stored, self._completed(stored, work, facts)) is steps.PREPARE_STOP:
+            facts = await self._prepare_stop(stored, work, facts)
         if await self._decide(stored, work, facts):
             await self._act(stored, work, facts)
             await self._sweep(stored, work)
+
+    async def _prepare_stop(self, stored: StoredTransfer, work: _Work, facts: Facts) -> Facts:
+        """This takes time, so the users are observed again."""
+        self._records.show(stored.transfer, _progress(stored, steps.PREPARE_STOP, {}))
+        check = await self._places.stops.prepare(stored, facts.sight or await self._places.sight(stored))
+        return replace(await self._observe(stored, work), stop_check=check)
 
     async def _has_cluster(self, transfer: Transfer) -> bool:
         return transfer.cluster in await self._places.clusters.names()

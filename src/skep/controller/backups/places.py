@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from skep.controller.backups.marks import Marks
+from skep.controller.backups.stops import Stops
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import unplaced
@@ -64,6 +65,7 @@ class Places:
     find_node: Callable[[str, str], Awaitable[str]]
     engine_of: Callable[[str, Node], Awaitable[Engine | None]]
     marks: Marks
+    stops: Stops
 
     # --- Requests
 

@@ -91,6 +91,7 @@ class Transfers:
             refusals.append(fault)
         if refusals:
             raise RefusedError("\n".join(refusals))
+        stored, of_mounts = await self._places.stops.plan(stored, sight)
         stored, notes = plans.with_constraints_first(stored, sight), list[str]()
         if request.kind is TransferKind.RESTORE:
             stored, notes = await self._probe_restore(stored, request)
@@ -99,7 +100,7 @@ class Transfers:
             stored, notes = plans.with_space(stored, *await asyncio.gather(*(self._measure(stored, n) for n in nodes)))
         if request.kind is TransferKind.MOVE and self._jobs.repositories[repository].folder:
             notes.append(f"repository {repository} is a folder, so the move works only if both nodes share that")
-        return stored, plans.plan_view(stored, sight, notes)
+        return stored, plans.plan_view(stored, sight, [*of_mounts, *notes])
 
     def _rival(self, new: Transfer) -> Transfer | None:
         records = (self.records.of(new.cluster, volume) for volume in (new.volume, *new.volumes))

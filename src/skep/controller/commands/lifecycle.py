@@ -4,12 +4,15 @@ A restart is a new generation of a workload, and rolls out like a release. A sto
 is, so neither it nor the start retries anything that has failed or completed.
 """
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
 from skep.controller.commands.writer import SpecWriter
 from skep.controller.kinds.handler import KindHandler, Update
+from skep.controller.node_facts.mounts import RealMounts, likely
+from skep.controller.operations.logs.previous import PreviousLogs
 from skep.controller.repository.revisions import attribution, paused_by
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import workload_key
@@ -62,11 +65,19 @@ class _Decision:
     targets: Sequence[_Target]
     plans: Sequence[PlanView]
 
+    @property
+    def changed(self) -> list[str]:
+        """The names of the workloads that the command changes."""
+        return [Key.parse(plan.key).name for plan in self.plans[bool(self.stack) :] if plan.change != "unchanged"]
+
 
 class Lifecycle:
     """`services` selects among the services of a stack, by their short or full names. Empty means the whole stack."""
 
-    def __init__(self, kinds: Mapping[Kind, KindHandler], writer: SpecWriter, runs: Runs) -> None:
+    def __init__(
+        self, kinds: Mapping[Kind, KindHandler], writer: SpecWriter, runs: Runs, mounts: RealMounts, logs: PreviousLogs
+    ) -> None:
+        self._mounts, self._logs = mounts, logs
         self._kinds, self._writer, self._runs = kinds, writer, runs
         self._catalog, self._observations = writer.catalog, writer.observations
 
@@ -86,11 +97,15 @@ class Lifecycle:
         self, verb: Verb, key: Key, services: Sequence[str], if_generation: int | None
     ) -> tuple[PlanView, ...]:
         """The plan of the object, followed by those of a stack's services in the order of acting."""
-        return tuple((await self._decide_afresh(verb, key, services, if_generation)).plans)
+        decision = await self._decide_afresh(verb, key, services, if_generation)
+        return tuple((await self._with_files(verb, decision)).plans)
 
     async def carry_out(self, verb: Verb, key: Key, services: Sequence[str], by: Caller) -> tuple[ChangeView, ...]:
         """Store the request, and return a change for each of `plan`'s entries. A refusal changes nothing."""
         decision = await self._decide_afresh(verb, key, services, by.if_generation)
+        saving = self._logs.save(decision.changed if verb == "stop" else ())
+        decision, _ = await asyncio.gather(self._with_files(verb, decision), saving)
+        await self._writer.require_generation(key, by.if_generation)
         author, generations = self._writer.author(by), {}
         stop = Stop(by.who, author.when_s, by.why)
         if verb == "start" or (verb == "stop" and decision.stack and not services):
@@ -142,6 +157,16 @@ class Lifecycle:
             note = f"skep does not manage these services, and leaves them as they are: {others}"
             return replace(decision, plans=[replace(decision.plans[0], notes=(note,)), *decision.plans[1:]])
         return decision
+
+    async def _with_files(self, verb: Verb, decision: _Decision) -> _Decision:
+        """Refuse to delete the data in a Swarm's anonymous volumes, which `docker stop` keeps. Name other files."""
+        if verb == "start" or not decision.changed:
+            return decision
+        report = await self._mounts.for_request(decision.targets[0].view.cluster, decision.changed, wanted=likely)
+        if report.refusals:
+            raise RefusedError("\n".join(report.refusals))
+        notes = {str(Key(Kind.WORKLOAD, name)): report.of(name).notes for name in decision.changed}
+        return replace(decision, plans=[replace(p, notes=(*notes.get(p.key, ()), *p.notes)) for p in decision.plans])
 
     async def _targets(self, document: SpecDocument, services: Sequence[str]) -> list[_Target]:
         """The workload itself, or the selected services of a stack."""

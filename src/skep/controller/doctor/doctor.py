@@ -6,12 +6,14 @@ from skep.controller.clusters.registry import NO_SWARM
 from skep.controller.clusters.topology import unplaced
 from skep.controller.doctor.records import CheckupRecords
 from skep.controller.node_facts.facts import NodeFacts
+from skep.controller.node_facts.mounts import RealMounts
 from skep.controller.node_facts.session import ProbeSession, at_once
 from skep.controller.volume_pins import Pins
 from skep.model.doctor import Check, Checkup, Finding
 from skep.model.errors import NotFoundError, RefusedError
 from skep.planner.backups.records import old_copies_by_node
 from skep.planner.doctor import subnets
+from skep.planner.doctor.mounts import mount_finding
 from skep.planner.doctor.node_checks import Context, Home, node_findings
 from skep.planner.doctor.problems import beside_maintenance, open_findings
 from skep.planner.doctor.swarm_checks import swarm_findings
@@ -27,6 +29,7 @@ class Doctor:
     """UnavailableError and NotReadyError mean that no manager responds."""
 
     facts: NodeFacts
+    mounts: RealMounts
     records: CheckupRecords
     pins: Pins
     clock: Clock
@@ -34,11 +37,13 @@ class Doctor:
     async def examine(self, cluster: str) -> Checkup:
         """Make every check. With a schedule, this updates the problems."""
         await self._require_swarm(cluster)
+        mounts = await self.mounts.look(cluster)
         async with self.facts.session(cluster) as session:
             nodes = session.nodes
             data, usage = await self._read(cluster)
             found = [*swarm_findings(nodes), *subnets.subnet_findings(usage)]
             found += await at_once([self._nodes(session, data, usage), session.overlays(nodes, PATIENCE_S)])
+            found += (mount_finding(node, mounts) for node in nodes)
             lasting = beside_maintenance(found, nodes)
             await self.records.update(cluster, lambda old: replace(old, findings=open_findings(old.findings, lasting)))
         found.sort(key=lambda one: ([*Check].index(one.check), one.network, one.node, one.node_id))

@@ -5,11 +5,13 @@ from collections.abc import Awaitable, Callable
 from skep.controller.automation.backup_schedules import BackupSchedules
 from skep.controller.backups.driver import Driver
 from skep.controller.backups.findings import Findings
+from skep.controller.backups.mount_watch import MountWatch
 from skep.controller.backups.places import Places
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.problems import BackupProblems
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.restored_keeps import RestoredKeeps
+from skep.controller.backups.stops import Stops
 from skep.controller.backups.transfers import Transfers
 from skep.controller.backups.upkeep import Upkeep
 from skep.controller.features.core import Core, Feature
@@ -35,6 +37,7 @@ class BackupFeature(Feature):
             node_id,
             core.node_engines.if_known,
             core.marks,
+            Stops(core.mounts, core.previous_logs.save),
         )
         self.jobs = jobs = ResticJobs(core.jobs, options.repositories, options.backup_image, clock)
         self._driver = Driver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)
@@ -50,6 +53,7 @@ class BackupFeature(Feature):
         core.status.monitor.last_backups = self._problems.last_good
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
         self._upkeep = Upkeep(repositories, policies, records, jobs, events, core.supervisor, clock)
+        self._mounts = MountWatch(core.mounts, core.pins, world.clusters, clock, core.publish, options.disk_check_s)
 
     async def begin(self, *, is_restored: bool) -> None:
         await self._driver.begin(is_restored=is_restored, is_shared=self._is_shared)
@@ -62,3 +66,4 @@ class BackupFeature(Feature):
         self._scheduler.start()
         supervisor.repeat("backup problems", self._problems.step, self._problems.alarm)
         self._upkeep.start()
+        supervisor.repeat("mounts", self._mounts.step, self._mounts.alarm)

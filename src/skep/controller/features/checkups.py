@@ -18,7 +18,7 @@ class CheckupFeature(Feature):
         world, options, clock = core.world, core.options, core.clock
         self._watches_disks = bool(options.disk_check_s)
         self.doctor = Doctor(
-            core.node_facts, CheckupRecords(core.store, options.doctor, core.publish), core.pins, clock
+            core.node_facts, core.mounts, CheckupRecords(core.store, options.doctor, core.publish), core.pins, clock
         )
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
         needs = StoredNeeds(core.catalog, core.observations, (options.backup_image, *options.helper_images))

@@ -21,9 +21,11 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.controller.maintenance.holds import Holds
 from skep.controller.maintenance.records import MaintenanceRecords
 from skep.controller.node_facts.facts import NodeFacts
+from skep.controller.node_facts.mounts import RealMounts
 from skep.controller.node_facts.probes import PROBES, Probes
 from skep.controller.operations.exec_sessions import ExecSessions
 from skep.controller.operations.logs.connections import LogConnections
+from skep.controller.operations.logs.previous import PreviousLogs
 from skep.controller.operations.logs.run_logs import RunLogs
 from skep.controller.operations.logs.stream import WorkloadLogs
 from skep.controller.operations.node_engines import NodeEngines, Replicas
@@ -101,6 +103,7 @@ class Core(Feature):
         self.runs = Runs(self.run_records, copies, self.jobs, hold, self.event_log, self.supervisor)
         probes = Probes(self.store, self.jobs, self.supervisor, clock)
         self.node_facts = NodeFacts(self.jobs, probes, self.group_images, options.backup_image, clock)
+        self.mounts = RealMounts(self.node_facts, self.pins, self.node_engines.if_known)
 
     def _build_status(self, world: Dependencies, options: Options) -> None:
         catalog, clusters, clock, engines = self.catalog, world.clusters, world.clock, self.node_engines
@@ -124,6 +127,7 @@ class Core(Feature):
         self.replicas = Replicas(catalog, clusters, self.observations)
         connections = LogConnections(engines.of_replica, clusters.manager)
         self.logs = WorkloadLogs(self.replicas, connections, clock)
+        self.previous_logs = PreviousLogs(world.log_files, catalog, self.replicas, connections, clock)
         self.run_logs = RunLogs(self.runs, connections, clock)
         self.exec = ExecSessions(self.replicas, engines, self.event_log, clock, world.rng)
 

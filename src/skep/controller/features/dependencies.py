@@ -26,6 +26,7 @@ from skep.ports import (
     Fence,
     HostControl,
     InstancePlugin,
+    LogFiles,
     MachineLogins,
     Plugins,
     Secrets,
@@ -112,6 +113,7 @@ class Dependencies:
     logins: without them, only instance plugins that know endpoints can form a Swarm.
     shared_volumes: the clusters whose volumes lie on a shared file system, and need no pins.
     host_control: without it, no host can be maintained.
+    log_files: without them, a stop saves no output.
     """
 
     store: Store
@@ -132,3 +134,4 @@ class Dependencies:
     server: Server = field(default_factory=Server)
     senders: Senders = field(default_factory=_NoSenders)
     host_control: HostControl | None = None
+    log_files: LogFiles | None = None

@@ -16,7 +16,16 @@ class DrainFeature(Feature):
         world, clusters, clock, events = core.world, core.world.clusters, core.clock, core.event_log
         pins, observations = core.pins, core.observations
         self.queue = DrainQueue(
-            core.store, clusters, events, clock, world.rng, core.drain_scope, pins, observations, core.supervisor
+            core.store,
+            clusters,
+            events,
+            clock,
+            world.rng,
+            core.drain_scope,
+            pins,
+            core.mounts,
+            observations,
+            core.supervisor,
         )
         world.wakeups.listeners.append(self.queue.cluster_changed)
         self._data_drains = DataDrains(

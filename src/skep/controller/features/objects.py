@@ -2,6 +2,7 @@
 
 from skep.controller.admission.checks import Checks
 from skep.controller.admission.conflicts import ConflictCheck
+from skep.controller.admission.mount_checks import MountChecks
 from skep.controller.admission.preview import EffectPredictor, Preview
 from skep.controller.admission.subnet_checks import SubnetChecks
 from skep.controller.admission.swarm_safety import SafetyCheck
@@ -74,7 +75,7 @@ class Objects:
         intake = Intake(core.kinds, checks, core.hosts)
         writer = SpecWriter(catalog, event_log, observations, predictor, clock, world.rng, core.status.spec_changed)
         self.commands = Commands(intake, writer, core.homes, drains.volumes)
-        self.lifecycle = Lifecycle(core.kinds, writer, core.runs)
+        self.lifecycle = Lifecycle(core.kinds, writer, core.runs, core.mounts, core.previous_logs)
         self.dry_runs = DryRuns(intake, writer, core.homes, preview, self.lifecycle)
         self.clusters = ClusterCommands(
             catalog,
@@ -101,6 +102,7 @@ class Objects:
             SafetyCheck(catalog, topology, plugins, clusters, static, core.observations, elsewhere, core.reach),
             VolumeChecks(catalog, topology, clusters, static, core.pins, core.options.repositories, world.clock),
             SubnetChecks(catalog, topology, clusters, static),
+            MountChecks(catalog, core.observations, core.mounts),
         )
 
     def _stack_kind(self, core: Core, world: Dependencies, parts: KindParts) -> StackKind:

@@ -8,6 +8,7 @@ from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.maintenance.driver import Driver
 from skep.controller.maintenance.records import MaintenanceRecords
 from skep.controller.maintenance.sight import MaintenanceParts, error_text
+from skep.controller.node_facts.mounts import likely
 from skep.controller.operations.nodes import Nodes
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
@@ -95,6 +96,7 @@ class Rounds:
         await self._nodes.names(cluster)
         if why := self._nodes.why_no_swarm(cluster, "hosts to maintain"):
             raise RefusedError(why)
+        mounts = await parts.queue.mounts.for_request(cluster)
         chosen, swarm = await self._ids(cluster, request.nodes), await parts.swarm(cluster)
         ignored = await self._ignored_ids(cluster, request.ignored, swarm.nodes, {})
         if request.group:
@@ -103,7 +105,7 @@ class Rounds:
         elif not request.nodes:
             chosen = {node.id for node in swarm.nodes}
         machines = await self._machines(cluster, swarm.nodes)
-        survey = Survey(swarm, await parts.queue.predictor(cluster), chosen, ignored, machines)
+        survey = Survey(swarm, await parts.queue.predictor(cluster), chosen, ignored, machines, mounts=mounts)
         nodes = [one for one in swarm.nodes if one.id in chosen and serves(one) and not plans.left_out(one, survey)]
         turns = asyncio.Semaphore(LOGINS_AT_ONCE)
         answers = await asyncio.gather(*(self._examine(request, node, turns) for node in nodes))
@@ -152,6 +154,8 @@ class Rounds:
     async def resume(self, cluster: str, by: Caller, ignored: Sequence[str] = (), *, force: bool = False) -> Round:
         """Continue a stopped round. A running one takes `ignored` and `force` too, and so goes past a wait."""
         before = await self.get(cluster)
+        if self._parts.queue.mounts.has_found_files:  # the user may have removed them
+            await self._parts.queue.mounts.for_request(cluster, wanted=likely)
         planned = sorted(before.nodes, key=lambda one: one.id not in before.ignored)
         known = {name: one.id for one in planned for name in (one.name, one.id)}
         nodes = (await self._parts.swarm(cluster, only_nodes=True)).nodes if ignored else ()

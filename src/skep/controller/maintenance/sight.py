@@ -10,6 +10,7 @@ from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.maintenance.holds import Holds
+from skep.controller.node_facts.mounts import likely
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.operations.node_engines import NodeEngines
 from skep.controller.operations.nodes import LIST_S
@@ -109,7 +110,9 @@ async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -
         case Step.DRAIN if not visit.endpoint:
             node = (await parts.swarm(round.cluster, only_nodes=True)).node(round.node_id)
             endpoint = await parts.node_engines.login_of(round.cluster, node) if node else ""
-            return replace(facts, endpoint=endpoint, boot=await parts.hosts.boot(endpoint) if endpoint else None)
+            boot = await parts.hosts.boot(endpoint) if endpoint else None
+            await parts.queue.mounts.look(round.cluster, node_id=round.node_id, wanted=likely)  # for `Facts.predict`
+            return replace(facts, endpoint=endpoint, boot=boot)
         case Step.RUN | Step.ACTIVATE if _needs_command(stored):
             return replace(facts, command=await parts.hosts.command(visit.endpoint, command_id(round, visit.attempt)))
         case Step.REBOOT:

@@ -18,6 +18,7 @@ from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.node_facts.mounts import RealMounts
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.controller.volume_pins import Pins
@@ -40,6 +41,8 @@ from skep.model.volumes import volumes_on
 from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, active_runs, moving, pending_replicas
 from skep.planner.backups.targets import after_move
 from skep.planner.explain.drain_effects import drain_effects, harm, move_effects, transfer_effect
+from skep.planner.render.constraints import is_open
+from skep.planner.volumes.real_mounts import MountReport, live_containers, with_files
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, Store
 from skep.system.logs import log
@@ -75,7 +78,7 @@ def refuse_harm(node: Node, effects: Sequence[DrainEffectView]) -> None:
 
 def _unaccepted(effects: Sequence[DrainEffectView], drain: Drain) -> list[DrainEffectView]:
     """A transfer's effect has the name of its volume, which may also be that of a service."""
-    return [one for one in effects if not (one.service in drain.accepted and (one.replicas or one.volumes))]
+    return [e for e in effects if e.loses_files or not (e.service in drain.accepted and (e.replicas or e.volumes))]
 
 
 class DrainQueue:
@@ -90,12 +93,14 @@ class DrainQueue:
         rng: Random,
         scope: Callable[[str], Awaitable[DrainScope]],
         pins: Pins,
+        mounts: RealMounts,
         observations: Observations,
         supervisor: Supervisor,
     ) -> None:
         self._observations = observations
         self._store, self._clusters, self._event_log = store, clusters, event_log
         self._clock, self._rng, self._scope, self._pins = clock, rng, scope, pins
+        self.mounts = mounts
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._current: dict[str, _Attempt] = {}
         self._workers = KeyedTasks(supervisor, "drains", self._work, self._after_error)
@@ -141,9 +146,10 @@ class DrainQueue:
 
     async def effects(self, cluster: str, node: Node, moves: Sequence[DrainMove] = ()) -> tuple[DrainEffectView, ...]:
         """Predict a drain from the current state of the Swarm, after these moves."""
+        report = await self.mounts.for_request(cluster, node_id=node.id) if is_open(node) else None
         manager = await self._clusters.manager(cluster)
         tasks = await manager.tasks({"desired-state": ["running", "ready"]})
-        predict = await self.predictor(cluster)
+        predict = await self.predictor(cluster, report)
         data, first = SwarmData(await manager.nodes(), await manager.services(), tasks, {}), []
         for move in moves:
             first += move_effects(move, data.services, tasks)
@@ -154,11 +160,17 @@ class DrainQueue:
             first.append(transfer_effect(transfer))
         return (*first, *predict(node, data))
 
-    async def predictor(self, cluster: str) -> Callable[[Node, SwarmData], Sequence[DrainEffectView]]:
-        """Return a function that gives the effects of a node's drain on the services of such a Swarm."""
+    async def predictor(
+        self, cluster: str, report: MountReport | None = None
+    ) -> Callable[[Node, SwarmData], Sequence[DrainEffectView]]:
+        """Return a function that gives the effects of a node's drain on the services of such a Swarm.
+
+        Without a `report`, it knows the anonymous volumes from earlier looks.
+        """
         pins = (await self._pins.stored(cluster)).values()
         remote = {pin.volume for pin in pins if pin.exempt == "remote"}
-        scheduled = {spec.name for spec in await self._pins.declared(cluster) if spec.schedule}
+        specs = await self._pins.declared(cluster)
+        scheduled = {spec.name for spec in specs if spec.schedule}
 
         def is_shared(volume: str) -> bool:
             return cluster in self._pins.shared or volume in remote
@@ -166,7 +178,8 @@ class DrainQueue:
         def predict(node: Node, data: SwarmData) -> Sequence[DrainEffectView]:
             own = {pin.volume for pin in pins if pin.node_id == node.id and not pin.exempt}.union(volumes_on(node))
             effects = drain_effects(node, data.nodes, data.services, data.tasks, is_shared, scheduled)
-            return [replace(one, pinned=not own.isdisjoint(one.volumes)) for one in effects]
+            found = report or self.mounts.recall(live_containers(data, specs))
+            return [replace(with_files(e, node, found), pinned=not own.isdisjoint(e.volumes)) for e in effects]
 
         return predict
 

@@ -271,6 +271,9 @@ class Volumes:
             self._require_no_writer(cluster, volumes, target.id)
             plan = _pin_plan(cluster, survey, seen, target)
             plan = replace(plan, losses=(*self._partial_copies(cluster, survey, volumes, target), *plan.losses))
+            restarted = [service.name for service in changes.to_constrain(survey, volumes)]
+            report = await self._places.stops.mounts.for_request(cluster, restarted)
+            plan = replace(plan, losses=(*plan.losses, *report.refusals), notes=(*plan.notes, *report.cautions))
             if plan.losses and not (request.force or request.dry_run):
                 raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --force")
             if plan.steps and not request.dry_run:

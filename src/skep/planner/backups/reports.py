@@ -9,6 +9,8 @@ from skep.planner.explain.object_problems import listing
 ID_SHOWN = 8
 """Characters of a snapshot's ID, as restic shows them."""
 
+EMPTY_SNAPSHOT = "the snapshot is empty. Check that the volume is mounted where the data is written"
+
 _STEPS = {
     Step.QUEUED: "about to start",
     Step.INIT: "creating repository {repository}",

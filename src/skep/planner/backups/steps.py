@@ -18,7 +18,7 @@ from skep.model.backup_policy import utc_day
 from skep.model.durations import duration_text
 from skep.model.restic import Cause, Failure, JobState, Order, Snapshot, SnapshotKind, Space
 from skep.model.transfers import SAVING, Cargo, Step, StoredJob, StoredTransfer, TransferKind, TransferState
-from skep.planner.backups.reports import describe_step, way_past
+from skep.planner.backups.reports import EMPTY_SNAPSHOT, describe_step, way_past
 from skep.planner.explain.object_problems import listing
 
 STALL_S = 600.0
@@ -110,12 +110,21 @@ class Sight:
 
 
 @dataclass(frozen=True, slots=True)
+class StopCheck:
+    """The result of a look at the files that a stop would delete."""
+
+    refusal: str = ""
+    warning: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Facts:
     """The inputs of a decision. The `sight` is taken after the `jobs` were observed, and only if `needs_sight`.
 
     idle_s: the time since the step last made progress.
     others: the other transfers that are active, or have jobs left.
     error: why nothing could be observed.
+    stop_check: None unless the stop has just been prepared.
     """
 
     now_s: float
@@ -125,6 +134,7 @@ class Facts:
     sight: Sight | None = None
     others: Sequence[StoredTransfer] = ()
     error: str = ""
+    stop_check: StopCheck | None = StopCheck()
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +146,9 @@ class Wait:
 
 
 Turn = StoredTransfer | Wait
+
+PREPARE_STOP = Wait("looking for files that the stop would delete", WAIT_S + STALL_S)
+"""Asks for a `stop_check`."""
 
 
 def needs_sight(stored: StoredTransfer) -> bool:
@@ -199,8 +212,7 @@ def failed(
     transfer, step = stored.transfer, stored.transfer.step
     is_kept = step is Step.START and transfer.kind is TransferKind.BACKUP and state is TransferState.FAILED
     if stored.outcome or is_kept or step is Step.TIDY or (step is Step.CONFIRM and transfer.kind is TransferKind.MOVE):
-        warning = "; ".join(filter(None, (transfer.warning, f"{transfer.message}: {error}")))
-        return _next(_with(stored, warning=warning), now_s)
+        return _next(_warned(stored, f"{transfer.message}: {error}"), now_s)
     return _next(replace(_with(stored, error=error, failed_step=step), outcome=state, steps=_way_back(stored)), now_s)
 
 
@@ -292,8 +304,20 @@ def _repinned(stored: StoredTransfer, sight: Sight) -> str:
     return next((f"volume {one.volume} was pinned to another node meanwhile" for one in moved), sight.misfit)
 
 
+def _if_harmless(stored: StoredTransfer, facts: Facts, then: StoredTransfer) -> Turn:
+    """Go on to a state that replaces containers, unless that would delete their data."""
+    if (check := facts.stop_check) is None:
+        return PREPARE_STOP
+    return failed(stored, check.refusal, facts.now_s) if check.refusal else _warned(then, check.warning)
+
+
+def _warned(stored: StoredTransfer, warning: str) -> StoredTransfer:
+    return _with(stored, warning="; ".join(filter(None, dict.fromkeys((stored.transfer.warning, warning)))))
+
+
 def _begin(stored: StoredTransfer, facts: Facts) -> Turn:
-    return _next(stored, facts.now_s)
+    begun = _next(stored, facts.now_s)
+    return _if_harmless(stored, facts, begun) if Step.CONSTRAIN in stored.steps else begun
 
 
 def _constrain(stored: StoredTransfer, facts: Facts) -> Turn:
@@ -320,7 +344,7 @@ def _wait(stored: StoredTransfer, facts: Facts) -> Turn:
     services = (one.name for one in sight.users if one.is_wanted and (one.is_up or kind is not TransferKind.BACKUP))
     deadline_s = 0.0 if kind is TransferKind.RESTORE else facts.now_s + stored.stop_s
     halted = replace(stored, is_halted=True, halted_s=facts.now_s, deadline_s=deadline_s)
-    return _next(_with(halted, services=tuple(sorted(services))), facts.now_s)
+    return _if_harmless(stored, facts, _next(_with(halted, services=tuple(sorted(services))), facts.now_s))
 
 
 def _stop(stored: StoredTransfer, facts: Facts) -> Turn:
@@ -402,6 +426,8 @@ def _stay_up(stored: StoredTransfer, facts: Facts) -> Turn:
 
 
 def _end(stored: StoredTransfer, facts: Facts) -> Turn:
+    if stored.transfer.kind is TransferKind.BACKUP and not stored.outcome and stored.cargo[0].size_bytes == 0:
+        stored = _warned(stored, EMPTY_SNAPSHOT)
     return _with(stored, state=stored.outcome or TransferState.SUCCEEDED)
 
 

@@ -12,8 +12,8 @@ from skep.planner.explain.object_problems import listing
 REASONS = {CheckResult.FAILED: "CheckupFailed", CheckResult.WARNING: "CheckupWarning"}
 INCOMPLETE = "CheckupIncomplete"
 
-_REPORTED_ELSEWHERE = (Check.NODES, Check.DISK, Check.INODES)
-"""A node that is down or nearly full is a problem without a checkup."""
+_REPORTED_ELSEWHERE = (Check.NODES, Check.DISK, Check.INODES, Check.MOUNTS)
+"""A node that is down or nearly full is a problem without a checkup. So is a covered volume, or a refused backup."""
 
 
 def _is_trouble(finding: Finding) -> bool:

@@ -14,18 +14,23 @@ LIFE_S = 300
 DISK_SCRIPT = "stat -f -c 'disk %S %b %f %a %c %d' /"
 """A container's root reports the file system of the images, wherever the Engine keeps them."""
 
+FIND_DATA = r"""
+data=$(awk '$5 == "/etc/hostname" { device = $3; own = $4 }
+    $5 ~ "^/host(/|$)" { devices[NR] = $3; roots[NR] = $4 == "/" ? "" : $4; points[NR] = $5 }
+    END { for (n in devices) if (devices[n] == device && index(own, roots[n] "/") == 1)
+        print points[n] substr(own, length(roots[n]) + 1) }' /proc/self/mountinfo | while read -r file; do
+    file=$(printf %b "$file")
+    [ "$file" -ef /etc/hostname ] && echo "${file%/containers/*}" && break
+done)
+"""
+"""Sets `data` to Docker's data directory below /host. A manager does not know that, but /etc/hostname lies in it."""
+
 NODE_SCRIPT = rf"""
 {DISK_SCRIPT} /etc/hostname
 if [ -e /proc/net/ip_vs ]; then echo ipvs loaded
 elif grep -qs '/ip_vs\.ko' "/host/lib/modules/$(uname -r)/modules.dep"; then echo ipvs loadable
 else echo ipvs missing; fi
-data=$(awk '$5 == "/etc/hostname" {{ device = $3; own = $4 }}
-    $5 ~ "^/host(/|$)" {{ devices[NR] = $3; roots[NR] = $4 == "/" ? "" : $4; points[NR] = $5 }}
-    END {{ for (n in devices) if (devices[n] == device && index(own, roots[n] "/") == 1)
-        print points[n] substr(own, length(roots[n]) + 1) }}' /proc/self/mountinfo | while read -r file; do
-    file=$(printf %b "$file")
-    [ "$file" -ef /etc/hostname ] && echo "${{file%/containers/*}}" && break
-done)
+{FIND_DATA}
 if [ -n "$data" ] && cd "$data"; then
     du -skx containers/* | sort -rn | head -n 3 | while read -r kib folder; do
         echo "log $kib $(grep -o '"Name":"/[^"]*' "$folder/config.v2.json" | head -n 1 | cut -d / -f 2)"
@@ -39,7 +44,7 @@ if [ -n "$data" ] && cd "$data"; then
 fi 2>/dev/null
 for _ in $(seq {LIFE_S}); do echo tick; sleep 1; done
 """
-"""The arguments are names of volumes. A manager does not know a node's data directory, but /etc/hostname lies in it."""
+"""The arguments are names of volumes."""
 
 PROBE_SCRIPT = rf"""
 mtu=$(cat /sys/class/net/eth0/mtu) || exit
@@ -92,9 +97,14 @@ def disk_job(target: Target) -> JsonObject:
 
 
 def node_job(target: Target, volumes: Collection[str]) -> JsonObject:
-    """The job that reports on each node. It joins no overlay network, because that may be what is broken."""
+    """The job that reports on each node."""
+    return host_job(target, NODE_SCRIPT, sorted(volumes))
+
+
+def host_job(target: Target, script: str, words: Sequence[str]) -> JsonObject:
+    """A job that reads its host's files. It joins no overlay network, because that may be what is broken."""
     host: Json = {"Type": "bind", "Source": "/", "Target": "/host", "ReadOnly": True}
-    return _service(target, NODE_SCRIPT, sorted(volumes), {"Mounts": [host]})
+    return _service(target, script, words, {"Mounts": [host]})
 
 
 def probe_job(target: Target, network_id: str) -> JsonObject:

@@ -78,6 +78,8 @@ def no_spare(node: Node, nodes: Sequence[Node]) -> str:
 
 
 def _outage(effect: DrainEffectView) -> Outage:
+    if effect.loses_files:
+        return Outage(effect.service, effect.detail, leaves_data=True, loses_files=True)
     stays = effect.effect == "stop"
     return Outage(effect.service, effect.detail, not (effect.pinned and stays), bool(effect.volumes) and not stays)
 

@@ -11,6 +11,7 @@ from skep.model.nodes import is_maintained
 from skep.model.views import DrainEffectView
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.maintenance import checks
+from skep.planner.volumes.real_mounts import MountReport
 from skep.planner.volumes.sites import SwarmData
 
 Predict = Callable[[Node, SwarmData], Sequence[DrainEffectView]]
@@ -51,6 +52,7 @@ class Survey:
     faults: Mapping[str, str] = field(default_factory=dict)
     hosts: Mapping[str, HostSurvey] = field(default_factory=dict)
     can_probe: bool = True
+    mounts: MountReport = field(default_factory=MountReport)
 
 
 def left_out(node: Node, survey: Survey) -> str:
@@ -77,6 +79,7 @@ def plan(request: RoundRequest, survey: Survey) -> RoundPlan:
     warnings = tuple(f"{name}: {detail}" for name, detail in strays.items())
     warnings += (*_restart_warnings(hosts), *_version_warnings(hosts))
     warnings += (NO_PROBE,) if taken and swarm.nodes[1:] and not survey.can_probe else ()
+    warnings += tuple(survey.mounts.on({node.id for node in taken}).cautions)
     obstacles = () if request.group else tuple(_obstacles(request, survey, taken))
     return RoundPlan(request.cluster, tuple(nodes), warnings, obstacles)
 
@@ -141,5 +144,7 @@ def _obstacles(request: RoundRequest, survey: Survey, taken: Sequence[RoundNode]
     for node in taken:
         if node.id in survey.faults:
             yield f"node {node.name}: {survey.faults[node.id]}"
-        if not request.force and (harm := [str(one) for one in node.outages if one.needs_force]):
+        if losses := [str(outage) for outage in node.outages if outage.loses_files]:
+            yield f"node {node.name}: {'; '.join(losses)}. To go on without the node, use --ignore {node.name}"
+        elif not request.force and (harm := [str(one) for one in node.outages if one.needs_force]):
             yield f"node {node.name} needs --force: {'; '.join(harm)}"

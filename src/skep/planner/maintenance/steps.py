@@ -321,7 +321,7 @@ def _unaccepted(stored: StoredRound, node: Node, outages: Sequence[Outage], now_
     if round.group and (note := checks.avoidance(outages, are_allowed=round.force)):
         why = f"node {node.name} would cause an outage: {'; '.join(map(str, outages))}"
         return Wait(why, GRACE_S, then=_skipped(stored, node.id, note))
-    harm = "; ".join(str(one) for one in outages if one.needs_force and not round.force)
+    harm = "; ".join(str(one) for one in outages if one.loses_files or (one.needs_force and not round.force))
     return _needs_force(stored, node, harm, REPLICAS_S, now_s) if harm else None
 
 
@@ -413,8 +413,9 @@ def _request_drain(stored: StoredRound, facts: Facts, swarm: SwarmData, node: No
     if stored.visit.is_queued:
         why = facts.trouble or "somebody has ended its drain"
         return stopped(stored, f"node {node.name} was not drained: {why}", facts.now_s)
-    harmed = _harmed(node, facts, swarm)
-    is_new = _work_on(node, stored, facts, swarm) or not (stored.visit.is_forced or harmed <= {*stored.visit.accepted})
+    outages = (outage for outage in checks.outages_of(node, swarm, facts.predict(node, swarm)) if outage.service)
+    is_accepted = all(outage.service in stored.visit.accepted and not outage.loses_files for outage in outages)
+    is_new = _work_on(node, stored, facts, swarm) or not (stored.visit.is_forced or is_accepted)
     if is_new or checks.is_paused(node):
         return _with(stored, step=Step.CHECK)
     return Wait(f"draining node {node.name}", GRACE_S, Act.DRAIN)

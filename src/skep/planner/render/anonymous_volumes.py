@@ -105,17 +105,17 @@ def _unused_number(numbers: Collection[int]) -> int:
 
 def targets(body: JsonObject, image_volumes: Iterable[str]) -> list[str]:
     """The paths at which Docker would give the container an anonymous volume."""
-    mounts = {_clean(value_at(one, "Target")): one for one in list_at(body, "HostConfig", "Mounts")}
+    mounts = {clean_path(value_at(one, "Target")): one for one in list_at(body, "HostConfig", "Mounts")}
     written = {
         path for path, one in mounts.items() if value_at(one, "Type") == "volume" and not value_at(one, "Source")
     }
-    bound = {_clean(str(one).split(":")[1]) for one in list_at(body, "HostConfig", "Binds")}
-    return sorted(written | (set(map(_clean, image_volumes)) - mounts.keys() - bound))
+    bound = {clean_path(str(one).split(":")[1]) for one in list_at(body, "HostConfig", "Binds")}
+    return sorted(written | (set(map(clean_path, image_volumes)) - mounts.keys() - bound))
 
 
 def with_volumes(body: JsonObject, names: Mapping[str, str]) -> dict[str, Json]:
     """Mount the volumes in `names`, which goes by target."""
-    mounts = {_clean(value_at(one, "Target")): object_at(one) for one in list_at(body, "HostConfig", "Mounts")}
+    mounts = {clean_path(value_at(one, "Target")): object_at(one) for one in list_at(body, "HostConfig", "Mounts")}
     for target, name in sorted(names.items()):
         mounts[target] = {"Type": "volume", "Target": target, **mounts.get(target, {}), "Source": name}
     host = {**object_at(body, "HostConfig"), "Mounts": list(mounts.values())}
@@ -124,10 +124,13 @@ def with_volumes(body: JsonObject, names: Mapping[str, str]) -> dict[str, Json]:
 
 def as_created(body: JsonObject, live: JsonObject, image: JsonObject) -> dict[str, Json]:
     """Give a body the kept volumes of an inspected container, so that the two can be compared."""
-    sources = {_clean(value_at(m, "Target")): str(value_at(m, "Source")) for m in list_at(live, "HostConfig", "Mounts")}
+    sources = {
+        clean_path(value_at(m, "Target")): str(value_at(m, "Source")) for m in list_at(live, "HostConfig", "Mounts")
+    }
     wanted = targets(body, object_at(image, "Volumes"))
     return with_volumes(body, {path: sources[path] for path in wanted if _is_anonymous(sources.get(path, ""))})
 
 
-def _clean(path: Json) -> str:
+def clean_path(path: Json) -> str:
+    """The target of a mount, as Docker compares it."""
     return posixpath.normpath("/" + str(path).lstrip("/"))

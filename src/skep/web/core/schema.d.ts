@@ -63,7 +63,7 @@ export interface ChangeView {
   nextRunsSeconds: Array<number>;
 }
 
-export type Check = "quorum" | "nodes" | "versions" | "subnet" | "certificates" | "disk" | "inodes" | "clock" | "logs" | "ipvs" | "volumes" | "names" | "overlay";
+export type Check = "quorum" | "nodes" | "versions" | "subnet" | "certificates" | "disk" | "inodes" | "clock" | "logs" | "ipvs" | "volumes" | "mounts" | "names" | "overlay";
 
 export interface CheckBody {
   files: Array<FileBody>;
@@ -186,6 +186,7 @@ export interface DrainEffectView {
   needsForce: boolean;
   volumes: Array<string>;
   pinned: boolean;
+  losesFiles: boolean;
 }
 
 export interface DrainMove {
@@ -491,6 +492,7 @@ export interface Outage {
   detail: string;
   needsForce: boolean;
   leavesData: boolean;
+  losesFiles: boolean;
 }
 
 export interface Overview {

@@ -4,12 +4,13 @@ import asyncio
 import heapq
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from weakref import WeakValueDictionary
 
 from skep.controller.operations.logs.connections import LogConnections
 from skep.controller.operations.logs.cursor import Position, cursor_key, decode_cursor, encode_cursor
 from skep.controller.operations.logs.reader import BUFFER_BYTES, EXITED, REMOVED, LogReader, ReaderContext, size_of
+from skep.controller.operations.logs.saved import SavedOutput
 from skep.controller.operations.node_engines import Replica, Replicas, task_replica
 from skep.model.engine import Node, Task
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
@@ -73,24 +74,13 @@ class SavedLog:
     """The last lines of a failed container that has been removed, such as a canary. They are kept in memory only."""
 
     created_s: float
-    sources: tuple[LogSource]
-    lines: Sequence[LogLine]
+    output: SavedOutput
 
     def is_last_failure(self, replicas: Sequence[Replica]) -> bool:
         """False if a newer container has failed, or if a later release has replaced all replicas."""
         newer = [one for one in replicas if one.created_s > self.created_s]
         has_older = any(one.running and one.created_s <= self.created_s for one in replicas)
         return has_older and not any(one.failed for one in newer)
-
-    def part(self, options: LogOptions) -> "SavedLog":
-        start = 0 if options.tail is None else max(0, len(self.lines) - options.tail)
-        return replace(self, lines=[line for line in self.lines[start:] if line.time_ns >= options.since_ns])
-
-    async def read(self, timeout_s: float) -> LogBatch:
-        return LogBatch([(self.sources[0], line) for line in self.lines], (), "", last=True)
-
-    def close(self) -> None:
-        pass
 
 
 class WorkloadLogs:
@@ -110,11 +100,11 @@ class WorkloadLogs:
             replicas = await listing.get(missing_ok=bool(cursor))
         except NotFoundError:
             if failed and name in self._rolled_back:
-                return self._rolled_back[name].part(options)
+                return self._rolled_back[name].output.part(options)
             raise
         if failed:
             if (canary := self._canaries.get(name)) and canary.is_last_failure(replicas):
-                return canary.part(options)
+                return canary.output.part(options)
             replicas = _last_failed(replicas)
         log = MergedLog(self._connections, self._clock, options, replicas, positions)
         if options.follow:
@@ -159,7 +149,8 @@ class WorkloadLogs:
                 lines += [line._replace(text=line.text[:CANARY_LINE_LENGTH]) for _, line in batch.lines]
                 if batch.last:
                     break
-        kept[workload] = SavedLog(replica.created_s, (LogSource(name, replica.node_name, ""),), lines)
+        source = LogSource(name, replica.node_name, "")
+        kept[workload] = SavedLog(replica.created_s, SavedOutput([(source, line) for line in lines]))
         if len(kept) > CANARIES_MAX:
             del kept[next(iter(kept))]
 
@@ -316,5 +307,5 @@ def _merge(readers: Sequence[LogReader]) -> list[tuple[LogSource, LogLine]]:
     return merged
 
 
-LogStream = MergedLog | SavedLog
+LogStream = MergedLog | SavedOutput
 """The output of containers. The caller must close it."""

@@ -1,0 +1,74 @@
+"""Reports the named volumes whose files really lie in an anonymous volume, before a crash or release loses them."""
+
+import math
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.loop.alarm import Alarm
+from skep.controller.node_facts.mounts import RealMounts
+from skep.controller.volume_pins import Pins
+from skep.model.doctor import AnonymousMount
+from skep.model.errors import NotReadyError, UnavailableError
+from skep.model.overview import ProblemView
+from skep.planner.volumes.real_mounts import LiveContainer, UnsavedFiles, covered_problem, is_kept
+from skep.ports import Clock
+
+LIST_S = 30.0
+"""The pause between two listings of the containers."""
+
+
+class MountWatch:
+    """The jobs for a container become rarer with its age, until they are `interval_s` apart.
+
+    With an interval of 0, this starts no job, and only follows the files that a command has found.
+    """
+
+    def __init__(
+        self,
+        mounts: RealMounts,
+        pins: Pins,
+        clusters: ClusterRegistry,
+        clock: Clock,
+        publish: Callable[[str, Sequence[ProblemView]], None],
+        interval_s: float,
+    ) -> None:
+        self._mounts, self._pins, self._clusters, self._clock = mounts, pins, clusters, clock
+        self._publish, self._interval_s, self.alarm = publish, interval_s, Alarm(clock)
+        self._found: dict[str, list[UnsavedFiles]] = {}
+        self._jobs: dict[str, dict[str, tuple[float, float]]] = {}
+        """By cluster and container, the monotonic times of its first and its next job."""
+        mounts.listeners.append(self.alarm.ring)
+
+    async def step(self) -> float:
+        """Returns the wall time of the next step. A Swarm that does not respond keeps its problems."""
+        is_watching = bool(self._interval_s) or self._mounts.has_found_files or any(self._found.values())
+        if not is_watching:
+            return math.inf
+        self._found = {cluster: self._found.get(cluster, []) for cluster in await self._clusters.names()}
+        for cluster in self._found:
+            with suppress(UnavailableError, NotReadyError):
+                self._found[cluster] = await self._look(cluster)
+        problems = (covered_problem(cluster, files) for cluster, found in self._found.items() for files in found)
+        self._publish("mounts", [*{problem.id: problem for problem in problems}.values()])
+        return self._clock.wall_s() + LIST_S if self._interval_s or any(self._found.values()) else math.inf
+
+    async def _look(self, cluster: str) -> list[UnsavedFiles]:
+        """A service keeps its problem while it has no container."""
+        jobs, now_s = self._jobs.get(cluster, {}), self._clock.monotonic_s()
+
+        def is_due(container: LiveContainer, mounts: Sequence[AnonymousMount] | None) -> bool:
+            first_s, next_s = jobs.get(container.id, (now_s, now_s))
+            if not self._interval_s or now_s < next_s:
+                return False
+            jobs[container.id] = (first_s, now_s + min(self._interval_s, max(LIST_S, now_s - first_s)))
+            return True
+
+        services = {spec.name for spec in await self._pins.declared(cluster) if any(map(is_kept, spec.mounts))}
+        report = await self._mounts.look(cluster, services, wanted=is_due)
+        self._jobs[cluster] = {
+            container.id: jobs[container.id] for container in report.containers if container.id in jobs
+        }
+        absent = services.difference(container.service.name for container in report.containers)
+        kept = [files for files in self._found[cluster] if files.service in absent]
+        return [*kept, *(files for files in report.files if files.covered)]

@@ -1,0 +1,41 @@
+"""Prepares a transfer's stop, in which Swarm deletes the anonymous volumes and the logs of the services."""
+
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass, replace
+
+from skep.controller.node_facts.mounts import RealMounts
+from skep.model.errors import RefusedError
+from skep.model.transfers import Step, StoredTransfer
+from skep.planner.backups.steps import Sight, StopCheck
+
+
+@dataclass(frozen=True, slots=True)
+class Stops:
+    """`save_logs` takes the names of workloads."""
+
+    mounts: RealMounts
+    save_logs: Callable[[Iterable[str]], Awaitable[None]]
+
+    async def plan(self, stored: StoredTransfer, sight: Sight) -> tuple[StoredTransfer, list[str]]:
+        """Returns the notes of the plan too. Raises RefusedError if the stop would delete data."""
+        transfer = stored.transfer
+        report = await self.mounts.for_request(transfer.cluster, _services(stored, sight))
+        if Step.STOP not in stored.steps:
+            missed = [f"the snapshot lacks {files.place}" for files in report.files if files.covered == transfer.volume]
+            return replace(stored, transfer=replace(transfer, warning="; ".join(missed))), [*missed, *report.notes]
+        if report.refusals:
+            raise RefusedError("\n".join(report.refusals))
+        return stored, report.notes
+
+    async def prepare(self, stored: StoredTransfer, sight: Sight) -> StopCheck:
+        """Look again, since the plan may be hours old. Unlike a request, this waits for a checkup that is running."""
+        services = _services(stored, sight)
+        report = await self.mounts.look(stored.transfer.cluster, services)
+        if not report.refusals:
+            await self.save_logs(services)
+        return StopCheck("; ".join(report.refusals), "; ".join(report.warnings))
+
+
+def _services(stored: StoredTransfer, sight: Sight) -> list[str]:
+    """A transfer waits for the end of a job."""
+    return [user.name for user in sight.users if stored.on_swarm and user.is_managed and not user.is_busy]

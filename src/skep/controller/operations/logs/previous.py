@@ -1,0 +1,109 @@
+"""Saves the last output of Swarm services before skep stops them, because Swarm deletes it with their tasks."""
+
+import asyncio
+from collections.abc import Collection, Iterable
+from contextlib import closing
+from dataclasses import dataclass, field
+
+import msgspec
+
+from skep.controller.operations.logs.connections import RESPONSE_TIMEOUT_S, LogConnections
+from skep.controller.operations.logs.saved import SavedOutput, last_lines
+from skep.controller.operations.logs.stream import MergedLog
+from skep.controller.operations.node_engines import ID_PREFIX_MIN, Replicas
+from skep.controller.repository.specs import SpecCatalog
+from skep.model.errors import NotFoundError, SkepError
+from skep.model.logs import LogBatch, LogLine, LogOptions, LogSource, LogWarning
+from skep.model.spec import Key, Kind
+from skep.ports import Clock, LogFiles
+from skep.system.logs import log
+
+LINES = 1000
+"""Of each replica."""
+
+LINE_LENGTH = 4000
+"""A longer line is cut, and ends in an ellipsis."""
+
+READ_S = RESPONSE_TIMEOUT_S + 2
+"""The longest delay of a stop. The logs of the other nodes arrive once a silent one has been given up."""
+
+
+@dataclass(frozen=True, slots=True)
+class PreviousLogs:
+    """Each workload has a file, named after its UID."""
+
+    files: LogFiles | None
+    catalog: SpecCatalog
+    replicas: Replicas
+    connections: LogConnections
+    clock: Clock
+    _writing: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    async def save(self, workloads: Iterable[str]) -> None:
+        """A failure never keeps a service from stopping."""
+        if self.files:
+            await asyncio.gather(*(self._save(self.files, Key(Kind.WORKLOAD, name)) for name in workloads))
+
+    async def _save(self, files: LogFiles, key: Key) -> None:
+        """Earlier lines stay until new ones push them out: the backup of a second volume stops a service again."""
+        if (document := await self.catalog.get(key)) is None:
+            return
+        new = await self._read(key)
+        if not (new.lines or new.warnings):
+            return
+        try:
+            async with self._writing:
+                old, read_again = _decoded(await files.read(document.uid)), set(new.sources)
+                lines = [*(entry for entry in old.lines if entry[0] not in read_again), *new.lines]
+                data = msgspec.msgpack.encode(SavedOutput(last_lines(lines, LINES), new.warnings))
+                await files.write(document.uid, data, {stored.uid for stored in await self.catalog.list(Kind.WORKLOAD)})
+        except SkepError as error:
+            log.warning("cannot save the output of a workload", workload=key.name, error=str(error))
+
+    async def _read(self, key: Key) -> SavedOutput:
+        """A stopped container of a plain Engine keeps its log."""
+        batches, warnings = list[LogBatch](), list[LogWarning]()
+        try:
+            async with asyncio.timeout(READ_S):
+                tasks = [replica for replica in await self.replicas.of_workload(key) if replica.task]
+                with closing(MergedLog(self.connections, self.clock, LogOptions(LINES), tasks, None)) as stream:
+                    while not (batches and batches[-1].last):
+                        batches += filter(None, [await stream.read(READ_S)])
+        except (SkepError, TimeoutError) as error:
+            warnings.append(LogWarning((), str(error) or f"it was not read within {READ_S:g} s before the stop"))
+        lines = [(source, _cut(line)) for batch in batches for source, line in batch.lines]
+        return SavedOutput(lines, [*warnings, *(warning for batch in batches for warning in batch.warnings)])
+
+    async def open(self, names: Collection[str], options: LogOptions, cursor: str = "") -> SavedOutput:
+        """The saved output of workloads or replicas, merged by time. A client with a `cursor` has all of it."""
+        outputs = [await self._saved(name) for name in names]
+        lines = sorted((entry for output in outputs for entry in output.lines), key=lambda entry: entry[1].time_ns)
+        warnings = [warning for output in outputs for warning in output.warnings]
+        if not (lines or warnings):
+            raise NotFoundError(
+                f"this server has no saved output of {', '.join(names) or 'these services'}. It saves that before it "
+                "stops a service of a Swarm. For the output of existing containers, omit --previous"
+            )
+        return SavedOutput() if cursor else SavedOutput(lines, warnings).part(options)
+
+    async def _saved(self, name: str) -> SavedOutput:
+        key, selector = await self.replicas.split(name)
+        saved = _decoded(await self.files.read((await self.catalog.require(key)).uid) if self.files else b"")
+        selected = {source for source in saved.sources if not selector or _is_selected(source, name, selector)}
+        return SavedOutput([entry for entry in saved.lines if entry[0] in selected], saved.warnings)
+
+
+def _is_selected(source: LogSource, name: str, selector: str) -> bool:
+    is_id = len(selector) >= ID_PREFIX_MIN and source.id.startswith(selector[: len(source.id)])
+    return is_id or selector == source.node or name in (source.replica, f"{source.replica}@{source.node}")
+
+
+def _cut(line: LogLine) -> LogLine:
+    return line._replace(text=f"{line.text[:LINE_LENGTH]}…") if len(line.text) > LINE_LENGTH else line
+
+
+def _decoded(data: bytes) -> SavedOutput:
+    try:
+        return msgspec.msgpack.decode(data, type=SavedOutput) if data else SavedOutput()
+    except (msgspec.MsgspecError, ValueError):
+        return SavedOutput(warnings=[LogWarning((), "the file with the saved output is damaged")])

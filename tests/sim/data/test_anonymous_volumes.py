@@ -1,0 +1,127 @@
+"""Files in an image's `VOLUME`, which Swarm deletes with a task, and the commands that would stop such a task."""
+
+import pytest
+
+from skep.model.doctor import Check
+from skep.model.errors import RefusedError
+from skep.model.spec import Key
+from skep.model.transfers import Step, TransferRequest
+from skep.model.views import Caller
+from tests.sim.data.transfer_run import BACKUP, MOVE, RESTORE, Shop, with_shop
+from tests.sim.database import VOLUME
+
+DB, ANN = Key.parse("workload/shop_db"), Caller("ann")
+
+
+def give_volume(shop: Shop, path: str, *, is_written: bool) -> dict[str, bool]:
+    shop.sim.world.probes.image_volumes["web:1"] = paths = {path: is_written}
+    return paths
+
+
+def tasks(shop: Shop) -> list[tuple[str, str]]:
+    return [(task.id, task.state) for task in shop.swarm.services.named("shop_db").tasks]
+
+
+async def checked(shop: Shop) -> set[str]:
+    return {
+        found.result for found in (await shop.core.doctor.examine("managers")).findings if found.check is Check.MOUNTS
+    }
+
+
+def with_overview(test):
+    return with_shop(test, overview=True)
+
+
+@with_shop
+async def test_no_command_stops_a_service_once_it_has_written_there(shop):
+    paths = give_volume(shop, "/config", is_written=False)
+    source, target = await shop.open()
+    await shop.do(BACKUP)
+    paths["/config"], before = True, tasks(shop)
+    for command in (
+        lambda: shop.start(BACKUP),
+        lambda: shop.start(MOVE, node=target.id),
+        lambda: shop.start(RESTORE, force=True),
+        lambda: shop.start(RESTORE, force=True, node=target.id),
+        lambda: shop.core.lifecycle.carry_out("stop", DB, (), ANN),
+        lambda: shop.core.lifecycle.carry_out("restart", DB, (), ANN),
+        lambda: shop.core.nodes.drain(source.id, "", ANN),
+        lambda: shop.core.nodes.drain(source.id, "", ANN, force=True, move_data=True),
+    ):
+        with pytest.raises(RefusedError, match=r"docker cp .*`db-config:/config`.*disposable: true"):
+            await command()
+    assert "would delete the files" in (await shop.start(BACKUP, due_s=shop.sim.clock.wall_s())).error
+    await shop.do(BACKUP, during="running")
+    assert (tasks(shop), await checked(shop)) == (before, {"ok", "failed"})
+
+
+@with_shop
+async def test_files_that_appear_after_the_plan_fail_the_backup_before_its_stop(shop):
+    paths = give_volume(shop, "/config", is_written=False)
+    await shop.open()
+    await shop.start(BACKUP)
+    paths["/config"], before = True, tasks(shop)
+    await shop.restart()
+    async with shop.core.node_facts.session("managers"):  # a slow checkup must not make the backup skip its look
+        await shop.sim.clock.sleep(100)
+    done = await shop.result()
+    assert (done.state, done.failed_step, tasks(shop)) == ("failed", Step.WAIT, before)
+    assert "would delete the files in /config" in done.error
+
+
+@with_shop
+async def test_a_backup_warns_if_it_cannot_look_but_remembers_known_files(shop):
+    give_volume(shop, "/config", is_written=True)
+    source, _ = await shop.open()
+    host = shop.sim.world.probes.hosts[source.host.name]
+    host.error = "bind mounts are forbidden"
+    assert await checked(shop) == {"ok", "unknown"}
+    await shop.start(BACKUP)
+    done = await shop.result()
+    assert (done.state, "has not checked shop_db" in done.warning, host.error in done.warning) == ("succeeded", 1, 1)
+    for host.error in ("", "bind mounts are forbidden"):
+        with pytest.raises(RefusedError, match="would delete"):
+            await shop.start(BACKUP)
+
+
+@with_shop
+async def test_a_node_without_an_endpoint_is_read_by_the_job(shop):
+    give_volume(shop, "/config", is_written=True)
+    await shop.open()
+    await shop.core.commands.free(Key.parse("group/workers"), ANN)
+    await shop.restart()
+    with pytest.raises(RefusedError, match="would delete"):
+        await shop.start(BACKUP)
+
+
+@with_overview
+async def test_a_service_that_writes_no_named_volume_is_only_named(shop):
+    give_volume(shop, "/data", is_written=True)
+    shop.file["services"]["cache"] = {"image": "web:1", "volumes": ["data:/read:ro"]}
+    _, target = await shop.open()
+    note = "each new container of shop_cache loses the files in /data, which is an anonymous volume"
+    assert note in (await shop.core.transfers.plan(TransferRequest(MOVE, VOLUME, "ann", node=target.id))).notes
+    assert note in (await shop.core.lifecycle.plan("stop", Key.parse("workload/shop_cache"), (), None))[0].notes
+    assert (await checked(shop), await shop.problems()) == ({"ok", "warning"}, {})
+    shop.file["services"]["cache"]["environment"] = {"RELEASE": "2"}
+    assert note in repr(await shop.send())
+    await shop.sim.converged(100)
+    await shop.do(MOVE, node=target.id)
+
+
+@with_overview
+async def test_a_covered_volume_is_one_problem_from_its_first_file_to_its_mount(shop):
+    paths, shop.sim.disk_check_s = give_volume(shop, "/data/pg", is_written=False), 60
+    await shop.restart()
+    await shop.open()
+    assert "VolumeCovered" not in await shop.problems(70)
+    paths["/data/pg"] = True
+    assert "`db-pg:/data/pg`" in (await shop.problems(110))["VolumeCovered"].advice
+    await shop.restart()
+    assert "VolumeCovered" in await shop.problems(80)
+    shop.db["volumes"].append("db-pg:/data/pg")
+    shop.file["volumes"]["db-pg"] = {}
+    assert "first save them" in repr(await shop.send())
+    assert "VolumeCovered" not in await shop.problems(80)
+    told = [event.reason for event in shop.core.event_log.since(0) if "anonymous" in event.message]
+    assert told == ["NeedsYou", "Resolved"]
