@@ -260,6 +260,9 @@ def _warn_if_degraded(views: Iterable[View]) -> None:
     for view in views:
         if (state := shown_state(view)).word == "Degraded":
             print(f"skep: warning: {view['key']} is Degraded: {state.detail}", file=sys.stderr)
+        for condition in view["conditions"]:
+            if condition["reason"] == "BackupsUnread":
+                print(f"skep: warning: {view['key']}: {plain(condition['message'])}", file=sys.stderr)
 
 
 def _advice(wanted: Sequence[Goal]) -> str:

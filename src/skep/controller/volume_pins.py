@@ -17,7 +17,7 @@ from skep.model import service_stop
 from skep.model.copy_marks import Mark, labels_with, marks_on
 from skep.model.engine import Node, Service, Volume
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, SkepError, UnavailableError
-from skep.model.json import JsonObject
+from skep.model.json import JsonObject, value_at
 from skep.model.restic import HELPER_LABEL
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import VolumeTrouble
@@ -28,6 +28,8 @@ from skep.model.volumes import (
     Pin,
     VolumeSite,
     VolumeState,
+    backup_policies,
+    backup_policy,
     is_closed,
     is_local,
     is_on_disk,
@@ -41,6 +43,7 @@ from skep.model.volumes import (
 from skep.planner.backups.records import old_copies_by_node
 from skep.planner.render.service_spec import FINGERPRINT_LABEL
 from skep.planner.volumes.changes import require_settled
+from skep.planner.volumes.first_use import NewVolume, held_pins, known_search, unread_warning
 from skep.planner.volumes.pins import (
     Newcomer,
     ServicePins,
@@ -86,17 +89,20 @@ class PinPlan:
     """A service's pins. They hold once the `changes` are made: each volume's next record, or None to release it.
 
     turns: the volumes whose labels must be closed or opened, each with its node.
+    unsearched: a new volume whose repository must be asked for backups first.
     """
 
     pins: ServicePins
     changes: Mapping[str, Pin | None] = field(default_factory=dict)
     turns: Sequence[tuple[str, Node]] = ()
+    unsearched: NewVolume | None = None
 
 
 class Pins:
     """The pins of all Swarms. `shared` are the clusters whose volumes lie on a shared file system.
 
     `engine_of` returns a node's own engine if skep knows a way to it, and `machine_of` its member of a group, or "".
+    `search` starts to look for the backups of a new volume.
     """
 
     def __init__(
@@ -113,6 +119,7 @@ class Pins:
         self._engine_of, self._machine_of, self.shared = engine_of, machine_of, shared
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.transfers = TransferRecords(store)
+        self.search: Callable[[NewVolume], None] = lambda new: None
 
     # --- Reading
 
@@ -223,6 +230,8 @@ class Pins:
             with suppress(ConflictError):  # the node may have returned, so the next reconcile decides again
                 labels = {**node.labels, **{PIN_LABEL + volume: value for volume, value in values.items()}}
                 await user.manager.update_node(node.id, node.version, labels=labels)
+        if plan.unsearched:
+            self.search(plan.unsearched)
         if not plan.changes:
             return
         async with self.lock(user.cluster):
@@ -278,6 +287,9 @@ class Pins:
             pin = await self._next_pin(user, _after(data, changes), volume, specs)
             if isinstance(pin, VolumeTrouble):
                 return PinPlan(ServicePins(self._kept(user), trouble=pin, hold=pin.cause), changes)
+            if isinstance(pin, NewVolume):
+                search = known_search(pin, self.transfers.document(user.cluster, volume))
+                return PinPlan(held_pins(pin, search, self._kept(user)), changes, unsearched=None if search else pin)
             pin = pin and await self._with_machine(user.cluster, pin)
             node = data.node(pin.node_id) if pin and pin.labelled else None
             if pin != data.pins.get(volume) or (node and volume not in volumes_on(node)):
@@ -292,7 +304,7 @@ class Pins:
 
     async def _next_pin(
         self, user: VolumeUser, data: SwarmData, volume: str, specs: Sequence[WorkloadSpec]
-    ) -> Pin | VolumeTrouble | None:
+    ) -> Pin | VolumeTrouble | NewVolume | None:
         is_deploy = _is_deploy(user, data) and any(volume in pinned_by(one) for one in specs)
         stored = data.pins.get(volume)
         if is_deploy and stored and stored.exempt == "split":
@@ -324,7 +336,7 @@ class Pins:
 
     async def _first_pin(
         self, user: VolumeUser, data: SwarmData, volume: str, specs: Sequence[WorkloadSpec]
-    ) -> Pin | VolumeTrouble:
+    ) -> Pin | VolumeTrouble | NewVolume:
         old = old_copies_by_node(self.transfers.document(user.cluster, volume), data.nodes)
         data = replace(data, nodes=[node for node in data.nodes if node.id not in old])
         seen = await self.look_for(user.cluster, volume, data.nodes)
@@ -336,7 +348,15 @@ class Pins:
         beside = {pin.node_id for pin in pins if pin and not pin.exempt}
         was_deployed = volume in user.was_deployed or bool(data.users(volume))
         found = first_node(Newcomer(volume, user.service, sharers, beside, was_deployed), data, seen)
-        return pin_to(volume, found, labelled=True) if isinstance(found, Node) else found
+        if not isinstance(found, Node):
+            return found
+        has_run = any(task.container_id for service in data.users(volume) for task in data.tasks_of(service))
+        if (policy := backup_policy(specs, volume)) and not (seen.has or has_run):
+            new = NewVolume(user.cluster, volume, policy.to, found, (await self._clusters.state(user.cluster)).id)
+            search = known_search(new, self.transfers.document(user.cluster, volume))
+            if search is None or search.snapshot_s:
+                return new
+        return pin_to(volume, found, labelled=True)
 
     def _outcome(self, user: VolumeUser, data: SwarmData, changes: Mapping[str, Pin | None]) -> PinPlan:
         if user.cluster in self.shared:
@@ -344,9 +364,10 @@ class Pins:
         data = _after(data, changes)
         live = next((one for one in data.services if one.name == user.spec.name), None)
         found = [site_of(data, volume) for volume in kept_volumes(user.spec)]
-        return PinPlan(
-            service_pins(user.spec, live, data.tasks_of(live) if live else (), found, len(data.nodes)), changes
-        )
+        pins = service_pins(user.spec, live, data.tasks_of(live) if live else (), found, len(data.nodes))
+        documents = (self.transfers.document(user.cluster, volume) for volume in backup_policies([user.spec]))
+        warning = next(filter(None, map(unread_warning, documents)), None)
+        return PinPlan(replace(pins, trouble=pins.trouble or warning), changes)
 
 
 def _turns(data: SwarmData, volumes: Collection[str]) -> list[tuple[str, Node]]:
@@ -367,8 +388,14 @@ def _is_deploy(user: VolumeUser, data: SwarmData) -> bool:
     """Whether the workload's spec is about to reach its service."""
     live = next((one for one in data.services if one.name == user.spec.name), None)
     is_outdated = live is None or user.fingerprint not in ("", live.labels.get(FINGERPRINT_LABEL))
-    is_outdated = is_outdated or (live is not None and service_stop.is_stopped(live.spec))
+    is_outdated = is_outdated or (live is not None and _will_mount(user, live))
     return bool(user.service) and (is_outdated or user.is_asked_anew)
+
+
+def _will_mount(user: VolumeUser, live: Service) -> bool:
+    """Whether the service is about to start, or to get another volume. Its fingerprint need not show that."""
+    starts = value_at(live.spec, "Mode", "Replicated", "Replicas") == 0 and not _is_stopped(user)
+    return starts or service_stop.is_stopped(live.spec) or not {*kept_volumes(user.spec)} <= {*local_volumes(live.spec)}
 
 
 def _after(data: SwarmData, changes: Mapping[str, Pin | None]) -> SwarmData:

@@ -527,6 +527,8 @@ class ConditionType(StrEnum):
     """Another tool has removed services of a stack, until the next deploy, or has promoted a worker's host."""
     UNSTABLE = "Unstable"
     """A service crashes often, although it is ready in between."""
+    BACKUPS_UNREAD = "BackupsUnread"
+    """A new volume has started empty, and its repository could not be asked for earlier backups."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -331,6 +331,20 @@ class StoredTransfer:
 
 
 @dataclass(frozen=True, slots=True)
+class BackupSearch:
+    """The result of the look for a new volume's backups. It counts only in the Swarm with the ID `origin`.
+
+    repository: empty if a user has given the volume up, so that no backup matters.
+    snapshot_s: the time of the newest snapshot, or 0 if there is none, or if an `error` hides it.
+    """
+
+    origin: str
+    repository: str = ""
+    snapshot_s: float = 0.0
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class StoredTransfers:
     """The document of one volume, with the fields of its `TransferRecord`.
 
@@ -347,6 +361,7 @@ class StoredTransfers:
     old_copies: tuple[OldCopy, ...] = ()
     damage: str = ""
     lost_with: str = ""
+    search: BackupSearch | None = None
 
     def named(self, id: str) -> StoredTransfer | None:
         return next((one for one in self.transfers if one.transfer.id == id), None)

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from skep.model.restic import HELPER_IMAGE
+from skep.store.backup import STORE
 from tests.e2e.proxied import ProxiedSkep
 from tests.e2e.skep import SKEP
 from tests.e2e.specs import changed
@@ -27,6 +28,7 @@ pytestmark = [pytest.mark.docker, pytest.mark.slow]
 ROOT = Path(__file__).parents[3]
 GUIDE = (ROOT / "docs" / "backups.md").read_text()
 FIRST = "Back up, restore and move volumes"
+FOUND = ("swarm", "init", "--advertise-addr", "127.0.0.1", "--listen-addr", "127.0.0.1")
 S3 = "s3:https://s3.example.org/backups"
 
 
@@ -115,7 +117,7 @@ def test_on_a_plain_engine(reader: Reader) -> None:
 
 def test_on_a_swarm(reader: Reader) -> None:
     skep, engine = reader.skep, reader.skep.engine
-    engine.docker("swarm", "init", "--advertise-addr", "127.0.0.1", "--listen-addr", "127.0.0.1")
+    engine.docker(*FOUND)
     reader.shell("KEY_ID=id SECRET_KEY=key\n" + commands(FIRST)[0])
     reader.serve(snippet(FIRST, "toml") + snippet("The smallest repository", "toml"))
     back_up_and_restore(reader)
@@ -139,3 +141,43 @@ def test_on_a_swarm(reader: Reader) -> None:
     assert "COPY public.rows (id) FROM stdin;\n1\n" in dump
     assert "COPY public.orders (id) FROM stdin;\n7\n" in dump
     assert engine.docker("ps", "-q", "--filter=name=shop_db") == running
+
+
+def rebuild(reader: Reader) -> str:
+    """Lose the Swarm, its volumes and skep's state, and found a new one. Returns the name of its node."""
+    skep, engine = reader.skep, reader.skep.engine
+    skep.stop()
+    engine.docker("swarm", "leave", "--force")
+    eventually(lambda: engine.docker("ps", "-aq"), "")
+    engine.docker("volume", "rm", *engine.docker("volume", "ls", "-q").split())
+    for path in skep.state.glob(f"{STORE}*"):
+        path.unlink()
+    engine.docker(*FOUND)
+    skep.start()
+    return engine.docker("node", "ls", "--format={{.Hostname}}")
+
+
+def test_after_the_loss_of_the_whole_swarm(reader: Reader) -> None:
+    skep, engine = reader.skep, reader.skep.engine
+    secrets = "docker secret create backup-password backup-password; echo [default] | docker secret create backup-s3 -"
+    deploy, back_up = commands(FIRST)[1].split("\n", 1)
+    engine.docker(*FOUND)
+    reader.serve(snippet(FIRST, "toml"))
+    assert "earlier backups" not in reader.shell(f"echo secret >backup-password; {secrets}; {deploy} 2>&1")
+    reader.sql("INSERT INTO rows VALUES (1)")
+    reader.shell(back_up)
+
+    node = rebuild(reader)
+    reader.shell(f"{secrets}\n" + changed(*commands("After the loss of the whole Swarm"), "worker-1", node, 1))
+    assert reader.sql("SELECT id FROM rows") == ["1"]
+
+    rebuild(reader)
+    assert "would start empty" in reader.shell(f"{secrets}; ! {deploy} 2>&1")
+    assert "shop_data" not in engine.docker("volume", "ls", "-q")
+    restore = re.findall(r"skep volume restore .*? --wait", " ".join(skep.call("status").stdout.split()))[0]
+    reader.shell(f"{restore}; {deploy}")
+    assert reader.sql("SELECT id FROM rows") == ["1"]
+
+    rebuild(reader)
+    assert "could not look for earlier backups" in reader.shell(f"{deploy} 2>&1")
+    assert "passes over the backups" in reader.shell(f"{secrets}\n{back_up}skep volume restore shop_data --dry-run")

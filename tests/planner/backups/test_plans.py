@@ -329,20 +329,23 @@ OLD, NEW = snapshot("b1", 60.5), snapshot("b2", 120)
 DRAFT, SAVED = snapshot("d1", 180, kind=SnapshotKind.DRAFT), snapshot("s1", 180, kind=SnapshotKind.REPLACED)
 NAMESAKE, FOREIGN = snapshot("n1", 180, origin="theirs"), snapshot("f1", 180, cluster="test", origin="theirs")
 ALL = listed(OLD, NEW, DRAFT, SAVED, NAMESAKE, FOREIGN)
+REBUILT = "another cluster named prod took the snapshot, or this one before it was rebuilt"
+PASSED = (
+    "this passes over the backups of data from before cluster prod was rebuilt, or from a namesake. Their last is of "
+    "1970-01-01T00:03:00Z and has 10B, against 10B. To take it, run `skep volume restore data --at n1`"
+)
 NONE = "not found: repository offsite has no"
 
 
 @pytest.mark.parametrize(
     ("wish", "listings", "expected"),
     [
-        ({}, ALL, ["b2"]),
-        ({"at_s": 60}, ALL, ["b1"]),
+        ({}, listed(OLD, NEW, DRAFT, SAVED, FOREIGN), ["b2"]),
+        ({}, ALL, ["b2", PASSED]),
+        ({"at_s": 60}, ALL, ["b1", PASSED]),
+        ({}, listed(NAMESAKE, snapshot("e1", 240, origin="second")), ["e1", REBUILT, PASSED]),
         ({"snapshot": "s"}, ALL, ["s1"]),
-        (
-            {},
-            listed(NAMESAKE),
-            ["n1", "another cluster named prod took the snapshot, or this one before it was rebuilt"],
-        ),
+        ({}, listed(NAMESAKE), ["n1", REBUILT]),
         ({"snapshot": "b"}, ALL, "refused: 2 snapshots start with b. Give more of the ID"),
         ({"snapshot": "d1"}, ALL, f"{NONE} snapshot d1 of volume data: see `skep volume history data`"),
         (

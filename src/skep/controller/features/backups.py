@@ -11,6 +11,7 @@ from skep.controller.backups.policies import Policies
 from skep.controller.backups.problems import BackupProblems
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.restored_keeps import RestoredKeeps
+from skep.controller.backups.searches import BackupSearches
 from skep.controller.backups.stops import Stops
 from skep.controller.backups.transfers import Transfers
 from skep.controller.backups.upkeep import Upkeep
@@ -50,6 +51,8 @@ class BackupFeature(Feature):
         self._problems = BackupProblems(
             core.store, policies, records, repositories, options.repositories, clock, core.publish, holds.excuses
         )
+        self.searches = BackupSearches(places, jobs, core.supervisor, world.rng)
+        core.pins.search = self.searches.start
         core.status.monitor.last_backups = self._problems.last_good
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
         self._upkeep = Upkeep(repositories, policies, records, jobs, events, core.supervisor, clock)

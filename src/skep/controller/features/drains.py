@@ -43,7 +43,9 @@ class DrainFeature(Feature):
         )
         self.nodes = Nodes(clusters, world.static, self.queue, self._data_drains, core.groups_on, observations, clock)
         engine_of = core.node_engines.if_known
-        self.volumes = Volumes(pins, self.nodes, clusters, engine_of, events, clock, observations, backups.places)
+        self.volumes = Volumes(
+            pins, self.nodes, clusters, engine_of, events, clock, observations, backups.places, backups.searches
+        )
 
     async def begin(self, *, is_restored: bool) -> None:
         await self.queue.begin()

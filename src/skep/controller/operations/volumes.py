@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import partial
 
 from skep.controller.backups.places import TASK_LABEL, Places
+from skep.controller.backups.searches import BackupSearches
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
 from skep.controller.operations.nodes import LIST_S, Nodes
@@ -21,7 +22,7 @@ from skep.model.errors import (
     did_you_mean,
 )
 from skep.model.spec import Key, Kind, Mount, WorkloadSpec
-from skep.model.transfers import OldCopy, StoredTransfers
+from skep.model.transfers import BackupSearch, OldCopy, StoredTransfers
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView, view_of
 from skep.model.volumes import (
     VolumeSite,
@@ -62,8 +63,9 @@ class Volumes:
         clock: Clock,
         observations: Observations,
         places: Places,
+        searches: BackupSearches,
     ) -> None:
-        self._places, self._transfers = places, pins.transfers
+        self._places, self._transfers, self._searches = places, pins.transfers, searches
         self._pins, self._nodes, self._clusters, self._engine_of = pins, nodes, clusters, engine_of
         self._event_log, self._clock, self._observations = event_log, clock, observations
 
@@ -274,6 +276,10 @@ class Volumes:
             restarted = [service.name for service in changes.to_constrain(survey, volumes)]
             report = await self._places.stops.mounts.for_request(cluster, restarted)
             plan = replace(plan, losses=(*plan.losses, *report.refusals), notes=(*plan.notes, *report.cautions))
+            if request.dry_run or not request.force:
+                new = [volume for volume in volumes if not (survey.site(volume).pin or seen[volume].has)]
+                losses, notes = await self._searches.before_pin(cluster, new, target)
+                plan = replace(plan, losses=(*plan.losses, *losses), notes=(*plan.notes, *notes))
             if plan.losses and not (request.force or request.dry_run):
                 raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --force")
             if plan.steps and not request.dry_run:
@@ -410,8 +416,9 @@ class Volumes:
             error = await self._delete(cluster, holder, volume) if holder else ""
             if holder and not error:
                 await change_mark(manager, holder.id, volume, lambda _: None)
+            origin = (await self._clusters.state(cluster)).id
             await self._transfers.change(
-                cluster, volume, partial(_given_up, site, is_deleted=bool(holder and not error))
+                cluster, volume, partial(_given_up, site, origin, is_deleted=bool(holder and not error))
             )
             return replace(plan, error=f"volume {volume} is given up, but not deleted: {error}" if error else "")
 
@@ -438,9 +445,12 @@ class Volumes:
             return plan
         if plan.losses and not request.force:
             raise RefusedError(f"{plan.losses[0]}. To go ahead, use --force")
+        manager = await self._clusters.manager(cluster)
+        if volume in marked(node, CopyState.FALLBACK):  # its machine is free, even if that is dead
+            await change_mark(manager, node.id, volume, as_whole)
         if not plan.notes and node.id not in seen.lacks and (error := await self._delete(cluster, node, volume)):
             return replace(plan, error=f"the old copy of volume {volume} is not deleted: {error}")
-        await change_mark(await self._clusters.manager(cluster), node.id, volume, lambda _: None)
+        await change_mark(manager, node.id, volume, lambda _: None)
         await self._transfers.change(
             cluster, volume, lambda now: without_old_copy(now, old.node_id if old else node.id)
         )
@@ -476,13 +486,13 @@ def _users_of(volume: str, specs: Sequence[WorkloadSpec]) -> tuple[str, ...]:
     return tuple(sorted(one.name for one in specs if volume in kept_volumes(one)))
 
 
-def _given_up(site: VolumeSite, document: StoredTransfers, *, is_deleted: bool) -> StoredTransfers:
+def _given_up(site: VolumeSite, origin: str, document: StoredTransfers, *, is_deleted: bool) -> StoredTransfers:
     """A half-restored copy that is still on its node must not be found again as the volume."""
     if site.pin and is_deleted:
         document = without_old_copy(document, site.pin.node_id)
     elif site.pin and document.damage:
         document = with_old_copy(document, OldCopy(site.pin.node_name, site.pin.node_id, is_whole=False))
-    return replace(document, damage="", size_bytes=None)
+    return replace(document, damage="", size_bytes=None, search=BackupSearch(origin))
 
 
 def _mounts(container: Container, volume: str) -> bool:

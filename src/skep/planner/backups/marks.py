@@ -76,12 +76,12 @@ def released(fallback: Mark, present: Mark | None) -> Mark | None:
 
 def needs_fallback(data: SwarmData, volume: str, now_s: float) -> bool:
     """Whether the volume's services have yet to run for TRIAL_S on its pinned copy. A stopped one proves nothing."""
-    pin = site_of(data, volume).pin
-    if pin is None:
-        return False
+    node = site_of(data, volume).node
+    if node is None or node.state != "ready":
+        return True
 
     def is_well(service: Service) -> bool:
-        tasks = (task for task in data.tasks_of(service) if task.runs and task.node_id == pin.node_id)
+        tasks = (task for task in data.tasks_of(service) if task.runs and task.node_id == node.id)
         return any(now_s - max(task.created_s, task.since_s) >= TRIAL_S for task in tasks)
 
     servers = [service for service in data.users(volume) if _is_server(data, service)]
@@ -127,7 +127,7 @@ def with_marks(document: StoredTransfers, data: SwarmData, transfers: Sequence[S
         if pin and pin.node_id == node.id:
             document = without_old_copy(document, node.id)
             document = replace(document, damage="") if is_whole else _damaged(document, node.name)
-        elif pin or old:
+        elif pin or old or mark.state is CopyState.FALLBACK:
             old = old or OldCopy(node.name, node.id, mark.transfer_ms / 1000)
             document = with_old_copy(document, replace(old, is_whole=is_whole))
         elif not is_whole:

@@ -384,9 +384,24 @@ def with_snapshots(
     notes = []
     if first.origin != listings[0].origin:
         notes.append(f"another cluster named {first.cluster} took the snapshot, or this one before it was rebuilt")
+    for found, listed in zip(chosen, listings, strict=True) if not request.snapshot else ():
+        notes += _passed_over(found, listed) if found else ()
     if sum(map(bool, chosen)) > 1:
         notes.append("the volumes were backed up one by one, so their snapshots may not match")
     return replace(stored, transfer=transfer, cargo=cargo), notes
+
+
+def _passed_over(chosen: Snapshot, found: Listing) -> Iterator[str]:
+    """Name the last backup of each earlier Swarm. A rebuilt one may have backed up an empty volume since."""
+    backups = (other for other in found.snapshots if (other.kind, other.cluster) == (chosen.kind, chosen.cluster))
+    for origin, last in {other.origin: other for other in sorted(backups, key=lambda other: other.time_s)}.items():
+        if origin not in (chosen.origin, found.origin):
+            yield (
+                f"this passes over the backups of {chosen.volume} from before cluster {chosen.cluster} was rebuilt, or "
+                f"from a namesake. Their last is of {time_text(last.time_s)} and has {size_text(last.size_bytes)}, "
+                f"against {size_text(chosen.size_bytes)}. To take it, run `skep volume restore {chosen.volume} --at "
+                f"{last.id[:ID_SHOWN]}`"
+            )
 
 
 def _with_snapshot(cargo: Cargo, found: Snapshot) -> Cargo:

@@ -280,6 +280,7 @@ SIDE_RULES = {
         next="",
     ),
     "DataLeftBehind": Rule(AT_ONCE, "has started without its data", command="skep volume ls", next=""),
+    "BackupsUnread": Rule(NEVER, "has started on a new volume that may have backups", next=""),
     "NotPinned": Rule(NEVER, "is not pinned to its data", command="skep volume ls", next=""),
     "NotApplied": Rule(NEVER, "a network or volume differs from the stack file", next=""),
     "DriftReturns": Rule(AT_ONCE, "another tool keeps changing it", next="skep keeps undoing the change"),
@@ -311,7 +312,7 @@ SIDE_RULES = {
 """Problems that even a ready object can have. Their IDs end with the reason."""
 
 _OF_ANY_GENERATION = frozenset(
-    {"SpecUnreadable", "LookFailed", "Held", "Orphaned", "LeftAlone", "DataLeftBehind", "NotPinned"}
+    {"SpecUnreadable", "LookFailed", "Held", "Orphaned", "LeftAlone", "DataLeftBehind", "NotPinned", "BackupsUnread"}
 )
 """Reasons that do not judge a generation. The others are void from a change of the spec until its reconcile."""
 
@@ -410,7 +411,9 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
         paused = _problem(facts, "Paused", SIDE_RULES["Paused"], None)
         waits = f"; generation {facts.view.generation} is waiting" if "Paused" in stated else ""
         yield replace(paused, attention=Attention.ON_PURPOSE, cause=paused.cause + waits, error="")
-    for reason in sorted(stated.keys() & {"Orphaned", "NotApplied", "NotPinned", "Unrepaired", "ScaledToZero"}):
+    for reason in sorted(
+        stated.keys() & {"Orphaned", "NotApplied", "NotPinned", "BackupsUnread", "Unrepaired", "ScaledToZero"}
+    ):
         yield replace(_problem(facts, reason, SIDE_RULES[reason], stated[reason]), attention=Attention.ON_PURPOSE)
     for reason in sorted(stated.keys() & {"DataLeftBehind", "DriftReturns"}):
         yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])

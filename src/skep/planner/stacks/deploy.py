@@ -259,7 +259,8 @@ def _workload_status(facts: StackFacts, view: KeyView, written_s: float, wall_s:
 
 def _up_status(view: KeyView) -> ServiceStatus:
     state = ServiceState.COMPLETED if 0 < view.desired <= view.completed else ServiceState.READY
-    remarks = (one.message for one in view.conditions if one.type is ConditionType.IMAGE_UNRESOLVED)
+    kinds = (ConditionType.BACKUPS_UNREAD, ConditionType.IMAGE_UNRESOLVED)
+    remarks = (condition.message for kind in kinds for condition in view.conditions if condition.type is kind)
     return ServiceStatus(state, next(remarks, ""))
 
 

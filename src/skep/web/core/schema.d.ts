@@ -116,7 +116,7 @@ export interface Condition {
   sinceSeconds: number;
 }
 
-export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "ImageMissing" | "ImageUnresolved" | "LoginFailed" | "RolledBack" | "Unreachable" | "HoldsData" | "Unowned" | "Complete" | "WaitingForVolume" | "Unpinned" | "Drifted" | "Unstable";
+export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "ImageMissing" | "ImageUnresolved" | "LoginFailed" | "RolledBack" | "Unreachable" | "HoldsData" | "Unowned" | "Complete" | "WaitingForVolume" | "Unpinned" | "Drifted" | "Unstable" | "BackupsUnread";
 
 export interface DeleteBody {
   files: Array<FileBody>;

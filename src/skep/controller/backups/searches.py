@@ -1,0 +1,64 @@
+"""Looks for the backups of a new volume before its first use. `planner/volumes/first_use.py` decides."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
+from random import Random
+
+from skep.controller.backups.places import Places
+from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.loop.keyed_tasks import KeyedTasks
+from skep.controller.loop.supervisor import Supervisor
+from skep.model.backup_policy import full_name
+from skep.model.engine import Node
+from skep.model.restic import Failure, Listing, ListSnapshots, Order
+from skep.model.transfers import BackupSearch
+from skep.model.volumes import backup_policies
+from skep.planner.volumes.first_use import NewVolume, empty_start, known_search, search_of, unread
+from skep.system.logs import log
+
+SEARCH_S = 120.0
+"""A new node must first pull restic's image. A repository that refuses connections fails much sooner."""
+
+
+class BackupSearches:
+    """A deploy's search runs in the background, and its result is stored. That of `skep volume pin` is neither."""
+
+    def __init__(self, places: Places, jobs: ResticJobs, supervisor: Supervisor, rng: Random) -> None:
+        self._places, self._records, self._jobs, self._rng = places, places.pins.transfers, jobs, rng
+        self._tasks = KeyedTasks(supervisor, "searches for backups", self._step)
+
+    def start(self, new: NewVolume) -> None:
+        self._tasks.start(full_name(new.cluster, new.volume), new)
+
+    async def _step(self, new: NewVolume) -> None:
+        search = await self._search(new)
+        if search.error:
+            log.warning("cannot look for the backups of a new volume", volume=new.volume, error=search.error)
+        await self._records.change(
+            new.cluster, new.volume, lambda document: replace(document, search=known_search(new, document) or search)
+        )
+        self._places.clusters.announce(new.cluster)
+
+    async def _search(self, new: NewVolume) -> BackupSearch:
+        if known := known_search(new, self._records.document(new.cluster, new.volume)):
+            return known
+        name = f"skep-look-{self._rng.getrandbits(48):012x}"
+        order = Order(name, new.cluster, new.node.id, new.repository, ListSnapshots(new.volume))
+        outcome = await self._jobs.run(order, SEARCH_S)
+        assert isinstance(outcome, Listing | Failure)
+        return search_of(new, outcome)
+
+    async def before_pin(self, cluster: str, volumes: Sequence[str], node: Node) -> tuple[list[str], list[str]]:
+        """The losses and notes of a user's pin of these new volumes. Before the deploy, any repository may be meant."""
+        specs, origin = await self._places.specs(cluster), (await self._places.clusters.state(cluster)).id
+        policies, declared = backup_policies(specs), {mount.source for spec in specs for mount in spec.mounts}
+        asked = [
+            NewVolume(cluster, volume, repository, node, origin)
+            for volume in volumes
+            for repository in self._jobs.repositories
+            if volume not in declared or (volume in policies and policies[volume].to == repository)
+        ]
+        found = list(zip(asked, await asyncio.gather(*map(self._search, asked)), strict=True))
+        losses = [empty_start(new, search) for new, search in found if search.snapshot_s]
+        return losses, [unread(new.volume, search) for new, search in found if search.error]

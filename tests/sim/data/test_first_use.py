@@ -1,0 +1,120 @@
+"""A new volume whose repository has its data, as after the loss of the whole Swarm."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.model.errors import RefusedError
+from skep.model.overview import Attention
+from skep.model.transfers import BackupSearch, TransferKind, TransferState
+from skep.model.views import Caller
+from skep.model.volume_views import VolumeRequest
+from tests.fakes.restic import SECRET, Content, SimSnapshot
+from tests.sim.controller import workload
+from tests.sim.data.backed_up import CLUSTER, BackedUp, with_repository
+from tests.sim.database import VOLUME
+
+ASKED = VolumeRequest(VOLUME, "ann")
+
+
+def inherit(shop: BackedUp, cluster: str = CLUSTER, kind: str = "backup") -> None:
+    """Give the volume a policy, and a snapshot from an earlier Swarm."""
+    shop.set_policy(keep={"last": 1})
+    repository, tags = shop.restic.repository, (f"skep.{kind}", f"skep.volume={VOLUME}", "skep.origin=lost")
+    repository.password = SECRET
+    repository.snapshots.append(SimSnapshot("a" * 64, cluster, f"/volumes/{VOLUME}", tags, 1e9, Content(("row",), 9)))
+
+
+@with_repository
+async def test_the_service_waits_for_the_restore_even_after_a_restart(shop):
+    inherit(shop)
+    shop.set_policy(schedule="@every 30s")
+    await shop.send()
+    await shop.sim.clock.sleep(10)
+    shop.restic.repository.cut = True
+    await shop.restart()
+    problems = await shop.problems(100)
+    problem = problems.pop("WaitingForVolume")
+    assert (problem.attention, list(problems), shop.copies()) == (Attention.NEEDS_YOU, ["BackupFailed"], [])
+    assert f"skep volume restore {VOLUME} --from offsite" in problem.advice
+    shop.restic.repository.cut = False
+    assert await shop.transfer(TransferKind.RESTORE) is TransferState.SUCCEEDED
+    assert shop.restic.content(shop.node().host, VOLUME).rows == ("row",)
+    shop.set_policy()
+    await shop.send()
+    await shop.settle()
+    await shop.transfer(TransferKind.BACKUP)
+    assert await shop.problems() == {}
+
+
+@pytest.mark.parametrize("is_deployed", [False, True])
+def test_an_empty_start_needs_force_and_deletes_no_backup(is_deployed):
+    async def test(shop):
+        inherit(shop)
+        node = shop.workers[0].host.name
+        if is_deployed:
+            await shop.send()
+        with pytest.raises(RefusedError, match=r"would start empty.*--force"):
+            await shop.core.volumes.pin(ASKED, node)
+        await shop.core.volumes.pin(replace(ASKED, force=True), node)
+        await shop.deploy()
+        await shop.transfer(TransferKind.BACKUP)
+        assert (await shop.problems(), shop.runs_on(), len(shop.restic.repository.tagged())) == ({}, [node], 2)
+
+    with_repository(test)()
+
+
+@pytest.mark.parametrize("case", ["another cluster", "a draft", "on a node"])
+def test_other_snapshots_hold_nothing(case):
+    async def test(shop):
+        inherit(shop, "test" if case == "another cluster" else CLUSTER, "draft" if case == "a draft" else "backup")
+        if case == "on a node":
+            shop.restic.write(shop.workers[1].host, VOLUME, "newer")
+        await shop.deploy()
+        assert (await shop.problems(0), shop.runs_on()) == ({}, shop.copies())
+
+    with_repository(test)()
+
+
+@with_repository
+async def test_a_volume_that_was_given_up_starts_empty(shop):
+    inherit(shop)
+    await shop.transfer(TransferKind.RESTORE, node=shop.workers[0].host.name)
+    await shop.deploy()
+    await shop.core.commands.delete(shop.spec().key, Caller("ann"))
+    await shop.settle()
+    await shop.core.volumes.remove(ASKED)
+    await shop.deploy()
+    assert shop.restic.content(shop.node().host, VOLUME).rows == ()
+
+
+@with_repository
+async def test_the_consent_in_an_earlier_swarm_does_not_count(shop):
+    inherit(shop)
+    await shop.core.transfers.records.change(CLUSTER, VOLUME, lambda now: replace(now, search=BackupSearch("lost")))
+    await shop.send()
+    assert (list(await shop.problems(20)), shop.copies()) == (["WaitingForVolume"], [])
+
+
+@with_repository
+async def test_a_job_that_gets_the_volume_later_waits_too(shop):
+    job = workload("load", 1) | {"Restart": {"Policy": "never"}}
+    await shop.sim.apply(job)
+    await shop.sim.clock.sleep(20)
+    inherit(shop)
+    mount = {"Type": "volume", "Source": VOLUME, "Target": "/data", "Backup": {"To": "offsite"}}
+    await shop.sim.apply(job | {"Mounts": [mount]})
+    assert (list(await shop.problems(20)), shop.copies()) == (["WaitingForVolume"], [])
+
+
+@with_repository
+async def test_an_unreadable_repository_is_a_warning_until_the_first_backup(shop):
+    inherit(shop)
+    shop.restic.repository.cut = True
+    await shop.deploy()
+    [problem] = (await shop.problems(0)).values()
+    assert (problem.reason, problem.attention) == ("BackupsUnread", Attention.ON_PURPOSE)
+    assert "cannot reach repository offsite" in (await shop.core.status.view(shop.spec().key)).members[0].detail
+    shop.restic.repository.cut = False
+    await shop.transfer(TransferKind.BACKUP)
+    assert await shop.problems() == {}
