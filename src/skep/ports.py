@@ -153,8 +153,11 @@ class Engine(Protocol):
     async def rotate_join_tokens(self, roles: Collection[Role]) -> None:
         """Replace the tokens of these roles. The old tokens stop working; joined nodes stay."""
 
-    async def init_swarm(self, address: str) -> None:
-        """Found a Swarm that advertises this address. RejectedError if the engine is in a Swarm."""
+    async def init_swarm(self, address: str, pool: str = "") -> None:
+        """Found a Swarm that advertises this address. RejectedError if the engine is in a Swarm.
+
+        Its networks get their subnets from `pool`, or from Docker's default.
+        """
 
     async def join_swarm(self, address: str, manager: str, token: str) -> None:
         """Join through `manager` (address:port). After UnavailableError, the join may go on in the background."""

@@ -115,8 +115,8 @@ class FakeEngine(LocalCalls):
         """Upkeep, which is no act on anything that was asked for: it is not counted as one."""
         (await self._read_swarm()).rotate(roles)
 
-    async def init_swarm(self, address: str) -> None:
-        await self._enter_swarm("init", {"--advertise-addr": address}, [])
+    async def init_swarm(self, address: str, pool: str = "") -> None:
+        await self._enter_swarm("init", {"--advertise-addr": address, "--default-addr-pool": pool}, [])
 
     async def join_swarm(self, address: str, manager: str, token: str) -> None:
         await self._enter_swarm("join", {"--advertise-addr": address, "--token": token}, [manager])

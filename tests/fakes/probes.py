@@ -23,7 +23,7 @@ from skep.model.doctor import AnonymousMount
 from skep.model.images import unaliased
 from skep.model.logs import SECOND_NS, LogLine
 from skep.planner.doctor.mounts import MOUNTS_SCRIPT
-from skep.planner.doctor.requests import DISK_SCRIPT, LIFE_S, NODE_SCRIPT
+from skep.planner.doctor.requests import DISK_SCRIPT, LIFE_S, NETWORK_SCRIPT, NODE_SCRIPT
 from tests.fakes.kernel import Kernel
 
 if TYPE_CHECKING:
@@ -47,6 +47,11 @@ class Condition:
     blocks_esp: bool = False
     error: str = ""
     start_s: float = 0.0
+    data_disk: DiskUse | None = None
+    forwards: bool = True
+    has_rules: bool = True
+    addresses: tuple[str, ...] = ()
+    routes: tuple[str, ...] = ()
 
 
 @cache
@@ -85,7 +90,9 @@ class FakeProbes:
         container, own, log = template["ContainerSpec"], self.hosts[node.host.name], list[LogLine]()
         self.logs[id], script = (node.host, log), container["Command"][2]
         if script == DISK_SCRIPT:
-            seconds: Iterator[list[str]] = iter([[_disk(own.disk)]])
+            seconds: Iterator[list[str]] = iter([_disks(own)])
+        elif script == NETWORK_SCRIPT:
+            seconds = iter([_network(node.host, own)])
         elif script == MOUNTS_SCRIPT:
             seconds = iter([[*self._mounts(node.host, container["Args"]), "end"]])
         elif script == NODE_SCRIPT:
@@ -134,7 +141,7 @@ class FakeProbes:
     def _report(self, host: "Host", own: Condition, volumes: list[str]) -> list[str]:
         today_s = self._kernel.clock.wall_s() // DAY_S * DAY_S
         return [
-            _disk(own.disk),
+            *_disks(own),
             f"ipvs {own.ipvs}",
             "log 40 web.1.abc",
             " ".join(["volumes", *(name for name in volumes if name in host.volumes)]),
@@ -164,6 +171,25 @@ class FakeProbes:
             sizes = {peer: size(peer) for peer in peers}
             yield [f"peer {peer} {passed} {mtu}" for peer, passed in sizes.items()]
             peers = [peer for peer in peers if sizes[peer] != mtu]
+
+
+def _network(host: "Host", own: Condition) -> list[str]:
+    return [
+        *(f"address {address}/32" for address in ("127.0.0.1", host.address, *own.addresses)),
+        *(f"route {route} dev eth0 scope link" for route in own.routes),
+        *(f"not-forwarding {name}" for name in ("all", "docker_gwbridge", "eth0") if not own.forwards),
+        "read iptables-save",
+        *(
+            f"rule {rule}"
+            for rule in ("FORWARD DOCKER", "POSTROUTING MASQUERADE", "PREROUTING DOCKER")
+            if own.has_rules
+        ),
+        "end",
+    ]
+
+
+def _disks(own: Condition) -> list[str]:
+    return [_disk(own.disk), *2 * [_disk(own.data_disk or own.disk)], "measured"]
 
 
 def _disk(disk: DiskUse) -> str:

@@ -14,7 +14,7 @@ _FUNCTION = re.compile(r"^\w+\(\) {\n.*?^}\n", re.MULTILINE | re.DOTALL)
 _VALUE = re.compile(r"^(token|advertise)=(.*)$", re.MULTILINE)
 _LABELS = re.compile(r"^labels='(.*)'$", re.MULTILINE)
 _GUARD = re.compile(r"^joined \|\|", re.MULTILINE)
-_OPTIONS = ("--advertise-addr", "--token", "--listen-addr", "--data-path-addr", "--availability")
+_OPTIONS = ("--advertise-addr", "--token", "--listen-addr", "--data-path-addr", "--availability", "--default-addr-pool")
 
 
 class ScriptError(RejectedError):
@@ -87,6 +87,7 @@ async def swarm_line(
     if verb == "init":
         kernel.acts["swarm init"] += 1
         swarm = SimSwarm(kernel, host, addr)
+        swarm.address_pool = options.get("--default-addr-pool", "")
         kernel.changed(f"swarm {swarm.id[:5]} began on {host.name}", by_us=True)
         return
     await _join(host, options.get("--token", ""), places, addr, manager_at)

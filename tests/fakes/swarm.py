@@ -53,6 +53,7 @@ class SimSwarm:
         self.leader: SimNode | None = None
         self.labels: Mapping[str, str] = {}
         self.version = 10
+        self.address_pool = ""
         # A Swarm has IDs of its own for the networks that each node has.
         self.networks = {name: f"{name}-of-{self.id}" for name in ("bridge", "host", "ingress")}
         self.services = Orchestrator(self)

@@ -149,6 +149,7 @@ GROUPS: Sequence[Mapping[str, object]] = [
         SSH,
         {"Plugin": "flavor-swarm", "Properties": {"Type": "manager", "NodeLabels": {"a": "b"}}},
     ),
+    group(HOSTS, SSH, {"Plugin": "flavor-swarm", "Properties": {"Type": "manager", "AddressPool": "10.99.0.0/16"}}),
     group(HOSTS, SSH, WORKER, Maintenance={"Schedule": "@weekly", "Reboot": "always"}),
     group(
         HOSTS,

@@ -296,8 +296,9 @@ class SwarmCalls:
         parameters = [("version", str(answer.version.index)), *((_ROTATE[role], "true") for role in roles)]
         await self._http.act(what, "POST", "swarm/update", parameters, body=answer.spec)
 
-    async def init_swarm(self, address: str) -> None:
-        body = {"ListenAddr": SWARM_LISTEN, "AdvertiseAddr": address}
+    async def init_swarm(self, address: str, pool: str = "") -> None:
+        pools: JsonObject = {"DefaultAddrPool": [pool], "SubnetSize": 24} if pool else {}
+        body = {"ListenAddr": SWARM_LISTEN, "AdvertiseAddr": address, **pools}
         await self._http.act("found a Swarm", "POST", "swarm/init", body=body, meaning=decode.membership_kind)
 
     async def join_swarm(self, address: str, manager: str, token: str) -> None:

@@ -1,4 +1,4 @@
-"""How full the file system is that holds a node's images."""
+"""How full the file systems are that hold a node's images and data."""
 
 from dataclasses import dataclass
 
@@ -28,6 +28,23 @@ class DiskUse:
     def inode_percent(self) -> int:
         """The used share of the inodes."""
         return _percent(self.inodes - self.inodes_free, self.inodes)
+
+    @property
+    def level(self) -> int:
+        """The higher of the two shares."""
+        return max(self.percent, self.inode_percent)
+
+
+@dataclass(frozen=True, slots=True)
+class NodeDisks:
+    """The file system of the images. `data` is the fullest other one that holds containers or volumes, if any."""
+
+    images: DiskUse
+    data: DiskUse | None = None
+
+    @property
+    def fullest(self) -> DiskUse:
+        return self.data if self.data and self.data.level > self.images.level else self.images
 
 
 def _percent(part: int, whole: int) -> int:

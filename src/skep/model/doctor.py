@@ -5,6 +5,7 @@ The docstrings of `Finding` and `Checkup` become OpenAPI descriptions, so they u
 
 from dataclasses import dataclass
 from enum import StrEnum
+from ipaddress import IPv4Network
 
 from skep.model.disks import DiskUse
 
@@ -19,6 +20,7 @@ class Check(StrEnum):
     NODES = "nodes"
     VERSIONS = "versions"
     SUBNET = "subnet"
+    OVERLAP = "overlap"
     CERTIFICATES = "certificates"
     DISK = "disk"
     INODES = "inodes"
@@ -27,6 +29,8 @@ class Check(StrEnum):
     IPVS = "ipvs"
     VOLUMES = "volumes"
     MOUNTS = "mounts"
+    FORWARDING = "forwarding"
+    EXPOSURE = "exposure"
     NAMES = "names"
     OVERLAY = "overlay"
 
@@ -130,10 +134,25 @@ class Validity:
 
 
 @dataclass(frozen=True, slots=True)
+class HostNetwork:
+    """A node's own network.
+
+    ranges: its IPv4 addresses, and the destinations and gateways of its routes.
+    not_forwarding: the interfaces that should forward packets and do not. `all` stands for the main switch.
+    has_rules: whether iptables has Docker's rules. None if that cannot be read, or if Docker is told to add none.
+    """
+
+    addresses: tuple[str, ...] = ()
+    ranges: tuple[IPv4Network, ...] = ()
+    not_forwarding: tuple[str, ...] = ()
+    has_rules: bool | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class NodeReport:
     """What a job has seen on its node. A field is None if the job could not find it out.
 
-    disks: the file system of the images, and that of Docker's data directory if it is another one.
+    disks: the file systems of the images, of the containers and of the volumes, which may be the same.
     clock_s: by how much its clock is certainly ahead of skep's. Negative if it is behind.
     logs: the bytes of each container's log, by the container's name. Only the largest are listed.
     volumes: those of the pinned volumes of which it has a copy that is not empty.

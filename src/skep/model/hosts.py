@@ -2,8 +2,10 @@
 
 from dataclasses import dataclass
 from enum import StrEnum
+from ipaddress import IPv4Network
 
 from skep.model.engine import EngineInfo
+from skep.model.host_networks import ranges
 from skep.model.state import Role
 
 
@@ -32,6 +34,7 @@ class HostFacts:
     installable: skep can install Docker on its `system`.
     has_docker: false also after an installation by skep that was interrupted.
     engine: None without Docker, without sudo, or if it does not respond. `engine_error` then says why.
+    routes: the destinations and gateways of its routes.
     """
 
     machine_id: str
@@ -44,6 +47,12 @@ class HostFacts:
     has_docker: bool = False
     engine: EngineInfo | None = None
     engine_error: str = ""
+    routes: tuple[IPv4Network, ...] = ()
+
+    @property
+    def ranges(self) -> tuple[IPv4Network, ...]:
+        """The ranges that no overlay network should overlap."""
+        return (*ranges(self.addresses), *self.routes)
 
     @property
     def node_id(self) -> str:

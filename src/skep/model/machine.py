@@ -93,6 +93,7 @@ class Membership:
 
     `elsewhere` marks workers of a Swarm that is not one of skep's clusters. `labels` are the labels of their nodes.
     `init_fields` names the properties in use that take effect only on a new machine.
+    `address_pool` is that of a Swarm that they found. If it is empty, skep chooses.
     """
 
     role: Role
@@ -100,6 +101,7 @@ class Membership:
     elsewhere: bool = False
     labels: Mapping[str, str] = field(default_factory=lambda: NO_TAGS, compare=False)
     init_fields: tuple[str, ...] = field(default=(), compare=False)
+    address_pool: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True, slots=True)

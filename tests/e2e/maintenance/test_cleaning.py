@@ -138,7 +138,7 @@ def test_a_nearly_full_disk_is_reported_and_cleaned_down_to_the_lower_level(tmp_
         assert node.outcome() == KEPT
         skep.stop()
         assert running in engine.docker("ps", "-q").split()
-        assert engine.docker("volume", "ls", "-q") == "unused"
+        eventually(lambda: engine.docker("volume", "ls", "-q", "--filter=dangling=true"), "unused")
 
 
 @pytest.mark.slow

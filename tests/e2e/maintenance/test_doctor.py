@@ -115,7 +115,7 @@ def test_a_killed_server_removes_its_probes_when_it_returns(own: World) -> None:
         blocked(own, own.machines("workers")[0]),
         subprocess.Popen(command, env=own.skep.environment, stderr=subprocess.DEVNULL) as client,
     ):
-        eventually(lambda: sum(name.startswith("skep-doctor") for name in own.services()), 2)
+        eventually(lambda: sum(name.startswith("skep-doctor") for name in own.services()), 3)
         own.skep.kill()
     assert client.returncode == 1
     assert probes(own)

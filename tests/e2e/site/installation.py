@@ -36,6 +36,10 @@ COMMAND_S = 4 * WITHIN_S
 _SETTINGS = """
 disk_check_s = 60
 
+[clusters.prod]
+clean_images = true
+doctor = "@every 2m"
+
 [repositories.offsite]
 url = "s3:http://{s3}/backups"
 secrets = {{RESTIC_PASSWORD_FILE = "backup-password", AWS_SHARED_CREDENTIALS_FILE = "backup-s3"}}
@@ -49,12 +53,6 @@ update_s = 5
 [notify.alive]
 heartbeat = "{heartbeats}"
 """
-
-_ADD_UPKEEP = r"""
-printf '[clusters.prod]\nclean_images = true\ndoctor = "@every 2m"\n' >>/var/lib/skep/skep.toml
-systemctl restart skep
-"""
-"""These follow the Swarm, because a checkup reports a cluster that is missing or half formed."""
 
 _MACHINES = """
 ID: prod
@@ -188,7 +186,6 @@ def _dependencies() -> Path:
 def _form_swarm(site: Site) -> None:
     machines = _MACHINES.format(addresses=", ".join(host.address for host in site.hosts))
     site.skep("apply", "-f", "-", "--wait", text=machines)
-    site.skep_host.run(_ADD_UPKEEP)
     login = f"[default]\naws_access_key_id = {S3_USER}\naws_secret_access_key = {S3_KEY}"
     for name, value in (("backup-password", restic.PASSWORD), ("backup-s3", login)):
         site.skep_host.run(f"echo {shlex.quote(value)} | docker secret create {name} -")

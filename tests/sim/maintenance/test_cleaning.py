@@ -286,6 +286,22 @@ def test_a_nearly_full_disk_alerts_once_until_it_is_down_to_the_lower_level() ->
     on_site(body)
 
 
+@pytest.mark.parametrize("size", [100, 1000])
+def test_a_full_data_disk_alerts_once_and_costs_no_image(size: int) -> None:
+    async def body(site: Site) -> None:
+        site.pull("app:1")
+        site.disk.data_disk = DiskUse(size, size * 97 // 100, size * 3 // 100)
+        [problem] = await site.problems()
+        assert (problem.cause[:21], problem.command, site.held()) == ("data disk is 97% full", "", ["app:1"])
+        site.disk.other = 85
+        assert (await site.problems(), site.held()) == ([problem], [])
+        site.disk.other, site.disk.data_disk = 0, DiskUse(size, 0, size)
+        assert await site.problems(2 * CHECK_S) == []
+        assert site.alerts() == ["Needs you", "Resolved"]
+
+    on_site(body, automatic=True)
+
+
 def test_the_setting_removes_the_oldest_images_until_the_lower_level_is_reached() -> None:
     async def body(site: Site) -> None:
         site.pull(*(f"app:{number}" for number in range(1, 7)))

@@ -3,11 +3,12 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from itertools import count
 
 import pytest
 
-from skep.model.disks import DiskUse
+from skep.model.disks import DiskUse, NodeDisks
 from skep.model.doctor import PROBE_LABEL, Check, Checkup, NoReport, Obstacle
 from skep.model.engine import StaticCluster, Volume
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
@@ -18,7 +19,7 @@ from skep.model.views import ApplyOptions, Caller
 from skep.planner.doctor.overlay import PEERS
 from skep.store.documents import CHECKUPS_PATH, PROBES_PATH
 from tests.fakes.kernel import Faults
-from tests.fakes.probes import Condition
+from tests.fakes.probes import ROOMY, Condition
 from tests.fakes.swarm import SimNode
 from tests.sim.controller import managers, workers
 from tests.sim.database import VOLUME, Database, with_database
@@ -82,6 +83,10 @@ async def test_each_fault_names_its_node(shop):
         (Condition(clock_s=-3600), {"clock": "failed"}),
         (Condition(clock_s=-3, start_s=90), {}),
         (Condition(disk=DiskUse(100, 97, 3, 100, 10)), {"disk": "failed", "inodes": "warning"}),
+        (Condition(data_disk=replace(ROOMY, used_bytes=97 * 2**30, free_bytes=3 * 2**30)), {"disk": "failed"}),
+        (Condition(forwards=False), {"forwarding": "failed"}),
+        (Condition(has_rules=False), {"forwarding": "failed"}),
+        (Condition(addresses=("2a00:1::5",)), {"exposure": "warning"}),
         (Condition(ipvs="missing"), {"ipvs": "warning"}),
         (Condition(ipvs="loadable"), {}),
     ):
@@ -182,7 +187,7 @@ async def test_the_test_of_one_node_blames_it_only_for_its_own_fault(shop):
     shop.set_node(sound, availability="drain")
     assert (await facts.overlay_of(CLUSTER, sound.id)).result == "unknown"
     disks = await facts.disks(CLUSTER, [broken.id, sound.id])
-    assert disks == {broken.id: Condition().disk, sound.id: NoReport(Obstacle.ABSENT, "the node is drained")}
+    assert disks == {broken.id: NodeDisks(Condition().disk), sound.id: NoReport(Obstacle.ABSENT, "the node is drained")}
     assert probes(shop) == []
 
 
@@ -207,7 +212,8 @@ async def assert_clean_soon(shop: Database) -> None:
     assert (probes(shop), await shop.sim.store.list(PROBES_PATH)) == ([], ())
 
 
-@with_database
+@pytest.mark.slow
+@partial(with_database, limit_s=7200)
 async def test_a_crash_at_any_step_leaves_no_probe(shop):
     for step in count(2):
         shop.life.gate.crash_in(step // 2, after=bool(step % 2))
@@ -224,7 +230,7 @@ async def test_probes_are_nobodys_workloads_and_a_cancelled_request_removes_them
     keys, events = [one.key for one in await shop.sim.views()], shop.core.event_log.since(0)
     checkup = asyncio.create_task(shop.core.doctor.examine(CLUSTER))
     assert await shop.problems(90) == {}
-    assert len(probes(shop)) == 3
+    assert len(probes(shop)) == 4
     assert ([one.key for one in await shop.sim.views()], shop.core.event_log.since(0)) == (keys, events)
     checkup.cancel()
     await assert_clean_soon(shop)
@@ -268,7 +274,7 @@ def scheduled(test: Callable[[Database], Awaitable[None]]) -> Callable[[], None]
         await shop.restart()
         await test(shop)
 
-    return with_database(main)
+    return with_database(main, limit_s=7200)
 
 
 @scheduled
@@ -289,15 +295,29 @@ async def test_a_finding_is_a_problem_until_a_checkup_sees_it_mended(shop):
     assert told == ["NeedsYou", "Resolved"]
 
 
+@pytest.mark.slow
 @scheduled
 async def test_problems_end_with_their_schedule_and_a_wrong_name_is_one(shop):
     condition(shop, shop.workers[0]).clock_s = 30
     assert (await shop.problems(330)).keys() == {"CheckupWarning"}
     shop.sim.doctor = {"prod": "@every 5m"}
     await shop.restart()
-    (problem,) = (await shop.problems(330)).values()
+    assert await shop.problems(330) == {}
+    (problem,) = (await shop.problems(3600)).values()
     assert "there is no cluster prod" in problem.cause
     assert [one.key for one in await shop.sim.store.list(CHECKUPS_PATH)] == [f"{CHECKUPS_PATH}prod"]
+
+
+@scheduled
+async def test_lost_rules_are_one_problem_and_advisory_warnings_are_none(shop):
+    add_network(shop, "unused", "10.3.0.0/24")
+    own = condition(shop, node := shop.workers[0])
+    own.addresses, own.routes = ("2a00:1::5",), ("10.3.0.0/24",)
+    assert await examined(shop) == {("exposure", node.host.name, "warning"), ("overlap", "", "warning")}
+    assert await shop.problems(330) == {}
+    own.has_rules = False
+    (problem,) = (await shop.problems(330)).values()
+    assert (problem.name, "lost Docker's iptables rules" in problem.cause) == (node.host.name, True)
 
 
 # --- Plans

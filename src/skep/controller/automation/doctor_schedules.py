@@ -11,6 +11,9 @@ from skep.planner.doctor.problems import after_refusal
 from skep.planner.schedules import Cancel, Rewind, Start, Step
 from skep.store.documents import DOCTOR_SCHEDULES_PATH
 
+SETUP_S = 3600.0
+"""The settings are read at the start, so they may name a Swarm that is founded within this time."""
+
 
 class DoctorSchedules(Schedules):
     """They go by cluster. A checkup can be repeated, so its due time is stored after it."""
@@ -19,6 +22,7 @@ class DoctorSchedules(Schedules):
 
     def __init__(self, doctor: Doctor) -> None:
         self._doctor, self._records = doctor, doctor.records
+        self._began_s = doctor.clock.monotonic_s()
 
     def attach(self, scheduler: Scheduler) -> None:
         """The settings do not change while the server runs."""
@@ -28,7 +32,10 @@ class DoctorSchedules(Schedules):
     async def find(self, name: str) -> Schedule | None:
         if (schedule := self._records.schedules.get(name)) is None:
             return None
-        return Schedule(ScheduleStart("", schedule, "", math.inf), (await self._records.get(name)).last_due_s)
+        hold = "the Swarm is forming" if await self._doctor.forming.lasts(name) else ""
+        return Schedule(
+            ScheduleStart("", schedule, "", math.inf), (await self._records.get(name)).last_due_s, hold=hold
+        )
 
     async def take(self, name: str, step: Step) -> None:
         """While no manager responds, this raises, and the scheduler tries again."""
@@ -36,8 +43,14 @@ class DoctorSchedules(Schedules):
             try:
                 await self._doctor.examine(name)
             except (NotFoundError, RefusedError) as error:
-                why = str(error)
-                await self._records.update(name, lambda old: replace(old, findings=after_refusal(old.findings, why)))
+                await self._note_no_swarm(name, str(error))
         if not isinstance(step, Cancel):
             due_s = step.to_s if isinstance(step, Rewind) else step.due_s
             await self._records.update(name, lambda old: replace(old, last_due_s=due_s))
+
+    async def _note_no_swarm(self, name: str, why: str) -> None:
+        """A wrong name leaves a Swarm unchecked. Without any cluster, there is nothing to check."""
+        if not await self._doctor.facts.jobs.clusters.names():
+            await self._records.update(name, lambda old: replace(old, findings=()))
+        elif self._doctor.clock.monotonic_s() - self._began_s >= SETUP_S:
+            await self._records.update(name, lambda old: replace(old, findings=after_refusal(old.findings, why)))

@@ -15,7 +15,7 @@ from skep.model.runs import Job
 from skep.model.swarm_errors import is_out_of_space
 from skep.planner.disks.levels import Reading
 from skep.planner.doctor import output
-from skep.planner.doctor.requests import DISK_SCRIPT
+from skep.planner.doctor.requests import DISK_MOUNT, DISK_SCRIPT
 
 POLL_S = 0.2
 
@@ -61,7 +61,7 @@ class Gauge:
             "Labels": jobs.labels(name),
             "Entrypoint": ["sh", "-c", DISK_SCRIPT],
             "Healthcheck": {"Test": ["NONE"]},
-            "HostConfig": {"NetworkMode": "none", "LogConfig": {"Type": "json-file"}},
+            "HostConfig": {"NetworkMode": "none", "Mounts": [DISK_MOUNT], "LogConfig": {"Type": "json-file"}},
         }
         await driver.remove()
         try:
@@ -75,6 +75,6 @@ class Gauge:
         await driver.create(job)
         while (parts := await driver.observe()) and parts[0].end is None:
             await self.facts.clock.sleep(POLL_S)
-        disks = output.disks(await driver.output(parts[0], None)) if parts else ()
+        disks = output.disks(await driver.output(parts[0], None)) if parts else None
         why = output.failure(parts[0]) if parts else None
-        return disks[0] if disks else why or NoReport(Obstacle.OTHER, "the job has reported nothing")
+        return disks or why or NoReport(Obstacle.OTHER, "the job has reported nothing")

@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 
 from skep.controller.clusters.registry import NO_SWARM
 from skep.controller.clusters.topology import unplaced
+from skep.controller.doctor.forming import Forming
 from skep.controller.doctor.records import CheckupRecords
 from skep.controller.node_facts.facts import NodeFacts
 from skep.controller.node_facts.mounts import RealMounts
@@ -12,8 +13,9 @@ from skep.controller.volume_pins import Pins
 from skep.model.doctor import Check, Checkup, Finding
 from skep.model.errors import NotFoundError, RefusedError
 from skep.planner.backups.records import old_copies_by_node
-from skep.planner.doctor import subnets
+from skep.planner.doctor import output, requests, subnets
 from skep.planner.doctor.mounts import mount_finding
+from skep.planner.doctor.network_checks import network_findings
 from skep.planner.doctor.node_checks import Context, Home, node_findings
 from skep.planner.doctor.problems import beside_maintenance, open_findings
 from skep.planner.doctor.swarm_checks import swarm_findings
@@ -31,21 +33,28 @@ class Doctor:
     facts: NodeFacts
     mounts: RealMounts
     records: CheckupRecords
+    forming: Forming
     pins: Pins
     clock: Clock
 
     async def examine(self, cluster: str) -> Checkup:
-        """Make every check. With a schedule, this updates the problems."""
+        """Make every check. With a schedule, this updates the problems, unless the Swarm is forming."""
         await self._require_swarm(cluster)
+        was_forming = await self.forming.lasts(cluster)
         mounts = await self.mounts.look(cluster)
         async with self.facts.session(cluster) as session:
             nodes = session.nodes
             data, usage = await self._read(cluster)
             found = [*swarm_findings(nodes), *subnets.subnet_findings(usage)]
-            found += await at_once([self._nodes(session, data, usage), session.overlays(nodes, PATIENCE_S)])
+            found += await at_once(
+                [self._nodes(session, data, usage), _networks(session, usage), session.overlays(nodes, PATIENCE_S)]
+            )
             found += (mount_finding(node, mounts) for node in nodes)
             lasting = beside_maintenance(found, nodes)
-            await self.records.update(cluster, lambda old: replace(old, findings=open_findings(old.findings, lasting)))
+            if not (was_forming or await self.forming.lasts(cluster)):
+                await self.records.update(
+                    cluster, lambda old: replace(old, findings=open_findings(old.findings, lasting))
+                )
         found.sort(key=lambda one: ([*Check].index(one.check), one.network, one.node, one.node_id))
         return Checkup(cluster, self.clock.wall_s(), not any(one.result.fails for one in found), tuple(found))
 
@@ -77,3 +86,8 @@ class Doctor:
                 copies = old_copies_by_node(self.pins.transfers.document(cluster, site.volume), data.nodes)
                 found[site.volume] = Home(site.pin.node_id, site.pin.node_name, frozenset(copies))
         return found
+
+
+async def _networks(session: ProbeSession, usage: subnets.Usage) -> list[Finding]:
+    reports = await session.read(session.nodes, "network", requests.network_job, output.host_network)
+    return [*network_findings(session.nodes, reports, usage)]

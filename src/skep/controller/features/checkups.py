@@ -6,6 +6,7 @@ from skep.controller.disks.gauge import Gauge
 from skep.controller.disks.needs import StoredNeeds
 from skep.controller.disks.sweeps import Sweeps
 from skep.controller.doctor.doctor import Doctor
+from skep.controller.doctor.forming import Forming
 from skep.controller.doctor.records import CheckupRecords
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
@@ -17,9 +18,9 @@ class CheckupFeature(Feature):
     def __init__(self, core: Core) -> None:
         world, options, clock = core.world, core.options, core.clock
         self._watches_disks = bool(options.disk_check_s)
-        self.doctor = Doctor(
-            core.node_facts, core.mounts, CheckupRecords(core.store, options.doctor, core.publish), core.pins, clock
-        )
+        records = CheckupRecords(core.store, options.doctor, core.publish)
+        forming = Forming(core.catalog, core.topology, core.observations, clock)
+        self.doctor = Doctor(core.node_facts, core.mounts, records, forming, core.pins, clock)
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
         needs = StoredNeeds(core.catalog, core.observations, (options.backup_image, *options.helper_images))
         sweeps, gauge = Sweeps(world.clusters, world.static, core.node_engines, needs), Gauge(core.node_facts)

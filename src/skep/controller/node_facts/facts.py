@@ -15,7 +15,7 @@ from skep.controller.node_facts.session import ProbeSession, absent
 from skep.controller.runs.helper_image import helper_reference
 from skep.controller.runs.jobs import Jobs
 from skep.controller.workloads.swarm.group_images import GroupImages
-from skep.model.disks import DiskUse
+from skep.model.disks import NodeDisks
 from skep.model.doctor import CheckResult, Finding, NoReport
 from skep.model.engine import Node
 from skep.model.errors import NotReadyError
@@ -48,9 +48,9 @@ class NodeFacts:
 
     # --- Readings
 
-    async def disks(self, cluster: str, node_ids: Collection[str] | None = None) -> dict[str, DiskUse | NoReport]:
-        """The file system of the images on these nodes, or on all, by node ID."""
-        return await self.read(cluster, node_ids, "disks", requests.disk_job, output.disk)
+    async def disks(self, cluster: str, node_ids: Collection[str] | None = None) -> dict[str, NodeDisks | NoReport]:
+        """The disks of these nodes, or of all, by node ID."""
+        return await self.read(cluster, node_ids, "disks", requests.disk_job, output.disks)
 
     async def overlay_of(self, cluster: str, node_id: str) -> Finding:
         """The worst finding of the names and packets between this node and a few others."""

@@ -4,13 +4,13 @@ import math
 from dataclasses import dataclass, replace
 
 from skep.model.cleaning import Keep, NodeCleaningView
-from skep.model.disks import CLEAN_PERCENT, FULL_PERCENT, DiskUse
+from skep.model.disks import CLEAN_PERCENT, FULL_PERCENT, DiskUse, NodeDisks
 from skep.model.doctor import NoReport, Obstacle
 from skep.model.overview import Attention, ProblemView
 from skep.model.sizes import size_text
 from skep.planner.explain.object_problems import listing
 
-Reading = DiskUse | NoReport
+Reading = NodeDisks | NoReport
 
 NEARLY_FULL, NOT_MEASURED = "DiskNearlyFull", "DiskNotMeasured"
 
@@ -45,16 +45,17 @@ class DiskState:
 
 
 def percent_of(reading: Reading | None) -> int | None:
-    """The higher of the used space and inodes. None if unknown."""
-    if isinstance(reading, DiskUse):
-        return max(reading.percent, reading.inode_percent)
+    """The level of the images' disk, which a cleaning can lower. None if unknown."""
+    if isinstance(reading, NodeDisks):
+        return reading.images.level
     return 100 if reading and reading.obstacle is Obstacle.NO_SPACE else None
 
 
 def with_reading(state: DiskState, reading: Reading, now_s: float) -> DiskState:
     """A node that takes no jobs has not failed."""
     has_failed = isinstance(reading, NoReport) and reading.obstacle in (Obstacle.NO_IMAGE, Obstacle.OTHER)
-    percent, limit = percent_of(reading), CLEAN_PERCENT + 1 if state.is_full else FULL_PERCENT
+    percent = reading.fullest.level if isinstance(reading, NodeDisks) else percent_of(reading)
+    limit = CLEAN_PERCENT + 1 if state.is_full else FULL_PERCENT
     is_full = state.is_full if percent is None else percent >= limit
     cleaned = state.cleaned if is_full else None
     return DiskState(reading, now_s, state.failures + 1 if has_failed else 0, is_full, cleaned)
@@ -63,7 +64,7 @@ def with_reading(state: DiskState, reading: Reading, now_s: float) -> DiskState:
 def needs_cleaning(state: DiskState, now_s: float) -> bool:
     """Whether an automatic cleaning begins."""
     percent, last = percent_of(state.reading), _recent(state, now_s)
-    if percent is None or not state.is_full:
+    if percent is None or percent <= CLEAN_PERCENT or not state.is_full:
         return False
     return last is None or bool(last.view.error) or percent > last.percent
 
@@ -77,9 +78,10 @@ def excess_bytes(reading: Reading | None) -> int | None:
     """How much may be removed before the next measurement. None if the cleaning ends. Inodes have no size."""
     if (percent_of(reading) or 0) <= CLEAN_PERCENT:
         return None
-    if not isinstance(reading, DiskUse):
+    if not isinstance(reading, NodeDisks):
         return 0
-    return max(0, reading.used_bytes - (reading.used_bytes + reading.free_bytes) * CLEAN_PERCENT // 100)
+    disk = reading.images
+    return max(0, disk.used_bytes - (disk.used_bytes + disk.free_bytes) * CLEAN_PERCENT // 100)
 
 
 def with_disks(view: NodeCleaningView, before: Reading | None, after: Reading | None) -> NodeCleaningView:
@@ -87,8 +89,8 @@ def with_disks(view: NodeCleaningView, before: Reading | None, after: Reading | 
     last = after or before
     return replace(
         view,
-        disk_before=before if isinstance(before, DiskUse) else None,
-        disk_after=after if isinstance(after, DiskUse) else None,
+        disk_before=before.images if isinstance(before, NodeDisks) else None,
+        disk_after=after.images if isinstance(after, NodeDisks) else None,
         disk_error=last.message if isinstance(last, NoReport) else "",
     )
 
@@ -136,9 +138,14 @@ def _named(blank: ProblemView, reason: str) -> ProblemView:
 
 def _full(blank: ProblemView, state: DiskState, now_s: float) -> ProblemView:
     """After a cleaning, the advice says what is left to do."""
-    cluster, last = blank.cluster, _recent(state, now_s)
+    cluster, last, reading = blank.cluster, _recent(state, now_s), state.reading
+    if isinstance(reading, NodeDisks) and reading.fullest is reading.data:
+        advice = "Enlarge the disk of Docker's volumes and logs, or free space on it. The images are on another disk."
+        cause = f"data {_level(reading.data)}"
+        return replace(_named(blank, NEARLY_FULL), cause=cause, advice=advice, command="")
+    cause = _level(reading.images) if isinstance(reading, NodeDisks) else "disk is too full to start a container"
     advice = f"Remove unused images before a pull fails. To automate that, set clean_images in [clusters.{cluster}]."
-    problem = replace(_named(blank, NEARLY_FULL), cause=_level(state.reading), advice=advice)
+    problem = replace(_named(blank, NEARLY_FULL), cause=cause, advice=advice)
     if last is None:
         return problem
     if last.view.error:
@@ -158,9 +165,7 @@ def _full(blank: ProblemView, state: DiskState, now_s: float) -> ProblemView:
     )
 
 
-def _level(reading: Reading | None) -> str:
-    if not isinstance(reading, DiskUse):
-        return "disk is too full to start a container"
+def _level(reading: DiskUse) -> str:
     if reading.inode_percent > reading.percent:
         return f"disk has used {reading.inode_percent}% of its inodes"
     return f"disk is {reading.percent}% full ({size_text(reading.free_bytes)} free)"

@@ -107,18 +107,20 @@ def _expires(left_s: float) -> str:
 
 def _disk(node: Node, report: NodeReport, context: Context) -> _Verdict | None:
     disk = max(report.disks, key=lambda one: one.percent, default=None)
-    return _use(disk.percent, size_text(disk.free_bytes), context) if disk else None
+    return _use(disk.percent, size_text(disk.free_bytes), report.disks[0].percent, context) if disk else None
 
 
 def _inodes(node: Node, report: NodeReport, context: Context) -> _Verdict | None:
     disk = max(report.disks, key=lambda one: one.inode_percent, default=None)
-    return _use(disk.inode_percent, str(disk.inodes_free), context) if disk else None
+    return _use(disk.inode_percent, str(disk.inodes_free), report.disks[0].inode_percent, context) if disk else None
 
 
-def _use(percent: int, free: str, context: Context) -> _Verdict:
+def _use(percent: int, free: str, images_percent: int, context: Context) -> _Verdict:
     if percent < FULL_PERCENT:
         return _ok(f"less than {FULL_PERCENT} % used")
     advice = f"remove unused images with `skep cluster clean {context.cluster}`, or enlarge the disk"
+    if images_percent < FULL_PERCENT:
+        advice = "enlarge the disk of Docker's volumes and logs, or free space on it"
     return _trouble(percent >= DISK_FAILED_PERCENT), f"{percent} % used, {free} free", advice
 
 

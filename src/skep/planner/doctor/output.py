@@ -7,15 +7,23 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
-from skep.model.disks import DiskUse
-from skep.model.doctor import Ipvs, NodeReport, NoReport, Obstacle, Validity
+from skep.model.disks import DiskUse, NodeDisks
+from skep.model.doctor import HostNetwork, Ipvs, NodeReport, NoReport, Obstacle, Validity
 from skep.model.engine import Node
+from skep.model.host_networks import own_addresses, ranges, routed
 from skep.model.logs import SECOND_NS, LogLine
 from skep.model.nodes import availability_of
 from skep.model.runs import JobPart, RunState
 from skep.model.swarm_errors import is_failed_pull, is_out_of_space
 from skep.planner.doctor.node_checks import CLOCK_WARNING_S
 from skep.planner.doctor.overlay import Reach
+
+DOCKER_RULES = (
+    {"PREROUTING DOCKER"},
+    {"FORWARD DOCKER", "FORWARD DOCKER-FORWARD"},
+    {"POSTROUTING MASQUERADE", "POSTROUTING SNAT"},
+)
+"""The chain and target of the rules that lead into, through and out of a host, each in the forms of all Engines."""
 
 CLOCK_EXACT_S = 2.0
 """Ticks are a second apart, so more readings would not measure a clock much better."""
@@ -58,17 +66,38 @@ def _numbers(words: Sequence[str], count: int) -> list[int] | None:
 # --- Nodes
 
 
-def disks(log: Sequence[LogLine]) -> tuple[DiskUse, ...]:
-    """The file systems, each once."""
-    found: dict[int, DiskUse] = {}
-    for block, blocks, unused, free, inodes, inodes_free in filter(None, (_numbers(w, 6) for w in _said(log, "disk"))):
-        found.setdefault(blocks, DiskUse(blocks * block, (blocks - unused) * block, free * block, inodes, inodes_free))
-    return tuple(found.values())
+def _file_systems(log: Sequence[LogLine]) -> tuple[DiskUse, ...]:
+    rows = filter(None, (_numbers(words, 6) for words in _said(log, "disk")))
+    return tuple(
+        DiskUse(blocks * block, (blocks - unused) * block, free * block, inodes, inodes_free)
+        for block, blocks, unused, free, inodes, inodes_free in rows
+    )
 
 
-def disk(log: Sequence[LogLine]) -> DiskUse | None:
-    """The result of `disk_job`."""
-    return next(iter(disks(log)), None)
+def disks(log: Sequence[LogLine]) -> NodeDisks | None:
+    """The result of `disk_job`. None until it is complete."""
+    if [] not in _said(log, "measured") or not (found := _file_systems(log)):
+        return None
+    others = (disk for disk in found if not _is_same(disk, found[0]))
+    return NodeDisks(found[0], max(others, key=lambda disk: disk.level, default=None))
+
+
+def _is_same(disk: DiskUse, other: DiskUse) -> bool:
+    """An overlay hides the ID of the file system below it. Its use may change between two calls."""
+    return disk.size_bytes == other.size_bytes and abs(disk.level - other.level) <= 1
+
+
+def host_network(log: Sequence[LogLine]) -> HostNetwork | None:
+    """The result of `network_job`. None until it is complete."""
+    if [] not in _said(log, "end"):
+        return None
+    addresses, routes, interfaces, rules = (
+        [*map(" ".join, _said(log, word))] for word in ("address", "route", "not-forwarding", "rule")
+    )
+    can_tell = ["iptables-save"] in _said(log, "read") and [] not in _said(log, "own-rules")
+    has_rules = all(forms.intersection(rules) for forms in DOCKER_RULES) or (False if can_tell else None)
+    own = own_addresses(addresses)
+    return HostNetwork(own, (*ranges(own), *routed(routes)), tuple(interfaces), has_rules)
 
 
 def node_report(log: Sequence[LogLine]) -> NodeReport | None:
@@ -77,7 +106,7 @@ def node_report(log: Sequence[LogLine]) -> NodeReport | None:
         return None
     logs = tuple((" ".join(words[1:]), 1024 * kib[0]) for words in _said(log, "log") if (kib := _numbers(words[:1], 1)))
     return NodeReport(
-        disks=disks(log),
+        disks=_file_systems(log),
         logs=logs or None,
         ipvs=next((one for one in Ipvs if [one.value] in _said(log, "ipvs")), None),
         volumes=next(map(frozenset, _said(log, "volumes")), None),

@@ -15,10 +15,12 @@ INCOMPLETE = "CheckupIncomplete"
 _REPORTED_ELSEWHERE = (Check.NODES, Check.DISK, Check.INODES, Check.MOUNTS)
 """A node that is down or nearly full is a problem without a checkup. So is a covered volume, or a refused backup."""
 
+_ADVISORY = (Check.IPVS, Check.OVERLAP, Check.EXPOSURE)
+"""Their warnings would be problems that many users can never end, for example behind a cloud's firewall."""
+
 
 def _is_trouble(finding: Finding) -> bool:
-    """IPVS that no service needs would be a problem that many users can never end."""
-    is_harmless = finding.check is Check.IPVS and finding.result is CheckResult.WARNING
+    is_harmless = finding.check in _ADVISORY and finding.result is CheckResult.WARNING
     return finding.result in REASONS and finding.check not in _REPORTED_ELSEWHERE and not is_harmless
 
 

@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.model.engine import Node
+from skep.model.host_networks import LIST_ROUTES
 from skep.model.json import Json, JsonObject
 from skep.planner.doctor.overlay import ENCRYPTED_OPTION, MTU_OPTION, NetworkKind, offsets
 from skep.planner.render.service_spec import if_set
@@ -11,8 +12,13 @@ from skep.planner.render.service_spec import if_set
 LIFE_S = 300
 """A container ends by itself after this time, even if no server is left to remove it."""
 
-DISK_SCRIPT = "stat -f -c 'disk %S %b %f %a %c %d' /"
-"""A container's root reports the file system of the images, wherever the Engine keeps them."""
+DISK_SCRIPT = "stat -f -c 'disk %S %b %f %a %c %d' / /etc/hostname /volume && echo measured"
+"""These paths lie with the images, the containers' logs and the volumes. Each may be on a disk of its own."""
+
+DISK_MOUNT: Json = {"Type": "volume", "Target": "/volume"}
+"""An anonymous volume, which is removed with its container."""
+
+HOST_MOUNT: Json = {"Type": "bind", "Source": "/", "Target": "/host", "ReadOnly": True}
 
 FIND_DATA = r"""
 data=$(awk '$5 == "/etc/hostname" { device = $3; own = $4 }
@@ -26,7 +32,7 @@ done)
 """Sets `data` to Docker's data directory below /host. A manager does not know that, but /etc/hostname lies in it."""
 
 NODE_SCRIPT = rf"""
-{DISK_SCRIPT} /etc/hostname
+{DISK_SCRIPT}
 if [ -e /proc/net/ip_vs ]; then echo ipvs loaded
 elif grep -qs '/ip_vs\.ko' "/host/lib/modules/$(uname -r)/modules.dep"; then echo ipvs loadable
 else echo ipvs missing; fi
@@ -45,6 +51,24 @@ fi 2>/dev/null
 for _ in $(seq {LIFE_S}); do echo tick; sleep 1; done
 """
 """The arguments are names of volumes."""
+
+NETWORK_SCRIPT = rf"""
+addresses=$(ip -o address show) && routes=$({LIST_ROUTES}) || exit
+echo "$addresses" | awk '$3 ~ /^inet/ {{ print "address", $4 }}'
+echo "$routes" | sed 's/^/route /'
+for name in all docker_gwbridge $(awk '$2 $8 ~ /^0+$/ {{ print $1 }}' /proc/net/route | sort -u); do
+    grep -qsx 0 "/proc/sys/net/ipv4/conf/$name/forwarding" && echo "not-forwarding $name"
+done
+for tool in iptables-save iptables-legacy-save iptables-nft-save; do
+    rules=$(PATH=$PATH:/usr/sbin:/sbin chroot /host $tool 2>/dev/null) || continue
+    echo "read $tool"
+    echo "$rules" | sed -nE 's/^-A (PREROUTING|FORWARD|POSTROUTING) .*-j ([^ ]+).*/rule \1 \2/p' | sort -u
+done
+cat /host/etc/docker/daemon.json $(grep -slx dockerd /host/proc/[0-9]*/comm | sed 's/comm$/cmdline/') 2>/dev/null |
+    tr -d '\000\t\r\n" ' | grep -Eq '(iptables|ip-masq)[:=]false|firewall-backend[:=]?nftables' && echo own-rules
+echo end
+"""
+"""The image has no iptables, so the host's own reads the rules. Without a table's name, it loads no kernel module."""
 
 PROBE_SCRIPT = rf"""
 mtu=$(cat /sys/class/net/eth0/mtu) || exit
@@ -92,19 +116,23 @@ class Target:
 
 
 def disk_job(target: Target) -> JsonObject:
-    """The job that only measures the disk."""
-    return _service(target, DISK_SCRIPT, (), {})
+    """The job that only measures the disks."""
+    return _service(target, DISK_SCRIPT, (), {"Mounts": [DISK_MOUNT]})
 
 
 def node_job(target: Target, volumes: Collection[str]) -> JsonObject:
     """The job that reports on each node."""
-    return host_job(target, NODE_SCRIPT, sorted(volumes))
+    return host_job(target, NODE_SCRIPT, sorted(volumes), DISK_MOUNT)
 
 
-def host_job(target: Target, script: str, words: Sequence[str]) -> JsonObject:
+def host_job(target: Target, script: str, words: Sequence[str], *mounts: Json) -> JsonObject:
     """A job that reads its host's files. It joins no overlay network, because that may be what is broken."""
-    host: Json = {"Type": "bind", "Source": "/", "Target": "/host", "ReadOnly": True}
-    return _service(target, script, words, {"Mounts": [host]})
+    return _service(target, script, words, {"Mounts": [HOST_MOUNT, *mounts]})
+
+
+def network_job(target: Target) -> JsonObject:
+    """The job that reads each node's own network. The kernel shows the rules of iptables only with this capability."""
+    return _service(target, NETWORK_SCRIPT, (), {"Mounts": [HOST_MOUNT], "CapabilityAdd": ["CAP_NET_ADMIN"]}, "host")
 
 
 def probe_job(target: Target, network_id: str) -> JsonObject:

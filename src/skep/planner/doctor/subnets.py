@@ -37,7 +37,8 @@ def is_ingress(network: ClusterObject) -> bool:
     return network.spec.get("Ingress") is True
 
 
-def _subnets(network: JsonObject, *keys: str) -> Iterator[IPv4Network]:
+def subnets_of(network: JsonObject, *keys: str) -> Iterator[IPv4Network]:
+    """The IPv4 range of each of its pools, from the first of the keys that is set."""
     for pool in list_at(network, "IPAM", "Config"):
         with suppress(ValueError):
             yield IPv4Network(next((str(text) for key in keys if (text := value_at(pool, key))), ""), strict=False)
@@ -45,13 +46,13 @@ def _subnets(network: JsonObject, *keys: str) -> Iterator[IPv4Network]:
 
 def capacity(network: JsonObject) -> int:
     """The IPv4 addresses that it can give out, or 0 if it has no such subnet."""
-    return sum(max(0, one.num_addresses - 2) for one in _subnets(network, "IPRange", "Subnet"))
+    return sum(max(0, one.num_addresses - 2) for one in subnets_of(network, "IPRange", "Subnet"))
 
 
 def probe_subnets(networks: Iterable[ClusterObject], nodes: int) -> Iterator[str]:
     """Free subnets that hold a probe on each node. None are needed while Swarm's default is large enough."""
     if (needed := 2 * nodes + 1) > DEFAULT_ADDRESSES:
-        taken = [subnet for one in networks for subnet in _subnets(one.spec, "Subnet")]
+        taken = [subnet for one in networks for subnet in subnets_of(one.spec, "Subnet")]
         candidates = PROBE_POOL.subnets(new_prefix=32 - (needed + 1).bit_length())
         yield from (str(one) for one in candidates if not any(map(one.overlaps, taken)))
 

@@ -10,6 +10,7 @@ from random import Random
 
 from skep.model.engine import JoinTokens, Node
 from skep.model.errors import NotReadyError, RejectedError, SkepError, UnavailableError
+from skep.model.host_networks import free_pool, ranges
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth, Membership
 from skep.model.nodes import GROUP_LABEL, NODE_LABELS
@@ -31,6 +32,7 @@ from skep.plugins.flavors.swarm_nodes import (
     strays_of,
 )
 from skep.plugins.flavors.swarm_script import (
+    ADDRESS_POOL,
     JoinTarget,
     SwarmProperties,
     check_allocation,
@@ -114,14 +116,17 @@ class SwarmFlavor:
     def membership(self, properties: RawJson) -> Membership:
         """For managers, an empty cluster name means the cluster named after their group."""
         wanted = read_swarm(properties, self._lenient)
-        return Membership(wanted.role, wanted.cluster, bool(wanted.host), wanted.node_labels, wanted.init_fields)
+        return Membership(
+            wanted.role, wanted.cluster, bool(wanted.host), wanted.node_labels, wanted.init_fields, wanted.address_pool
+        )
 
     def lasting(self, properties: RawJson) -> RawJson:
-        """Node labels change in place."""
+        """Node labels change in place, and new machines would not change the address pool of their Swarm."""
         given = json.loads(properties.decode(errors="replace"))
         if not isinstance(given, dict):
             return properties
-        kept = {name: value for name, value in given.items() if name.casefold() != NODE_LABELS.casefold()}
+        dropped = (NODE_LABELS.casefold(), ADDRESS_POOL.casefold())
+        kept = {name: value for name, value in given.items() if name.casefold() not in dropped}
         return RawJson(json.dumps(kept).encode())
 
     async def prepare(self, properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> InstanceSpec:
@@ -166,9 +171,12 @@ class SwarmFlavor:
         labels: Mapping[str, str],
     ) -> str:
         """Return the built-in script, or render the user's template with the same data."""
+        # InfraKit's machines may have an Engine from before address pools.
+        free = "" if self._lenient else free_pool(ranges([wanted.advertise, *allocation.logical_ids]))
+        way = replace(joining.way, address_pool=wanted.address_pool or free)
         if not wanted.init_script_template_url:
-            return _script(wanted, labels, joining.way, spec.init)
-        script = _script(wanted, labels, joining.way)
+            return _script(wanted, labels, way, spec.init)
+        script = _script(wanted, labels, way)
         values = template_values(properties, spec, allocation) | _swarm_values(joining, labels, script)
         return after(spec.init, await script_of(self._fetch, wanted.init_script_template_url, values))
 

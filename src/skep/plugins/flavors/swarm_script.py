@@ -15,6 +15,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from skep.model.errors import Fault, InvalidError, RejectedError
+from skep.model.host_networks import POOL_PREFIX_MAX, ROUTE_PREFIX_MIN
 from skep.model.json import RawJson
 from skep.model.nodes import NODE_LABELS
 from skep.model.spec import Allocation
@@ -30,6 +31,8 @@ from skep.specs.validation import read
 
 MANAGER_COUNTS = (1, 3, 5, 7)
 """An even count adds no fault tolerance, and more than seven managers slow Raft down (semantics.md N1)."""
+
+ADDRESS_POOL = "AddressPool"
 
 UNRECOGNIZED = Fault("Unrecognized node Type")
 WRONG_COUNT = Fault("Must have 1, 3, or 5 manager logical IDs")
@@ -48,9 +51,22 @@ def _subnet_or_interface(text: str) -> str:
     raise ValueError("must be a subnet such as 10.200.0.0/20, or a network interface such as eth1")
 
 
+def _pool(text: str) -> str:
+    with suppress(ValueError):
+        if not text or _is_pool(ipaddress.IPv4Network(text), text):
+            return text
+    raise ValueError(f"must be an IPv4 subnet from /{ROUTE_PREFIX_MIN} to /{POOL_PREFIX_MAX}, such as 10.76.0.0/16")
+
+
+def _is_pool(subnet: ipaddress.IPv4Network, text: str) -> bool:
+    is_special = subnet.is_loopback or subnet.is_multicast or subnet.is_link_local or subnet[0].is_unspecified
+    return str(subnet) == text and ROUTE_PREFIX_MIN <= subnet.prefixlen <= POOL_PREFIX_MAX and not is_special
+
+
 class SwarmProperties(Properties):
     """Properties of the flavor `swarm`.
 
+    address_pool: the range of the overlay networks, which is fixed when the Swarm is founded.
     advertise: the subnet or interface of the address that the node advertises.
     cluster: the cluster to join. Defaults to the only cluster for workers, and to their own group's for managers.
     docker_restart_command: makes the engine load new labels. Defaults to a reload.
@@ -70,6 +86,7 @@ class SwarmProperties(Properties):
     swarm_join_ip: str = ""
     advertise: Annotated[str, After(_subnet_or_interface)] = ""
     node_labels: dict[str, str] = msgspec.field(default_factory=dict)
+    address_pool: Annotated[str, After(_pool)] = ""
 
     @property
     def role(self) -> Role:
@@ -78,7 +95,8 @@ class SwarmProperties(Properties):
     @property
     def init_fields(self) -> tuple[str, ...]:
         """The documented names of the properties in use that take effect through Init."""
-        names = (name for name in self.__struct_fields__ if name not in ("type", "cluster", "node_labels"))
+        without_init = ("type", "cluster", "node_labels", "address_pool")
+        names = (name for name in self.__struct_fields__ if name not in without_init)
         return tuple(documented(name) for name in names if getattr(self, name))
 
     @classmethod
@@ -90,6 +108,8 @@ class SwarmProperties(Properties):
                 yield from _label_faults(str(name), "" if part == NODE_LABELS else str(value), f"{part}.{name}")
         if given.get(NODE_LABELS) and given.get("Host"):
             yield Fault("cannot be combined with Host: add that Swarm to the settings, and set Cluster", NODE_LABELS)
+        if given.get(ADDRESS_POOL) and (given.get("Type") == "worker" or given.get("Host")):
+            yield Fault("belongs to the managers that found the Swarm", ADDRESS_POOL)
 
 
 _TYPES: Mapping[str, Decode] = {"DockerRestartCommand": text, "Type": text}
@@ -193,6 +213,7 @@ class JoinTarget:
     managers: Sequence[str] = ()
     token: str = field(default="", repr=False)
     advertise: str = ""
+    address_pool: str = ""
 
 
 def init_script(labels: Mapping[str, str], proof: str, restart: str, way: JoinTarget, prefix: str = "") -> str:
@@ -322,8 +343,10 @@ def _init_or_join(way: JoinTarget) -> str:
     if "/" in address:
         word, search = '"${address:-}"', f"{_ADDRESS_IN}joined || address=$(address_in {word})\n"
     if not way.managers:
+        options = f" --advertise-addr {word}" if address else ""
+        options += f" --default-addr-pool {way.address_pool}" if way.address_pool else ""
         # Discard the output, which contains a join token.
-        return f"{search}joined ||\n    docker swarm init{f' --advertise-addr {word}' if address else ''} > /dev/null\n"
+        return f"{search}joined ||\n    docker swarm init{options} > /dev/null\n"
     values = f"{search}token={shlex.quote(way.token)}\nadvertise={word}\n\n"
     joins = [f"join {shlex.quote(manager)}" for manager in way.managers]
     # A join that times out continues in the background.

@@ -9,6 +9,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from skep.model.errors import Fault, InvalidError, RejectedError, SkepError, shortened
+from skep.model.host_networks import own_addresses, routed
 from skep.model.hosts import HostFacts, HostSpec, Install
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
@@ -139,12 +140,12 @@ class SshInstances:
 def _facts(output: str, wall_s: float) -> HostFacts:
     """Parse the output of EXAMINE. Raises KeyError or ValueError if it is incomplete."""
     told = dict(line.partition("=")[::2] for line in output.splitlines())
-    addresses = (ip_address(word.partition("/")[0]) for word in told["addresses"].split())
     return HostFacts(
         machine_id=told["machine"],
         hostname=told["hostname"],
         system=told["system"] or "an unknown system",
-        addresses=tuple(str(one) for one in addresses if not (one.is_loopback or one.is_link_local)),
+        addresses=own_addresses(told["addresses"].split()),
+        routes=routed(told["routes"].split(";")),
         ahead_s=int(told["time"]) - wall_s,
         sudo_error=told["sudo"].strip(),
         installable=told["installable"] == "yes",

@@ -1,5 +1,6 @@
 """The shell scripts that `instance-ssh` runs on a host. No text of a spec enters them."""
 
+from skep.model.host_networks import LIST_ROUTES
 from skep.model.hosts import Install
 
 _COMMON = """\
@@ -15,6 +16,7 @@ has_docker() {
 
 EXAMINE = (
     _COMMON
+    + f"routes() {{ {LIST_ROUTES} 2>/dev/null; }}\n"
     + """\
 yes_if() { if "$@"; then echo yes; else echo no; fi; }
 is_debian() { case " ${ID-} ${ID_LIKE-} " in *" debian "* | *" ubuntu "*) has apt-get ;; *) false ;; esac; }
@@ -31,6 +33,7 @@ echo "system=${PRETTY_NAME:-$(uname -s)}"
 echo "installable=$(yes_if is_debian)"
 echo "docker=$(yes_if has_docker)"
 echo "addresses=$(addresses | tr '\\n' ' ')"
+echo "routes=$(routes | tr '\\n' ';')"
 echo "sudo=$(sudo_error | tr '\\n' ' ')"
 echo "time=$(date +%s)"
 """

@@ -63,7 +63,7 @@ export interface ChangeView {
   nextRunsSeconds: Array<number>;
 }
 
-export type Check = "quorum" | "nodes" | "versions" | "subnet" | "certificates" | "disk" | "inodes" | "clock" | "logs" | "ipvs" | "volumes" | "mounts" | "names" | "overlay";
+export type Check = "quorum" | "nodes" | "versions" | "subnet" | "overlap" | "certificates" | "disk" | "inodes" | "clock" | "logs" | "ipvs" | "volumes" | "mounts" | "forwarding" | "exposure" | "names" | "overlay";
 
 export interface CheckBody {
   files: Array<FileBody>;

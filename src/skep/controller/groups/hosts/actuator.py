@@ -103,7 +103,9 @@ class HostActuator:
 
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
         await self._leave_time(desired)
-        await Joining(self._group, self._parts, entry.slot or "", entry.request, adopts=self._adopts).join(advance)
+        await Joining(self._group, self._parts, entry.slot or "", entry.request, adopts=self._adopts).join(
+            advance, self._listed
+        )
 
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
         await Joining(self._group, self._parts, member.id, "", adopts=self._adopts).adopt()

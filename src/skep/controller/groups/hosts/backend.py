@@ -51,7 +51,9 @@ class HostGroups:
             return None
         addresses = () if document.removed else spec.allocation.logical_ids
         listed = {address: plugin.host(spec.instance.properties, address) for address in addresses}
-        return HostGroup(spec, plugin, place.cluster, membership.role, membership.labels, listed)
+        return HostGroup(
+            spec, plugin, place.cluster, membership.role, membership.labels, listed, membership.address_pool
+        )
 
     async def listed(self, cluster: str) -> Mapping[str, str]:
         """The group that lists each host. Waits for an apply to finish: a host that moves must not look removed."""

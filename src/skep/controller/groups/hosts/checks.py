@@ -5,12 +5,13 @@ A fault refuses only a host that is being added. For any other it is a warning, 
 
 import asyncio
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.controller.clusters.topology import unplaced
 from skep.controller.groups.hosts.backend import HostGroups
-from skep.controller.groups.hosts.group import LIST_S, HostGroup
+from skep.controller.groups.hosts.group import LIST_S, HostGroup, listed_by
+from skep.controller.groups.hosts.network_notes import exposure_notes, overlap_notes, pool_notes
 from skep.model.engine import Node
 from skep.model.errors import Fault, InvalidError, SkepError
 from skep.model.hosts import HostFacts, HostRecord, HostSpec
@@ -72,6 +73,7 @@ class HostChecks:
         checked = await self._log_in(groups, before)
         faults: list[Fault] = []
         warnings: defaultdict[Key, list[str]] = defaultdict(list)
+        notes: dict[Key, list[str]] = {}
         for name in dict.fromkeys(group.cluster for group in groups):
             own = [one for one in checked if one.group.cluster == name]
             swarm = await self._swarm(name, own)
@@ -81,7 +83,10 @@ class HostChecks:
                 warnings[group.spec.key] += [
                     *_group_warnings(group, own, swarm, adopt=adopt),
                     *self._in_settings(group, swarm),
+                    *_fixed_pool(group, before.get(group.spec.key), swarm),
                 ]
+                networks = await self._network_notes(group, own, swarm, listed_by(after.values(), name))
+                notes[group.spec.key] = [*networks, *_installs(group, checked)]
             for one in own:
                 key, index = one.group.spec.key, list(one.group.hosts).index(one.host.address)
                 found = list(_faults_of(one, own, swarm, adopt=adopt))
@@ -90,10 +95,20 @@ class HostChecks:
                 warnings[key] += [text for text in found if not one.is_added] + await _evictions(one, swarm)
         if faults:
             raise InvalidError(faults)
-        return {
-            group.spec.key: (*(f"warning: {text}" for text in warnings[group.spec.key]), *_installs(group, checked))
-            for group in groups
-        }
+        return {key: (*(f"warning: {text}" for text in warnings[key]), *notes[key]) for key in sources}
+
+    async def _network_notes(
+        self, group: HostGroup, checked: Sequence[_Checked], swarm: _Swarm, listed: Collection[str]
+    ) -> list[str]:
+        hosts = {entry.host.address: entry.facts for entry in checked if entry.facts}
+        own = {address: facts for address, facts in hosts.items() if address in group.hosts}
+        notes = [*exposure_notes(own, [*listed, *map(address_of, (swarm.nodes or {}).values())])]
+        if swarm.manager:
+            added = {address: facts for address, facts in own.items() if address not in swarm.records}
+            notes += await overlap_notes(swarm.manager, added)
+        elif group.role is Role.MANAGER and not swarm.error:
+            notes += pool_notes(self._parts.address_pool(group, listed), hosts)
+        return notes
 
     async def _log_in(self, groups: Sequence[HostGroup], before: Mapping[Key, HostGroup]) -> list[_Checked]:
         logins = self._parts.logins
@@ -222,6 +237,11 @@ async def _evictions(one: _Checked, swarm: _Swarm) -> list[str]:
         return [f"{address}: cannot tell whether its new role or labels stop containers: {error}"]
     names = ", ".join(evicted(node, role, group.labels, services))
     return [f"{address}: its new role or labels stop the containers of {names} there"] if names else []
+
+
+def _fixed_pool(group: HostGroup, before: HostGroup | None, swarm: _Swarm) -> Iterator[str]:
+    if swarm.id and group.address_pool not in ("", before.address_pool if before else ""):
+        yield f"AddressPool changes nothing: cluster {swarm.name} keeps the pool with which it was founded"
 
 
 def _installs(group: HostGroup, checked: Sequence[_Checked]) -> Iterator[str]:

@@ -10,6 +10,7 @@ from skep.controller.groups.hosts.roster import Roster
 from skep.controller.repository.events import EventLog
 from skep.model.engine import Node
 from skep.model.errors import NotReadyError, UnavailableError
+from skep.model.host_networks import free_pool, ranges
 from skep.model.hosts import HostRecord, HostSpec
 from skep.model.spec import GroupSpec, Key
 from skep.model.state import Role
@@ -34,6 +35,7 @@ class HostGroup:
     role: Role
     labels: Mapping[str, str]
     hosts: Mapping[str, HostSpec]
+    address_pool: str = ""
 
 
 def listed_by(groups: Iterable[HostGroup], cluster: str) -> dict[str, str]:
@@ -73,6 +75,11 @@ class HostParts:
             return (await self.clusters.state(cluster)).bootstrap
         except NotReadyError:
             return ""
+
+    def address_pool(self, group: HostGroup, listed: Iterable[str]) -> str:
+        """The pool of a Swarm that this group founds. It avoids the listed addresses, and all known routes."""
+        seen = (subnet for facts in self.logins.known() for subnet in facts.ranges)
+        return group.address_pool or free_pool({*ranges(listed), *seen})
 
     def swarm(self, cluster: str) -> NodeDrain:
         return NodeDrain(self.clusters, cluster, self.clock, self.random)

@@ -1,6 +1,7 @@
 """Brings a host into its Swarm: installs Docker, founds or joins, promotes, or adopts. Every step may be repeated."""
 
 import asyncio
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 
@@ -33,8 +34,11 @@ class Joining:
         self._request, self._adopts, self._cluster = request, adopts, group.cluster
         self._is_manager, self._swarm = group.role is Role.MANAGER, parts.swarm(group.cluster)
 
-    async def join(self, advance: Advance) -> None:
-        """Install Docker while the Swarm forms, then found or join it. A worker in a managers' group is promoted."""
+    async def join(self, advance: Advance, listed: Collection[str]) -> None:
+        """Install Docker while the Swarm forms, then found or join it. A worker in a managers' group is promoted.
+
+        `listed` has the addresses of all hosts of the cluster.
+        """
         facts, is_retry = await self._checked(self._host), await self._record() is not None
         if not facts.in_swarm:
             await self._claim()
@@ -43,7 +47,7 @@ class Joining:
             facts = await self._install()
         await advance(Phase.PREPARE)
         if not facts.in_swarm or (is_retry and await self._is_stuck(facts)):
-            facts = await self._enter(facts, advance)
+            facts = await self._enter(facts, advance, listed)
         node = await self._node(facts)
         if self._is_manager and node.role == "worker" and not serves(node):
             raise RejectedError(f"cannot promote {self._host.address}: its node is {node.state}")
@@ -123,16 +127,17 @@ class Joining:
             return False
         return facts.node_id not in await self._parts.read_nodes(self._cluster)
 
-    async def _enter(self, facts: HostFacts, advance: Advance) -> HostFacts:
+    async def _enter(self, facts: HostFacts, advance: Advance, listed: Collection[str]) -> HostFacts:
         """Found or join the Swarm, and return the facts after that."""
         host, logins = self._host, self._parts.logins
         engine, founds = self._parts.engines.engine(host.endpoint), await self._await_turn()
         await advance(Phase.JOIN)
+        pool = self._parts.address_pool(self._group, listed) if founds else ""
         # A login from before the join would make the new node look like one that the host has lost.
         logins.forget(host.endpoint)
         if facts.in_swarm:
             await engine.leave_swarm()
-        await (engine.init_swarm(host.address) if founds else self._join_swarm())
+        await (engine.init_swarm(host.address, pool) if founds else self._join_swarm())
         return logins.note(host.endpoint, replace(facts, engine=await engine.info()))
 
     async def _await_turn(self) -> bool:

@@ -35,6 +35,10 @@ class HostLogins:
     def last(self, endpoint: str) -> Login:
         return self._last.get(endpoint, Login())
 
+    def known(self) -> list[HostFacts]:
+        """The facts of all hosts whose last login has succeeded."""
+        return [login.facts for login in self._last.values() if login.facts]
+
     def refresh(
         self, plugin: LendsHosts, endpoint: str, age_max_s: float, changed: Callable[[], None] | None = None
     ) -> asyncio.Task[None] | None:

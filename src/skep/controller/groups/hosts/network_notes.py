@@ -1,0 +1,43 @@
+"""A plan's notes about the networks of a group's hosts: the Swarm's address pool, overlaps and public addresses."""
+
+from collections.abc import Collection, Iterator, Mapping
+
+from skep.model.errors import SkepError
+from skep.model.host_networks import ranges
+from skep.model.hosts import HostFacts
+from skep.planner.doctor.network_checks import EXPOSED, firewall_advice, overlap_text, public
+from skep.planner.doctor.subnets import overlays, subnets_of
+from skep.planner.explain.object_problems import listing
+from skep.ports import Engine
+
+Hosts = Mapping[str, HostFacts]
+"""By the address that the Swarm uses."""
+
+
+def pool_notes(pool: str, hosts: Hosts) -> Iterator[str]:
+    """For a Swarm that is about to be founded. Docker's default, "", needs no note."""
+    if text := overlap_text(ranges([pool]), {address: facts.ranges for address, facts in hosts.items()}):
+        yield f"warning: the address pool {text}, which containers may not reach then. Set another AddressPool"
+    elif pool:
+        yield f"the Swarm's networks get their subnets from {pool} (AddressPool)"
+
+
+async def overlap_notes(manager: Engine, added: Hosts) -> list[str]:
+    """For hosts that are added to a running Swarm."""
+    try:
+        networks = overlays(await manager.cluster_objects("network")) if added else []
+    except SkepError as error:
+        return [f"warning: cannot tell whether the Swarm's networks overlap those of the hosts: {error}"]
+    taken = {address: facts.ranges for address, facts in added.items()}
+    return [
+        f"warning: network {network.name}: {text}, so its containers reach no host in it. See `skep doctor`"
+        for network in networks
+        if (text := overlap_text(subnets_of(network.spec, "Subnet"), taken))
+    ]
+
+
+def exposure_notes(hosts: Hosts, members: Collection[str]) -> Iterator[str]:
+    """`members` are the addresses of all hosts and nodes of the cluster."""
+    if exposed := [address for address, facts in hosts.items() if public(facts.addresses)]:
+        advice = firewall_advice(public(address for facts in hosts.values() for address in facts.addresses), members)
+        yield f"warning: on {listing(exposed)}, {EXPOSED}; {advice}"

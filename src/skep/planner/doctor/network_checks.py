@@ -1,0 +1,125 @@
+"""Judges the hosts' own networks: forwarding, overlaps with overlay networks, and public addresses.
+
+Plans for groups of hosts give the same warnings.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from ipaddress import IPv4Network, ip_address
+
+from skep.model.doctor import Check, CheckResult, Finding, HostNetwork, NoReport, Obstacle
+from skep.model.engine import Node
+from skep.model.host_networks import own_addresses, ranges
+from skep.model.nodes import address_of
+from skep.planner.doctor.node_checks import on_node, unreported
+from skep.planner.doctor.subnets import Usage, is_ingress, subnets_of
+from skep.planner.explain.object_problems import listing
+
+Reports = Mapping[str, HostNetwork | NoReport]
+"""By node ID."""
+
+
+def network_findings(nodes: Sequence[Node], reports: Reports, usage: Usage) -> Iterator[Finding]:
+    """The findings `overlap`, `forwarding` and `exposure`."""
+    yield from [*_overlaps(nodes, reports, usage)] or [Finding(Check.OVERLAP, CheckResult.OK, _NO_OVERLAP)]
+    seen = (address for report in reports.values() if isinstance(report, HostNetwork) for address in report.addresses)
+    advice = firewall_advice(public(seen), [address_of(node) for node in nodes])
+    for node in nodes:
+        if isinstance(report := reports[node.id], NoReport):
+            yield from (unreported(check, node, report) for check in (Check.FORWARDING, Check.EXPOSURE))
+            continue
+        yield on_node(Check.FORWARDING, node, *_forwarding(report))
+        if public(report.addresses):
+            yield on_node(Check.EXPOSURE, node, CheckResult.WARNING, EXPOSED, advice)
+        else:
+            yield on_node(Check.EXPOSURE, node, CheckResult.OK, "no interface has a public address")
+
+
+def _forwarding(report: HostNetwork) -> tuple[CheckResult, str, str]:
+    harm = "so its containers are cut off from the outside"
+    if report.not_forwarding:
+        keys = [f"net/ipv4/conf/{interface}/forwarding" for interface in report.not_forwarding]
+        settings = " ".join(f"{key}=1" for key in (["net.ipv4.ip_forward"] if "all" in report.not_forwarding else keys))
+        advice = f"run `sysctl -w {settings}` on the node, and correct the setting that has turned it off"
+        return CheckResult.FAILED, f"it does not forward packets, {harm}", advice
+    if report.has_rules is None:
+        return (
+            CheckResult.NOT_CHECKED,
+            "it forwards packets, but iptables cannot be read, or Docker does not use it",
+            "",
+        )
+    if not report.has_rules:
+        advice = "restart Docker on the node (its containers restart), and make its firewall keep the rules"
+        return CheckResult.FAILED, f"it has lost Docker's iptables rules, {harm}", advice
+    return CheckResult.OK, "forwards packets, and has Docker's iptables rules", ""
+
+
+# --- Overlaps
+
+_NO_OVERLAP = "no overlay network overlaps an address or route of a node"
+
+
+def overlap_text(subnets: Iterable[IPv4Network], taken: Mapping[str, Collection[IPv4Network]]) -> str:
+    """Name the widest range that the subnets overlap, or return "". `taken` has those of each host, by its name."""
+    for subnet in subnets:
+        if clashes := [other for own in taken.values() for other in own if other.overlaps(subnet)]:
+            widest = min(clashes, key=lambda other: (other.prefixlen, other))
+            hosts = sorted(name for name, own in taken.items() if widest in own)
+            return f"{subnet} overlaps {str(widest).removesuffix('/32')} of {listing(hosts)}"
+    return ""
+
+
+def _overlaps(nodes: Sequence[Node], reports: Reports, usage: Usage) -> Iterator[Finding]:
+    """A network fails once it hides a whole address or route from a container. A wider route may lead to nothing."""
+    taken = {node.name: report.ranges for node in nodes if isinstance(report := reports[node.id], HostNetwork)}
+    taken = {node.name: ranges([address_of(node)]) for node in nodes} | taken
+    unknown = [
+        replace(unreported(Check.OVERLAP, node, why), node="", node_id="")
+        for node in nodes
+        if isinstance(why := reports[node.id], NoReport) and why.obstacle is not Obstacle.ABSENT
+    ]
+    tasks = usage.tasks_by_network()
+    for network in usage.networks:
+        name, subnets = network.name, [*subnets_of(network.spec, "Subnet")]
+        if text := overlap_text(subnets, taken):
+            hides = any(other.subnet_of(subnet) for own in taken.values() for other in own for subnet in subnets)
+            is_used = bool(tasks[name]) or any(name in user.networks for user in usage.users.values())
+            result = CheckResult.FAILED if hides and is_used else CheckResult.WARNING
+            users = "services with a port in the routing mesh" if is_ingress(network) else "its containers"
+            advice = "recreate the network with another subnet, as in docs/doctor.md"
+            yield Finding(Check.OVERLAP, result, f"{text}, so {users} reach no host in it", advice, network=name)
+        elif unknown:
+            yield replace(unknown[0], network=name)
+
+
+# --- Public addresses
+
+EXPOSED = "the Swarm's ports 2377, 7946 and 4789 listen on a public address, and 4789 has no authentication"
+
+_PORTS = ("-p tcp -m multiport --dports 2377,7946", "-p udp -m multiport --dports 7946,4789")
+
+
+def public(addresses: Iterable[str]) -> list[str]:
+    """The addresses that the internet can reach."""
+    return [address for address in dict.fromkeys(addresses) if ip_address(address).is_global]
+
+
+def firewall_advice(exposed: Collection[str], members: Collection[str]) -> str:
+    """The commands that close the Swarm's ports on the public addresses. `members` are those that the Swarm uses."""
+    rules = "; ".join(rule for version in (4, 6) for rule in _rules(version, exposed, own_addresses(members)))
+    return f"unless a firewall closes them already, run `{rules}` there, now and at each boot"
+
+
+def _rules(version: int, exposed: Collection[str], members: Collection[str]) -> Iterator[str]:
+    """No rule accepts a packet, or it would pass Docker's own rule against plain packets on an encrypted network."""
+    targets, peers = (sorted({a for a in given if ip_address(a).version == version}) for given in (exposed, members))
+    if not targets:
+        return
+    tool = "iptables" if version == 4 else "ip6tables"
+    if public(peers):
+        sources = ",".join(sorted({*peers, *targets}))
+        yield from (f"{tool} -N SWARM", f"{tool} -I SWARM -s {sources} -j RETURN", f"{tool} -A SWARM -j DROP")
+        yield from (f"{tool} -I INPUT ! -i lo {ports} -j SWARM" for ports in _PORTS)
+    else:
+        destination = f" -d {','.join(targets)}" if peers else ""
+        yield from (f"{tool} -I INPUT{destination} {ports} -j DROP" for ports in _PORTS)
