@@ -83,6 +83,18 @@ def test_a_manager_goes_only_if_the_others_have_a_quorum(count: int, down: int, 
     assert not checks.quorum_fault(node("worker"), nodes)
 
 
+@pytest.mark.parametrize(
+    ("reachability", "fault"),
+    [
+        ("reachable", "waiting for b, c to report to the Swarm's new leader"),
+        ("unreachable", "the Swarm would lose its quorum without manager a, because b, c are not up"),
+    ],
+)
+def test_an_election_is_awaited_but_is_no_loss_of_managers(reachability: str, fault: str) -> None:
+    nodes = [node(name, state="unknown", reachability=reachability if name == "c" else "reachable") for name in "abc"]
+    assert checks.quorum_fault(nodes[0], nodes) == fault
+
+
 def test_a_plan_foresees_the_outage_of_replicas_that_an_earlier_drain_brings_together() -> None:
     first, second = plan(swarm("ab", replace(service(2), labels={}), "ab"))
     assert (first.outages, [one.service for one in second.outages]) == ((), ["web"])

@@ -46,7 +46,8 @@ def is_paused(node: Node) -> bool:
 def down_fault(nodes: Iterable[Node], ignored: Collection[str]) -> str:
     """Name the nodes that are not up, or return ""."""
     down = sorted((node.name, node.state) for node in nodes if node.id not in ignored and not serves(node))
-    return ", ".join(f"node {name} is {'unreachable' if state == 'ready' else state}" for name, state in down)
+    words = {"ready": "is unreachable", "unknown": "has not reported to the Swarm's leader yet"}
+    return ", ".join(f"node {name} {words.get(state, f'is {state}')}" for name, state in down)
 
 
 def quorum_fault(node: Node, nodes: Sequence[Node]) -> str:
@@ -56,7 +57,16 @@ def quorum_fault(node: Node, nodes: Sequence[Node]) -> str:
     missing = sorted(one.name for one in others if not serves(one))
     if not node.reachability or not missing or len(others) - len(missing) >= majority(len(managers)):
         return ""
-    return f"the Swarm would lose its quorum without manager {node.name}, because {', '.join(missing)} is not up"
+    if is_after_election(others):
+        return f"waiting for {', '.join(missing)} to report to the Swarm's new leader"
+    verb = "is" if len(missing) == 1 else "are"
+    return f"the Swarm would lose its quorum without manager {node.name}, because {', '.join(missing)} {verb} not up"
+
+
+def is_after_election(nodes: Iterable[Node]) -> bool:
+    """Whether all managers vote, although some are unknown: a new leader marks each node so until it has reported."""
+    missing = [node for node in nodes if node.reachability and not serves(node)]
+    return bool(missing) and all((node.state, node.reachability) == ("unknown", "reachable") for node in missing)
 
 
 def outages_of(node: Node, swarm: SwarmData, effects: Sequence[DrainEffectView]) -> tuple[Outage, ...]:

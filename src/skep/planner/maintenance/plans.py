@@ -140,7 +140,8 @@ def _obstacles(request: RoundRequest, survey: Survey, taken: Sequence[RoundNode]
     if down := checks.down_fault(nodes, survey.ignored):
         yield f"{down}. To go on without a node, use --ignore NODE"
     if quorum := next(filter(None, (checks.quorum_fault(one, nodes) for one in nodes if one.id in ids)), ""):
-        yield f"{quorum}. Bring that manager back or remove it, or name only workers with --node"
+        advice = "Bring back or remove each missing manager, or name only workers with --node"
+        yield f"{quorum}. {'Try again in a moment' if checks.is_after_election(nodes) else advice}"
     for node in taken:
         if node.id in survey.faults:
             yield f"node {node.name}: {survey.faults[node.id]}"
