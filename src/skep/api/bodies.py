@@ -147,7 +147,7 @@ class DrainBody(ActivateBody):
 
 
 class AcceptBody(Body):
-    """swarm: the ID of the new Swarm. why: a reason, shown in events."""
+    """swarm: the ID of the new Swarm, or `none` for plain Engines. why: a reason, shown in events."""
 
     swarm: str
     why: Why = ""

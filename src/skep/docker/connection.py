@@ -16,10 +16,18 @@ import msgspec
 from msgspec import Struct
 
 from skep.docker.decode import Classifier, UnreachableError, answer_kind, engine_error, redact
-from skep.docker.endpoints import TLS_PORT, Access, Route, check_endpoint, open_route
+from skep.docker.endpoints import TLS_PORT, Access, Route, check_endpoint, is_denied, open_route
 from skep.docker.raw_stream import RawStream
 from skep.docker.registry_auth import Credentials, credentials
-from skep.model.errors import NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError, shortened
+from skep.model.errors import (
+    DeniedError,
+    NotFoundError,
+    RefusedError,
+    RejectedError,
+    SkepError,
+    UnavailableError,
+    shortened,
+)
 from skep.model.json import JsonObject
 from skep.system.http_client import KIB, MIB, TooLongError, read_start, read_within
 
@@ -510,7 +518,8 @@ class Connection:
         fresh, self._version = not self._version, ""
         route_fault = self._route.fault(error, fresh=fresh) if self._route else ""
         known = str(error) if isinstance(error, UnreachableError) else route_fault
-        return UnavailableError(redact(f"could not {what} on {self.endpoint}: {shortened(known or reason)}"))
+        kind = DeniedError if is_denied(error) else UnavailableError
+        return kind(redact(f"could not {what} on {self.endpoint}: {shortened(known or reason)}"))
 
 
 def _message(body: bytes) -> str:

@@ -29,6 +29,7 @@ from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.ports import Engine, Fence, no_fence
 from skep.specs.endpoints import endpoint_fault, without_password
 from skep.system.ssh.connections import ALIVE_INTERVAL_S, Ssh
+from skep.system.ssh.login_errors import SshCause, SshError
 
 # --- Docker contexts
 
@@ -177,6 +178,15 @@ def _no_connection(error: BaseException) -> str:
 
 
 _HUNG_UP = (aiohttp.ServerDisconnectedError, ConnectionResetError, BrokenPipeError)
+
+
+def is_denied(error: BaseException) -> bool:
+    """Whether a connection has failed for want of a key, of trust or of permission."""
+    return any(
+        isinstance(cause, PermissionError | ssl.SSLCertVerificationError)
+        or (isinstance(cause, SshError) and cause.cause not in (SshCause.UNREACHABLE, SshCause.TIMEOUT))
+        for cause in _causes(error)
+    )
 
 
 def _causes(error: BaseException) -> Iterator[BaseException]:

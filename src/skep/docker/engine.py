@@ -424,6 +424,7 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
     ) -> None:
         """`parallel` limits concurrent calls; 0 means two per core. Raises InvalidError for a bad endpoint."""
         self._http = Connection(endpoint, parallel, read_timeout_s, access)
+        self._was_in_swarm = False
 
     @property
     def endpoint(self) -> str:
@@ -450,8 +451,16 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
             await connection.close()
 
     async def info(self) -> EngineInfo:
-        answer = await self._http.read("read the engine info", "info", decode.InfoAnswer)
-        return decode.read_info(answer, await self._http.version())
+        """A stopping dockerd tells its open connections that it is in no Swarm. It accepts no new one, though."""
+        info = await _read_info(self._http)
+        if self._was_in_swarm and info.swarm_state == "inactive":
+            connection = self._http.duplicate()
+            try:
+                info = await _read_info(connection)
+            finally:
+                await connection.close()
+        self._was_in_swarm = info.swarm_state != "inactive"
+        return info
 
     async def events(self, filters: Mapping[str, Sequence[str]]) -> AsyncIterator[EngineEvent]:
         """`since` covers the gap between the engine's response and the start of its subscription.
@@ -604,6 +613,11 @@ def _label_filters(labels: Mapping[str, str]) -> list[tuple[str, str]]:
     """An empty value matches any."""
     wanted = [f"{name}={value}" if value else name for name, value in labels.items()]
     return filters_query({"label": wanted} if wanted else {})
+
+
+async def _read_info(connection: Connection) -> EngineInfo:
+    answer = await connection.read("read the engine info", "info", decode.InfoAnswer)
+    return decode.read_info(answer, await connection.version())
 
 
 class DockerEngines:

@@ -55,6 +55,15 @@ class EngineInfo:
     capacity: Compute = NO_COMPUTE
     autolock: bool = False
 
+    @property
+    def lacks_leader(self) -> bool:
+        """Whether it is a manager without a leader. After a restart it stays pending until there is one."""
+        return self.swarm_state in ("active", "pending") and bool(self.error)
+
+
+NO_SWARM_ID = "none"
+"""Stands for plain Engines in `skep cluster accept`."""
+
 
 @dataclass(frozen=True, slots=True)
 class JoinTokens:

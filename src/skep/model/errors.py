@@ -74,6 +74,10 @@ class UnavailableError(SkepError):
     """The other side is unreachable or temporarily failing. The outcome is unknown; retry later."""
 
 
+class DeniedError(UnavailableError):
+    """skep cannot log in, for example without a key. This says nothing about the other side's health."""
+
+
 class NotReadyError(SkepError):
     """A prerequisite is not ready. Nothing was done, and this is no failure; retry later."""
 

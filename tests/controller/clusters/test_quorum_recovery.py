@@ -6,7 +6,8 @@ import pytest
 
 from skep.controller.clusters.quorum_recovery import Asked, Survivor, choose
 from skep.model.engine import EngineInfo
-from skep.model.errors import RefusedError
+from skep.model.errors import RefusedError, UnavailableError
+from skep.planner.explain.swarm_outage import SwarmOutage, failure_of
 
 LEFT = EngineInfo(
     id="E",
@@ -29,8 +30,11 @@ LOCKED = replace(LEFT, swarm_state="locked", error="Swarm is encrypted")
 ALONE = replace(LEFT, swarm_state="inactive", error="", managers=0)
 
 
-def asked(*infos: EngineInfo | None) -> list[Asked]:
-    return [Asked(f"10.0.0.{n}", f"tcp://10.0.0.{n}:2376", info) for n, info in enumerate(infos, 1)]
+def chosen(infos: list[EngineInfo | None], wanted: str) -> Survivor:
+    answers = enumerate((info or UnavailableError("no route") for info in infos), 1)
+    asked = [Asked(f"10.0.0.{n}", f"tcp://10.0.0.{n}:2376", answer) for n, answer in answers]
+    failures = filter(None, (failure_of(manager.name, manager.answer, "c") for manager in asked))
+    return choose(SwarmOutage("blue", tuple(failures), "bosses"), asked, wanted)
 
 
 @pytest.mark.parametrize(
@@ -40,18 +44,21 @@ def asked(*infos: EngineInfo | None) -> list[Asked]:
         ([replace(LEFT, swarm_state="pending")], "", 1),
         ([None, LEFT, ALONE, LOCKED], "", 2),
         ([LEFT, LEFT], "10.0.0.2", 2),
+        ([replace(LEADS, cluster_id="rebuilt"), LEFT], "", 2),
     ],
 )
 def test_one_that_is_left_is_chosen(infos: list[EngineInfo | None], wanted: str, survivor: int) -> None:
-    found = choose("blue", asked(*infos), wanted)
+    found = chosen(infos, wanted)
     assert found == Survivor(f"10.0.0.{survivor}", f"tcp://10.0.0.{survivor}:2376", 5)
 
 
 @pytest.mark.parametrize(
     ("infos", "wanted", "why"),
     [
-        ([], "", "cluster blue has no surviving manager to recover from: it has none"),
-        ([None, LOCKED, ALONE], "", "10.0.0.1 is unreachable; 10.0.0.2 is locked; 10.0.0.3 is not a manager"),
+        ([], "", "found no manager to recover cluster blue from: it has none"),
+        ([None], "", "the Swarm is lost: run `skep group destroy bosses --cascade`"),
+        ([None, LOCKED], "", "Run `docker swarm unlock`"),
+        ([None, LOCKED, ALONE], "", "10.0.0.1 is unreachable (no route); 10.0.0.2 is locked; 10.0.0.3 is in no Swarm"),
         ([LEADS, LEFT], "10.0.0.2", "nothing to recover: cluster blue has a leader, 10.0.0.1"),
         ([LEFT, LEFT, LEFT], "10.0.0.1", "3 of 5 managers of cluster blue respond. This majority should elect"),
         ([LEFT, LEFT], "", "several managers of cluster blue are left: 10.0.0.1, 10.0.0.2. Use --from"),
@@ -60,5 +67,5 @@ def test_one_that_is_left_is_chosen(infos: list[EngineInfo | None], wanted: str,
 )
 def test_what_may_harm_is_refused_with_the_reason(infos: list[EngineInfo | None], wanted: str, why: str) -> None:
     with pytest.raises(RefusedError) as refused:
-        choose("blue", asked(*infos), wanted)
+        chosen(infos, wanted)
     assert why in str(refused.value)

@@ -10,6 +10,7 @@ from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
 from skep.model.views import Caller
+from skep.store.documents import SWARMS_PATH
 from skep.store.memory import MemoryStore
 from tests.fakes.foreign import ForeignInstances
 from tests.sim.controller import Simulation, group, simulation, workers, workload
@@ -246,17 +247,20 @@ def test_workers_whose_cluster_is_gone_may_join_another_one() -> None:
     run(main)
 
 
-def test_workers_of_a_cluster_that_has_not_answered_yet_stay_there() -> None:
-    """Its Swarm may be theirs: skep has just begun, and never heard of it."""
+@pytest.mark.parametrize("has_id", [False, True])
+def test_workers_of_a_cluster_that_has_not_answered_yet_stay_there(has_id: bool) -> None:
+    """Without a stored ID, its Swarm may be theirs: skep has just begun, and never heard of it."""
 
     async def main() -> None:
         sim = simulation(seed=3)
         await of_the_settings(sim)
         sim.world.cut(sim.world.group("ma")[0], 10_000.0)
+        if not has_id:
+            await sim.store.delete(SWARMS_PATH + "prod")
         async with sim.running():
             await sim.apply(managers("mb", "10.9.0.20"))
             await sim.until(lambda views: any(v.name == "mb" and v.converged for v in views), 60)
-            words = "that may be in cluster prod, which is unreachable"
+            words = "machines in cluster prod" if has_id else "that may be in cluster prod, which is unreachable"
             await refused(sim, "plan", words, on(workers(2), "mb"))
 
     run(main)

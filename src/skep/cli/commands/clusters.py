@@ -50,12 +50,17 @@ def cluster_accept(client: Client, name: str, swarm: str, why: str, form: str) -
     skep remembers the ID of each Swarm in its settings, and waits if only another one responds. `skep status` then
     prints this command with the new ID. Volumes and secrets do not move to the new Swarm.
 
+    If the engines have left their Swarm on purpose, the ID `none` makes them a cluster of plain Engines.
+
     \b
     Example:
       skep cluster accept prod 8x1kq3v0m2ehw7n4c5dzr9tfa
     """
     view = client.post(f"/v1/clusters/{quoted(name)}/accept", {"swarm": swarm, "why": why})
-    emit(view, form, lambda: [plain(f"Cluster {name} is now Swarm {swarm}. skep creates its services there.")])
+    told = f"Cluster {name} is now Swarm {swarm}. skep creates its services there."
+    if view["kind"] != "swarm":
+        told = f"Cluster {name} is no longer a Swarm. Delete its stacks and workloads, and apply them again."
+    emit(view, form, lambda: [plain(told)])
 
 
 def cluster_export(client: Client, name: str) -> None:

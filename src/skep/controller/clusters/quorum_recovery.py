@@ -5,9 +5,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.clusters.static import StaticClusters, ask_info
 from skep.model.engine import EngineInfo
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, SkepError, did_you_mean
 from skep.model.state import ClusterManager
+from skep.planner.explain.swarm_outage import ManagerFault, SwarmOutage, failure_of
 from skep.planner.quorum import majority
 from skep.ports import Engines
 from skep.system.logs import log
@@ -18,25 +20,11 @@ ANSWER_S = 25.0
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """A probed manager. `info` is None if it is unreachable."""
+    """A probed manager, with its info or the error of the call."""
 
     name: str
     endpoint: str
-    info: EngineInfo | None
-
-    @property
-    def leads(self) -> bool:
-        return self.info is not None and self.info.control
-
-    @property
-    def is_left(self) -> bool:
-        """Whether it is a manager without a leader. After a restart it stays pending until there is one."""
-        return self.info is not None and self.info.swarm_state in ("active", "pending") and bool(self.info.error)
-
-    def told(self) -> str:
-        if self.info is None:
-            return f"{self.name} is unreachable"
-        return f"{self.name} is locked" if self.info.swarm_state == "locked" else f"{self.name} is not a manager"
+    answer: EngineInfo | SkepError
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,8 +39,8 @@ class Survivor:
 class Recovery:
     """Finds a surviving manager and recovers the Swarm from it. Caches nothing."""
 
-    def __init__(self, clusters: ClusterRegistry, engines: Engines) -> None:
-        self._clusters, self._engines = clusters, engines
+    def __init__(self, clusters: ClusterRegistry, static: StaticClusters, engines: Engines) -> None:
+        self._clusters, self._static, self._engines = clusters, static, engines
 
     async def survivor(self, cluster: str, wanted: str) -> Survivor:
         """Return the manager `wanted`, or the only survivor. RefusedError if recovery is impossible or needless."""
@@ -66,16 +54,15 @@ class Recovery:
             state = await self._clusters.state(cluster)
         except NotReadyError as error:
             raise RefusedError(f"there is nothing to recover: {error}") from error
-        return choose(cluster, await asyncio.gather(*map(self._ask, state.managers)), wanted)
+        managers = state.managers
+        if self._static.has(cluster):  # its state omits those that were too slow for the last probe
+            managers = tuple(ClusterManager(e.source, e.endpoint) for e in self._static.known(cluster).engines)
+        asked = await asyncio.gather(*map(self._ask, managers))
+        failures = [failure for manager in asked if (failure := failure_of(manager.name, manager.answer, state.id))]
+        return choose(await self._clusters.outage_of(state, failures), asked, wanted)
 
     async def _ask(self, manager: ClusterManager) -> Asked:
-        info = None
-        try:
-            async with asyncio.timeout(ANSWER_S):
-                info = await self._engines.engine(manager.endpoint).info()
-        except (TimeoutError, SkepError) as error:
-            log.info("a manager is unreachable", manager=manager.name, reason=str(error))
-        return Asked(manager.name, manager.endpoint, info)
+        return Asked(manager.name, manager.endpoint, await ask_info(self._engines, manager.endpoint, ANSWER_S))
 
     async def recover_from(self, cluster: str, survivor: Survivor) -> None:
         """Make the survivor the Swarm's only manager."""
@@ -86,21 +73,18 @@ class Recovery:
             self._clusters.doubt(cluster)
 
 
-def choose(cluster: str, asked: Sequence[Asked], wanted: str) -> Survivor:
+def choose(outage: SwarmOutage, asked: Sequence[Asked], wanted: str) -> Survivor:
     """Choose the survivor. Docker does not report whose log is newest, so the user must choose among several."""
-    if leading := [one.name for one in asked if one.leads]:
+    cluster, faults = outage.cluster, {failure.name: failure.fault for failure in outage.failures}
+    if leading := [manager.name for manager in asked if manager.name not in faults]:
         raise RefusedError(
             f"there is nothing to recover: cluster {cluster} has a leader, {leading[0]}. If the other managers have "
             "just failed, try again in 20 s"
         )
-    left = [one for one in asked if one.is_left]
+    left = [manager for manager in asked if faults[manager.name] is ManagerFault.NO_LEADER]
     if not left:
-        told = "; ".join(one.told() for one in asked) or "it has none"
-        raise RefusedError(
-            f"cluster {cluster} has no surviving manager to recover from: {told}. Start a manager's machine with its "
-            "disk. If it is locked, run `docker swarm unlock`"
-        )
-    managers = max(one.info.managers for one in left if one.info is not None)
+        raise RefusedError(f"found no manager to recover cluster {cluster} from: {outage.details}. {outage.advice}")
+    managers = max(manager.answer.managers for manager in left if isinstance(manager.answer, EngineInfo))
     if len(left) >= majority(managers):
         raise RefusedError(
             f"{len(left)} of {managers} managers of cluster {cluster} respond. This majority should elect a leader "

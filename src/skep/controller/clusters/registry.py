@@ -13,12 +13,13 @@ from dataclasses import replace
 from functools import partial
 from math import inf
 
-from skep.controller.clusters.static import StaticClusters
+from skep.controller.clusters.static import StaticClusters, ask_info
 from skep.controller.clusters.topology import Place, unplaced
 from skep.controller.loop import rounds
-from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo
+from skep.model.engine import NO_SWARM_ID, ClusterKind, ClusterSnapshot, EngineInfo
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RefusedError, SkepError, UnavailableError
 from skep.model.state import ClusterManager, ClusterState, Role
+from skep.planner.explain.swarm_outage import ManagerFailure, ManagerFault, SwarmOutage, failure_of
 from skep.ports import Clock, Engine, Engines, Store
 from skep.store.documents import SWARMS_PATH, cluster_path, decode, encode, pin_path
 from skep.system.logs import log
@@ -45,10 +46,11 @@ PATIENCE_S = 1.5
 PATIENCE_MAX_S = 30.0
 """The timeout doubles up to this limit while no manager responds in time, since the host may be busy."""
 
+LEADERLESS_S = 20.0
+"""How long a manager without a leader may block a request. After a longer silence, it is unreachable."""
+
 CONFIRMED_S = 1.0
 """How long a confirmed Swarm ID is not read again. Leaving a Swarm and forming another one takes longer."""
-
-NO_LEADER = "has no leader"
 
 NO_SWARM = {
     ClusterKind.ENGINE: "it consists of plain Engines (`docker swarm init` creates a Swarm)",
@@ -60,6 +62,8 @@ NO_SWARM = {
 Formers = Callable[[], Awaitable[Collection[str]]]
 JoinedBy = Callable[[str], str]
 Elsewhere = Callable[[str], Awaitable[str]]
+Probes = dict[asyncio.Task[ManagerFailure | None], str]
+"""The running or finished probes of managers, with their endpoints."""
 
 
 def _nothing(group: str) -> str:
@@ -86,6 +90,10 @@ class ClusterRegistry:
         self._joined_by: JoinedBy = _nothing
         self.elsewhere: Elsewhere = _here
         """Says on which other server a cluster's managers live, or returns ""."""
+        self.manager_group: Callable[[str], Awaitable[str]] = _here
+        """Returns the name of the group that holds a cluster's managers, or ""."""
+        self.outages: dict[str, SwarmOutage] = {}
+        """The clusters in which the last search for a manager has failed."""
         self._standing: set[str] = set()
 
     def attach(self, formers: Formers, joined_by: JoinedBy = _nothing) -> None:
@@ -157,14 +165,21 @@ class ClusterRegistry:
         return replace(state, id=self._static.swarm_id(name) or state.id)
 
     async def accept(self, name: str, swarm_id: str) -> None:
-        """Make another Swarm the cluster's. Raises RefusedError unless it responds, and the previous one does not."""
+        """Make another Swarm the cluster's. Raises RefusedError unless it responds, and the previous one does not.
+
+        With NO_SWARM_ID, the cluster consists of plain Engines from now on.
+        """
         if why := unplaced(name, await self.names()):
             raise NotFoundError(why)
         if not self._static.has(name):
             raise RefusedError(f"cluster {name} is formed by a group, which decides on its Swarm")
         before, endpoints = self._static.swarm_id(name), [e.endpoint for e in self._static.known(name).engines]
-        infos = zip(endpoints, await asyncio.gather(*map(self._info, endpoints)), strict=True)
-        found = {info.cluster_id: endpoint for endpoint, info in infos if info and info.cluster_id}
+        infos = dict(zip(endpoints, await asyncio.gather(*map(self._info, endpoints)), strict=True))
+        if swarm_id == NO_SWARM_ID:
+            _require_plain(name, infos)
+            await self.forget_swarm(name)
+            return
+        found = {info.cluster_id: endpoint for endpoint, info in infos.items() if info and info.cluster_id}
         if swarm_id == before:
             raise RefusedError(f"cluster {name} is Swarm {swarm_id} already")
         if swarm_id not in found:
@@ -188,16 +203,17 @@ class ClusterRegistry:
         now_s = self._clock.monotonic_s()
         if now_s - self._confirmed_s.get(manager.endpoint, -inf) < CONFIRMED_S:
             return
-        if why := await self._why_not(manager.endpoint, (await self.state(name)).id):
-            raise UnavailableError(f"{manager.endpoint} {why}")
+        if failure := await self._probe(manager.endpoint, manager.endpoint, (await self.state(name)).id):
+            raise UnavailableError(str(failure))
         self._confirmed_s[manager.endpoint] = now_s
 
-    async def _forget_swarm(self, name: str) -> None:
-        """Groups that take over a cluster of the settings may dissolve its Swarm, or form another one."""
+    async def forget_swarm(self, name: str) -> None:
+        """Forget which Swarm a cluster of the settings is."""
+        self.outages.pop(name, None)
         if await self._store.get(SWARMS_PATH + name):
             await self._store.delete(SWARMS_PATH + name, term=self._term)
         if self._static.defines(name):
-            self._static.expect(name, "")
+            self._static.forget_swarm(name)
 
     def joined_by(self, group: str) -> str:
         return self._joined_by(group)
@@ -220,32 +236,34 @@ class ClusterRegistry:
     async def manager(self, name: str) -> Engine:
         """Ask all known managers at once and take the first that has a quorum; the last good one is asked first."""
         state = await self.state(name)
-        if why := await self.on_other_server(state.name) or self.in_other_swarm(state.name):
+        if why := await self.on_other_server(state.name):
             raise NotReadyError(why)
-        if not state.id and not self._static.has(state.name):
-            raise NotReadyError(_why_unknown(state))
+        if not state.id and not self._static.has(state.name) and (state.bootstrap or not state.managers):
+            raise NotReadyError(f"cluster {state.name} is not formed yet")
         last, asked_s = self._last_good.get(state.name, ("", 0.0))
         if last in {m.endpoint for m in state.managers} and self._clock.monotonic_s() - asked_s < TRUST_S:
             return self._engines.engine(last)
         ask, round = partial(self._first_good, last, state), rounds.current()
-        good, why = await (round.once((state.name, "manager"), ask) if round else ask())
-        if not good:
+        found = await (round.once((state.name, "manager"), ask) if round else ask())
+        if isinstance(found, SwarmOutage):
             self._last_good.pop(state.name, None)
-            raise NotReadyError(f"no manager of cluster {state.name} responds with a quorum{why}")
-        self._last_good[state.name] = (good, self._clock.monotonic_s())
-        return self._engines.engine(good)
+            raise NotReadyError(self.in_other_swarm(state.name) or str(found))
+        if not state.id:  # managers from a lost state report it only while they have a leader
+            raise NotReadyError(f"skep has not read the ID of the Swarm of cluster {state.name} yet")
+        self.trust(state.name, found)
+        return self._engines.engine(found)
 
-    async def _first_good(self, last: str, state: ClusterState) -> tuple[str, str]:
-        """Return the endpoint of the first manager with a quorum, or "" and the status of each manager."""
+    async def _first_good(self, last: str, state: ClusterState) -> str | SwarmOutage:
+        """Return the endpoint of the first manager with a quorum, or why there is none."""
         limit_s = self._patience_s.get(state.name, PATIENCE_S)
         names = {m.endpoint: m.name for m in state.managers}
-        asked: dict[asyncio.Task[str], str] = {}
+        asked: Probes = {}
         try:
             if last in names:
-                asked[asyncio.create_task(self._why_not(last, state.id))] = last
+                asked[asyncio.create_task(self._probe(names[last], last, state.id))] = last
                 await asyncio.wait(asked, timeout=HEDGE_S)
             for endpoint in [e for e in names if e != last] if not _good(asked) else ():
-                asked[asyncio.create_task(self._why_not(endpoint, state.id))] = endpoint
+                asked[asyncio.create_task(self._probe(names[endpoint], endpoint, state.id))] = endpoint
             deadline_s = self._clock.monotonic_s() + limit_s
             while not (good := _good(asked)) and (waiting := [task for task in asked if not task.done()]):
                 left_s = deadline_s - self._clock.monotonic_s()
@@ -257,13 +275,33 @@ class ClusterRegistry:
                 task.cancel()
         silent = [endpoint for task, endpoint in asked.items() if not task.done()]
         self._patience_s[state.name] = min(2 * limit_s, PATIENCE_MAX_S) if silent and not good else PATIENCE_S
-        told = sorted(f"{names[e]} {t.result() if t.done() else 'has not responded yet'}" for t, e in asked.items())
-        lacks_leader = any(task.done() and task.result() == NO_LEADER for task in asked)
-        hint = f". If most of them are gone for good: skep recover {state.name}" if lacks_leader else ""
-        return good, f": {', '.join(told)}{hint}" if told else ""
+        if good:
+            return good
+        failures = [failure for task in asked if task.done() and (failure := task.result())]
+        failures += [self._silence(state.name, names[endpoint], limit_s) for endpoint in silent]
+        if self._static.has(state.name):
+            failures += [failure for failure in self._static.failures(state.name) if failure.name not in names.values()]
+        outage = self.outages[state.name] = await self.outage_of(state, failures)
+        return outage
+
+    def _silence(self, cluster: str, manager: str, limit_s: float) -> ManagerFailure:
+        """A manager that is slower than a short probe keeps its last answer, so that the cause does not alternate."""
+        if limit_s > LEADERLESS_S:
+            return ManagerFailure(manager, ManagerFault.UNREACHABLE, "no response")
+        earlier = self.outages[cluster].failures if cluster in self.outages else ()
+        unknown = ManagerFailure(manager, ManagerFault.SILENT)
+        return next((failure for failure in earlier if failure.name == manager), unknown)
+
+    async def outage_of(self, state: ClusterState, failures: Sequence[ManagerFailure]) -> SwarmOutage:
+        """Add the cluster's origin, on which the way out depends."""
+        name = state.name
+        if self._static.has(name):
+            return SwarmOutage(name, tuple(failures), in_settings=True, other_swarm=self._static.other_swarm(name))
+        return SwarmOutage(name, tuple(failures), await self.manager_group(name), state.on_hosts)
 
     def trust(self, name: str, endpoint: str) -> None:
         """Use this manager without a probe: it has just reported a quorum."""
+        self.outages.pop(name, None)
         self._last_good[name] = (endpoint, self._clock.monotonic_s())
 
     def doubt(self, name: str) -> None:
@@ -274,15 +312,8 @@ class ClusterRegistry:
                 if engine.endpoint == endpoint:
                     self._static.doubt(name, engine.source, "a call of it failed")
 
-    async def _why_not(self, endpoint: str, cluster_id: str) -> str:
-        """Return why the manager is unusable, as the end of a sentence, or "" if it is usable."""
-        try:
-            info = await self._engines.engine(endpoint).info()
-        except SkepError:
-            return "is unreachable"
-        if info.control and info.cluster_id == cluster_id:
-            return ""
-        return "is in another Swarm" if info.control else NO_LEADER if info.error else "is not a manager"
+    async def _probe(self, name: str, endpoint: str, swarm_id: str) -> ManagerFailure | None:
+        return failure_of(name, await ask_info(self._engines, endpoint, None), swarm_id)
 
     async def claim_bootstrap(self, name: str, member: str, lapsed: str = "") -> ClusterState:
         """Choose the only member that may initialise the Swarm. The first claim wins (N9).
@@ -327,11 +358,8 @@ class ClusterRegistry:
         return ids.most_common(1)[0][0] if ids else ""
 
     async def _info(self, endpoint: str) -> EngineInfo | None:
-        try:
-            async with asyncio.timeout(INFO_S):
-                return await self._engines.engine(endpoint).info()
-        except (SkepError, TimeoutError):
-            return None
+        answer = await ask_info(self._engines, endpoint, INFO_S)
+        return None if isinstance(answer, SkepError) else answer
 
     async def are_in_a_swarm(self, managers: Sequence[ClusterManager]) -> bool:
         """Whether any of the managers may be in a Swarm. Unreachable ones may be."""
@@ -362,7 +390,7 @@ class ClusterRegistry:
         """Delete the cluster's pins and document after its last manager is destroyed."""
         for pin in await self._store.list(pin_path(name)):
             await self._store.delete(pin.key, term=self._term)
-        await self._forget_swarm(name)
+        await self.forget_swarm(name)
         await self._store.delete(cluster_path(name), term=self._term)
         self._standing.discard(name)
         self._static.taken_over.discard(name)
@@ -389,14 +417,13 @@ class ClusterRegistry:
             return after
 
 
-def _why_unknown(state: ClusterState) -> str:
-    """Explain a missing Swarm ID. Managers inherited from a lost state report it only while they have a leader."""
-    if state.bootstrap or not state.managers:
-        return f"cluster {state.name} is not formed yet"
-    return (
-        f"no manager of cluster {state.name} has responded with a quorum yet. "
-        f"If most of them are gone for good: skep recover {state.name}"
-    )
+def _require_plain(cluster: str, infos: Mapping[str, EngineInfo | None]) -> None:
+    for endpoint, info in infos.items():
+        if info is None or info.swarm_state != "inactive":
+            raise RefusedError(
+                f"the Swarm of cluster {cluster} may still run: {endpoint} is {'in a Swarm' if info else 'unreachable'}"
+                ". To leave that engine behind, remove it from the settings first"
+            )
 
 
 def _is_another_swarm(sight: ClusterSnapshot, other: str) -> str:
@@ -407,7 +434,7 @@ def _is_another_swarm(sight: ClusterSnapshot, other: str) -> str:
     )
 
 
-def _good(asked: Mapping[asyncio.Task[str], str]) -> str:
+def _good(asked: Probes) -> str:
     """Return the endpoint of a usable manager, or "" if none has responded yet."""
     return next((endpoint for task, endpoint in asked.items() if task.done() and not task.result()), "")
 

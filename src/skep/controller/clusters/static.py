@@ -14,8 +14,9 @@ from urllib.parse import urlsplit
 from skep.controller.clusters.container_locations import ContainerLocations
 from skep.controller.loop.turnstile import Turnstile
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo, EngineState, StaticCluster
-from skep.model.errors import NotFoundError, SkepError
+from skep.model.errors import NotFoundError, SkepError, UnavailableError
 from skep.model.state import FEW_ENGINES
+from skep.planner.explain.swarm_outage import ManagerFailure, ManagerFault, failure_of
 from skep.ports import Clock, Engine, Engines
 from skep.system.logs import log
 
@@ -120,6 +121,7 @@ class _Endpoint:
     heard_s: time of the last successful call other than a probe.
     silent_since_s, failed_probes, reasons: describe the current outage.
     other_swarm: the ID of its Swarm, if that is not the cluster's. It then counts as unreachable.
+    failure: why its last probe found no manager of the cluster's Swarm.
     """
 
     state: EngineState
@@ -129,6 +131,7 @@ class _Endpoint:
     silent_since_s: float | None = None
     failed_probes: int = 0
     other_swarm: str = ""
+    failure: ManagerFailure | None = None
     reasons: set[str] = field(default_factory=set)
     probe: asyncio.Task[None] | None = None
     befallen: dict[str, None] = field(default_factory=dict)
@@ -142,7 +145,7 @@ class _Cluster:
     silent: the engines that are in an outage.
     sight: the current state, until an engine's state changes. `shown` is the last one that was announced.
     probing, probed_s, announcing, wakes: the batches of a large cluster.
-    swarm_id: the Swarm that its managers must belong to, or "" for any.
+    swarm_id: the Swarm that its managers must belong to, or "" for any. With it, the cluster stays a Swarm.
     """
 
     name: str
@@ -203,10 +206,27 @@ class StaticClusters:
         cluster = self._cluster(name)
         if swarm_id == cluster.swarm_id:
             return
-        cluster.swarm_id = swarm_id
+        cluster.swarm_id, cluster.sight = swarm_id, None
         for endpoint in cluster.endpoints.values():
-            if endpoint.other_swarm or endpoint.state.cluster_id not in ("", swarm_id):
+            is_outside = endpoint.failure is not None and endpoint.failure.fault is ManagerFault.NO_SWARM
+            if is_outside or endpoint.other_swarm or endpoint.state.cluster_id not in ("", swarm_id):
                 endpoint.due_s, endpoint.failed_probes, endpoint.other_swarm = -inf, 0, ""
+
+    def forget_swarm(self, name: str) -> None:
+        """Let the next probes decide on the cluster's kind, as at the first start."""
+        self.expect(name, "")
+        cluster = self._cluster(name)
+        for endpoint in cluster.endpoints.values():
+            endpoint.due_s, endpoint.failure = -inf, None
+            cluster.update(endpoint, EngineState(endpoint.state.source, endpoint.state.endpoint))
+
+    def failures(self, name: str) -> list[ManagerFailure]:
+        """Describe the endpoints that do not respond as managers."""
+        return [
+            endpoint.failure or ManagerFailure(source, ManagerFault.SILENT)
+            for source, endpoint in self._cluster(name).endpoints.items()
+            if not (endpoint.state.answers and endpoint.state.kind is ClusterKind.SWARM)
+        ]
 
     def other_swarm(self, name: str) -> str:
         """Return the ID of another Swarm if only its managers respond, otherwise ""."""
@@ -346,27 +366,30 @@ class StaticClusters:
 
     async def _ask(self, cluster: _Cluster, endpoint: _Endpoint) -> None:
         try:
-            async with asyncio.timeout(PROBE_TIMEOUT_S):
-                info = await self._engines.engine(endpoint.state.endpoint).info()
-        except TimeoutError:
-            self._failed(cluster, endpoint, f"{endpoint.state.endpoint}: no response within {PROBE_TIMEOUT_S:.0f} s")
-        except SkepError as error:
-            self._failed(cluster, endpoint, str(error))
-        else:
-            self._answered(cluster, endpoint, _described(endpoint.state, info))
+            answer = await ask_info(self._engines, endpoint.state.endpoint, PROBE_TIMEOUT_S)
         finally:
             endpoint.probe = None
+        endpoint.failure = failure_of(endpoint.state.source, answer, cluster.swarm_id)
+        if isinstance(answer, SkepError):
+            self._failed(cluster, endpoint, str(answer))
+        else:
+            self._answered(cluster, endpoint, answer)
         self._notify(cluster)
 
-    def _answered(self, cluster: _Cluster, endpoint: _Endpoint, state: EngineState) -> None:
+    def _answered(self, cluster: _Cluster, endpoint: _Endpoint, info: EngineInfo) -> None:
+        """An engine outside the cluster's Swarm counts as unreachable: its Docker may be stopping or starting."""
+        state = _described(endpoint.state, info)
         if cluster.swarm_id and state.cluster_id not in ("", cluster.swarm_id):
             cluster.update(endpoint, replace(state, cluster_id="", heard=False))
             error = f"{state.endpoint} manages another Swarm ({state.cluster_id}, not {cluster.swarm_id})"
             self._failed(cluster, endpoint, error, other_swarm=state.cluster_id)
-            return
-        cluster.update(endpoint, state)
-        endpoint.due_s, endpoint.other_swarm = self._clock.monotonic_s() + TRUST_S, ""
-        self._mark_reachable(cluster, endpoint)
+        elif cluster.swarm_id and state.kind is not ClusterKind.SWARM and info.swarm_state != "active":
+            cluster.update(endpoint, replace(endpoint.state, heard=False))
+            self._failed(cluster, endpoint, str(endpoint.failure))
+        else:
+            cluster.update(endpoint, state)
+            endpoint.due_s, endpoint.other_swarm = self._clock.monotonic_s() + TRUST_S, ""
+            self._mark_reachable(cluster, endpoint)
 
     def _failed(self, cluster: _Cluster, endpoint: _Endpoint, error: str, other_swarm: str = "") -> None:
         """Record a failed probe. The outage counts from the start of the probe, not from its timeout."""
@@ -429,6 +452,17 @@ class StaticClusters:
         self._changed(cluster.name)
 
 
+async def ask_info(engines: Engines, endpoint: str, timeout_s: float | None) -> EngineInfo | SkepError:
+    """Return an engine's info, or the error of the call."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            return await engines.engine(endpoint).info()
+    except TimeoutError:
+        return UnavailableError(f"{endpoint}: no response within {timeout_s or 0:.0f} s")
+    except SkepError as error:
+        return error
+
+
 def _set_error(cluster: _Cluster, endpoint: _Endpoint, error: str) -> None:
     """Set the engine's error, and log it if it is new. The first error of an outage may not show the cause."""
     cluster.update(endpoint, replace(endpoint.state, error=error))
@@ -482,14 +516,15 @@ def kind_of(info: EngineInfo) -> ClusterKind:
         return ClusterKind.CLASSIC
     if info.swarm_state in ("", "inactive"):
         return ClusterKind.ENGINE
-    is_manager = info.control or bool(info.cluster_id) or (info.swarm_state == "active" and bool(info.error))
+    is_manager = info.control or bool(info.cluster_id) or info.lacks_leader
     return ClusterKind.SWARM if is_manager or info.swarm_state == "locked" else ClusterKind.WORKER
 
 
 def _sight(cluster: _Cluster) -> ClusterSnapshot:
     if cluster.sight is None:
         states = tuple(e.state for e in cluster.endpoints.values())
-        cluster.sight = ClusterSnapshot(cluster.name, _kind_of_all(states), states, cluster.partitioned)
+        kind = ClusterKind.SWARM if cluster.swarm_id else _kind_of_all(states)
+        cluster.sight = ClusterSnapshot(cluster.name, kind, states, cluster.partitioned)
     return cluster.sight
 
 

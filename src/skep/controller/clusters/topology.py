@@ -121,6 +121,10 @@ class Topology:
         facts = [self._facts(d) for d in documents if d.key.kind is Kind.GROUP]
         return frozenset(named for role, named in facts if role is Role.MANAGER and named)
 
+    def manager_group(self, cluster: str, groups: Sequence[SpecDocument]) -> str:
+        """The name of the group that forms the cluster, or ""."""
+        return next((group.key.name for group in groups if self._facts(group) == (Role.MANAGER, cluster)), "")
+
     def _facts(self, document: SpecDocument) -> tuple[Role | None, str | None]:
         """Return the spec's role and cluster, with None for the default cluster. Cached while the text is stored."""
         if document.key.kind is not Kind.GROUP:

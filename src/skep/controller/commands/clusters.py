@@ -16,7 +16,8 @@ from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.status import Status
-from skep.model.spec import Kind
+from skep.model.engine import NO_SWARM_ID
+from skep.model.spec import Key, Kind
 from skep.model.state import Role
 from skep.model.views import Caller, ClusterView, ExportView, RecoveryView
 from skep.ports import Engines
@@ -45,10 +46,10 @@ class ClusterCommands:
         Without `confirmed`, only report which manager would be used.
         """
         self.observations.require_started()
-        recovery = Recovery(self.clusters, self.engines)
+        recovery = Recovery(self.clusters, self.static, self.engines)
         survivor = await recovery.survivor(cluster, manager)
-        places = self.hosts.topology.places(await self.catalog.list(Kind.GROUP))
-        group = next((str(p.key) for p in places if p.cluster == cluster and p.role is Role.MANAGER), "")
+        name = await self.clusters.manager_group(cluster)
+        group = str(Key(Kind.GROUP, name)) if name else ""
         if confirmed:
             await recovery.recover_from(cluster, survivor)
             message = f"cluster {cluster} was recovered from manager {survivor.name} {attribution(by.who, by.why)}"
@@ -62,7 +63,7 @@ class ClusterCommands:
         records = self.observations.records()
         await self.clusters.accept(cluster, swarm_id)
         self.event_log.report(f"cluster/{cluster}", "Accepted", f"Swarm {swarm_id} {attribution(by.who, by.why)}")
-        for stack in await self.catalog.list(Kind.STACK):
+        for stack in await self.catalog.list(Kind.STACK) if swarm_id != NO_SWARM_ID else ():
             if records.made_in(stack.key) == cluster and not (stack.removed or stack.fault):
                 await self.commands.retry(stack.key, Caller(by.who, by.why or f"cluster {cluster} is a new Swarm"))
         await self.event_log.flush()

@@ -77,7 +77,7 @@ class Core(Feature):
         self.topology = topology = Topology(world.plugins, clusters.standing, observations.made_in)
         clusters.attach(self._formed_clusters, lambda group: observations.made_in(Key(Kind.GROUP, group)))
         self.homes = GroupHomes(store, world.plugins, options.host, catalog, topology)
-        clusters.elsewhere = self.homes.of_cluster
+        clusters.elsewhere, clusters.manager_group = self.homes.of_cluster, self._manager_group
         roster, endpoints = Roster(store, catalog, clusters), world.node_endpoints
         parts = HostParts(roster, clusters, world.engines, self.event_log, clock, world.rng, world.wakeups.wake)
         self.hosts = HostGroups(catalog, topology, parts)
@@ -152,6 +152,9 @@ class Core(Feature):
 
     async def drain_scope(self, cluster: str) -> DrainScope:
         return DrainScope(cluster, await self.groups_on(cluster), self.options.drain_wait_s)
+
+    async def _manager_group(self, cluster: str) -> str:
+        return self.topology.manager_group(cluster, await self.catalog.list(Kind.GROUP))
 
     async def _formed_clusters(self) -> frozenset[str]:
         return self.topology.formed(await self.catalog.list(Kind.GROUP))

@@ -4,7 +4,7 @@ A cluster's outage explains its unreachable objects and managers. A node's probl
 replicas there, and its group's repair.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.nodes import DataDrain, Drain
@@ -24,6 +24,7 @@ from skep.planner.explain.object_problems import (
     listing,
     soonest,
 )
+from skep.planner.explain.swarm_outage import SwarmOutage
 
 RECOVERY_S = 20.0
 """A node's problem lasts at least this long, because a Swarm reports the node's lost replicas with a delay."""
@@ -231,8 +232,8 @@ def data_drain_problem(drain: DataDrain) -> ProblemView:
 # --- Clusters
 
 
-def cluster_problem(cluster: ClusterSummary, other_swarm: str = "") -> ProblemView:
-    """Describe the outage of a stale cluster. `other_swarm` is the ID of another Swarm, if only that one responds."""
+def cluster_problem(cluster: ClusterSummary, swarm: SwarmOutage | None = None) -> ProblemView:
+    """Describe the outage of a stale cluster. `swarm` is None until a search for a manager has failed."""
     is_swarm = cluster.kind == "swarm"
     outage = ProblemView(
         id=f"cluster/{cluster.id}",
@@ -241,16 +242,14 @@ def cluster_problem(cluster: ClusterSummary, other_swarm: str = "") -> ProblemVi
         subject=cluster.id,
         name=cluster.id,
         reason="ClusterUnreachable",
-        cause="the Swarm is unreachable or has no quorum" if is_swarm else "most or all of its engines are unreachable",
+        cause="skep cannot read the Swarm" if is_swarm else "most or all of its engines are unreachable",
         cluster=cluster.id,
         error=cluster.error,
         next="skep continues when the cluster responds",
-        advice=f"Start the missing managers. If most are permanently gone, use `skep recover {cluster.id}`."
-        if is_swarm
-        else "Check the engines, and the network of skep's host.",
+        advice=f"Check the {'managers' if is_swarm else 'engines'}, and the network of skep's host.",
         command=f"skep cluster describe {cluster.id}",
     )
-    if other_swarm:
+    if swarm and swarm.other_swarm:
         return replace(
             outage,
             attention=Attention.NEEDS_YOU,
@@ -258,10 +257,10 @@ def cluster_problem(cluster: ClusterSummary, other_swarm: str = "") -> ProblemVi
             cause="only a manager of another Swarm responds",
             next="skep continues when its own Swarm responds",
             advice="Bring back the Swarm's managers. If they are gone for good, accept the new Swarm.",
-            command=f"skep cluster accept {cluster.id} {other_swarm}",
+            command=f"skep cluster accept {cluster.id} {swarm.other_swarm}",
         )
     if not LIVES_ELSEWHERE.find(cluster.error):
-        return outage
+        return replace(outage, cause=swarm.cause, advice=swarm.advice) if swarm else outage
     told = replace(outage, cause=ELSEWHERE.cause, advice=ELSEWHERE.advice, command=TAKE_LEAD)
     return replace(told, attention=Attention.NEEDS_YOU, next=ELSEWHERE.next or "")
 
@@ -296,7 +295,7 @@ class Causes:
     """Collects the problems of one moment. Call `add` for each symptom, then `problems`.
 
     `current` are the incidents of nodes that are in trouble now, and `earlier` those of the previous moment.
-    `other_swarms` has the ID of the Swarm that responds in a cluster's place.
+    `swarms` explains the outages of Swarms, by cluster.
     """
 
     def __init__(
@@ -305,9 +304,9 @@ class Causes:
         current: Sequence[Incident],
         earlier: Sequence[Incident],
         wall_s: float,
-        other_swarms: Mapping[str, str] | None = None,
+        swarms: Mapping[str, SwarmOutage] | None = None,
     ) -> None:
-        self._outages = {one.id: cluster_problem(one, (other_swarms or {}).get(one.id, "")) for one in outages}
+        self._outages = {one.id: cluster_problem(one, (swarms or {}).get(one.id)) for one in outages}
         self._current = {incident.node.id for incident in current}
         self._wall_s = wall_s
         before = {one.node.id: one.problem for one in earlier}
@@ -378,7 +377,8 @@ class Causes:
                 parts.setdefault(wider, []).append(problem)
             else:
                 found[problem.id] = problem
-        return [_including(p, parts[p.id]) if p.id in parts else p for p in found.values()]
+        unknown = {id for id, incident in self._incidents.items() if incident.node.state is NodeState.UNKNOWN}
+        return [_including(p, parts[p.id], unknown) if p.id in parts else p for p in found.values()]
 
     def _services(self, problem: str) -> tuple[str, ...]:
         return tuple(sorted(one.name for one in self._explained.get(problem, ()) if one.kind == "workload"))
@@ -388,7 +388,7 @@ class Causes:
         node, group = incident.node, self._repairs.get(incident.node.group)
         if incident.problem.reason in _DELIBERATE:
             return ""
-        if node.cluster in self._outages and node.role != Role.WORKER:
+        if node.cluster in self._outages and (node.role != Role.WORKER or node.state is NodeState.UNKNOWN):
             return self._outages[node.cluster].id
         return group.id if group and group.id in self._own and group.reason in _COVERS_MACHINES else ""
 
@@ -427,15 +427,19 @@ def _recovering(problem: ProblemView, repair: ProblemView | None, step: Step) ->
     )
 
 
-def _including(problem: ProblemView, parts: Sequence[ProblemView]) -> ProblemView:
-    """Add the problems of nodes to the problem that covers them. Restarting a manager needs no quorum."""
+def _including(problem: ProblemView, parts: Sequence[ProblemView], unknown: Collection[str]) -> ProblemView:
+    """Add the problems of nodes to the problem that covers them. Restarting a manager needs no quorum.
+
+    The `unknown` nodes may be well: only their Swarm could tell.
+    """
+    failed = sorted(part.name for part in parts if part.subject not in unknown)
     restart = next((p for p in parts if p.reason == "MachineStopped" and problem.kind == "cluster"), problem)
     if restart is not problem:
         advice = "If a machine does not start, fix its error."
         problem = replace(problem, advice=advice, command=restart.command, error=restart.error or problem.error)
     return replace(
         problem,
-        cause=f"{problem.cause} (failed: {listing(sorted(p.name for p in parts))})",
+        cause=f"{problem.cause} (failed: {listing(failed)})" if failed else problem.cause,
         next=f"{restart.name}: {restart.next}" if restart in parts else problem.next,
         next_at_s=restart.next_at_s,
         services=tuple(sorted({name for p in (problem, *parts) for name in p.services})),

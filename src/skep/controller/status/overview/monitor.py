@@ -388,8 +388,7 @@ class Monitor:
         deleted = {g.view.cluster for g in self._groups.values() if g.view.removed and g.view.role == Role.MANAGER}
         outages = [cluster for cluster in self._clusters if cluster.stale and cluster.id not in deleted]
         earlier = [one for one in self._incidents if one.node.cluster in ("", *self._readers)]
-        other_swarms = {name: reader.other_swarm() for name, reader in self._readers.items()}
-        causes = Causes(outages, self._node_problems, earlier, wall_s, other_swarms)
+        causes = Causes(outages, self._node_problems, earlier, wall_s, self._sources.clusters.outages)
         others = [problem for problems in self._other_problems.values() for problem in problems]
         found = [*others]
         async for summary in self._paced(sorted(self._troubled.values(), key=lambda summary: not summary.groups)):

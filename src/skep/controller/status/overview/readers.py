@@ -88,10 +88,6 @@ class ClusterReader:
         self._watched, self._due, self._nodes_read = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._reservations: dict[str, dict[str, Compute]] = {}
 
-    def other_swarm(self) -> str:
-        """The ID of another Swarm, if only that one responds."""
-        return self._sources.static.other_swarm(self.name) if self.sight else ""
-
     def read_soon(self) -> None:
         self._due.set()
 
