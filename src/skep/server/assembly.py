@@ -62,13 +62,12 @@ async def check_host(settings: Settings) -> HostEngine:
 
     Raises RefusedError if another server manages this controller's machines.
     """
-    has_machines = any((settings.state_dir / "m").glob("*"))
     try:
         endpoint = find_engine(settings.engine, os.environ, home_or_root(), settings.state_dir)
-        if not has_machines:
+        if not has_machines(settings):
             check_permission(endpoint)
     except NotFoundError as error:
-        if has_machines and not settings.clusters:
+        if has_machines(settings) and not settings.clusters:
             raise  # the engine may be starting, and a service manager tries again
         # Debug level is enough: a request for machines gets the same error.
         log.debug("cannot create machines on this host", reason=str(error))
@@ -83,6 +82,11 @@ async def check_host(settings: Settings) -> HostEngine:
         images = NodeImages(engines.engine(endpoint), settings.pull_timeout_s)
         check_alone(settings.controller, await docker_instances(settings, host, engines, images).other_state_dirs())
     return host
+
+
+def has_machines(settings: Settings) -> bool:
+    """Whether this server has created machines on its host's engine."""
+    return any((settings.state_dir / "m").glob("*"))
 
 
 def docker_instances(

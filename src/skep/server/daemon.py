@@ -198,9 +198,11 @@ async def _serve_shared(
     gateway = Gateway(server, web, revocations=server.revocations)
     stack.push_async_callback(gateway.close)
     api = RevocationGuard(gateway, server.revocations)
+    peer_server = PeerServer(settings.peer_listen, api, server)
+    peer_server.met = server.peers.meet
     log.info("serving", version=__version__, controller=settings.controller, socket=str(settings.socket))
     async with asyncio.TaskGroup() as group:
-        group.create_task(PeerServer(settings.peer_listen, api, server).serve(stop), name="peers")
+        group.create_task(peer_server.serve(stop), name="peers")
         group.create_task(_serve_api(settings, api, web, certificates, stop), name="listeners")
         beside = [group.create_task(server.run(), name="election"), group.create_task(collect_while_busy())]
         await stop.wait()

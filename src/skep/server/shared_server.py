@@ -15,10 +15,13 @@ from skep.controller.control_plane import ControlPlane
 from skep.controller.leadership.election import POLL_S, Election
 from skep.controller.leadership.term import Term, TermStore
 from skep.controller.repository.records import RESTORED_PATH
-from skep.model.errors import RefusedError, SkepError, UnavailableError
+from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError
 from skep.model.leadership import Candidate, Host, LeaderView
+from skep.notify.senders import UrlSenders
 from skep.ports import SharedStore, Store
-from skep.server.assembly import HostEngine, StoreAccess, assemble, check_host
+from skep.server.assembly import HostEngine, StoreAccess, assemble, check_host, has_machines
+from skep.server.peers import Peers
+from skep.server.store_alerts import StoreAlerts
 from skep.server.stores import open_shared
 from skep.settings import Settings
 from skep.settings.store import with_port
@@ -42,12 +45,12 @@ class SharedServer:
         self._connections = AsyncExitStack()
         self._plane = self._assemble(self._connections, self._no_term(), _unknown_secrets())
         self._has_led, self._last_leader = False, ""
-        self.revocations = Revocations(store)
+        self.revocations, self.peers = Revocations(store), Peers(self, me.address, settings.state_dir)
 
     @classmethod
     async def join(cls, settings: Settings, stack: AsyncExitStack) -> "SharedServer":
         """Raises RefusedError if the store refuses this server. An unreachable store is no error: it may return."""
-        store, engine = open_shared(settings, stack), await check_host(settings)
+        store, engine = open_shared(settings, stack), await _host_engine(settings)
         with suppress(UnavailableError, TimeoutError):
             async with asyncio.timeout(FIRST_CONTACT_S):
                 await store.refresh()
@@ -61,7 +64,9 @@ class SharedServer:
 
     async def run(self) -> Never:
         """Leads or follows until cancelled."""
+        alerts = StoreAlerts(self._settings, self.view, self.peers.has_leader, UrlSenders(self._clock), self._clock)
         async with asyncio.TaskGroup() as group:
+            group.create_task(alerts.run(), name="store alerts")
             group.create_task(self._follow(), name="follow")
             await self._election.run(self._lead)
         raise AssertionError
@@ -186,6 +191,16 @@ class SharedServer:
         except UnavailableError:
             return None
         return stored.value if stored else None
+
+
+async def _host_engine(settings: Settings) -> HostEngine:
+    """A failing engine may be the way to the store. The server must start all the same, or it could not alert."""
+    try:
+        return await check_host(settings)
+    except UnavailableError as error:
+        if settings.store.kind != "swarm" or has_machines(settings):
+            raise
+        return HostEngine("", error=NotFoundError(f"restart the server, whose engine failed at its start: {error}"))
 
 
 def _agreed(settings: Settings) -> ServerSettings:

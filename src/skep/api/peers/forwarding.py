@@ -22,12 +22,16 @@ from starlette.types import Message, Receive, Scope, Send
 from yarl import URL
 
 from skep.api.access import LEADER_PATH, Credential, Role
+from skep.model.json import JsonObject
 
 CLIENT, ROLE, CREDENTIAL = "skep-client", "skep-role", "skep-credential"
 """The headers with the client's identity. The leader checks the credential too: this server may have lost the store."""
 
 ACCEPT_STALE = "skep-accept-stale"
 """Asks for a response even if the server does not lead."""
+
+SENDER = "skep-sender"
+"""The peer address of a server that asks on its own behalf."""
 
 MISDIRECTED = 421
 """The status from a server that does not lead. It has done nothing."""
@@ -225,14 +229,27 @@ def _watched_socket(address: aiohttp.AddrInfoType) -> socket.socket:
 
 async def probe(address: str, context: ssl.SSLContext, client: str, limit_s: float) -> str:
     """Why no leader responds at this peer address, or an empty string."""
-    headers = {CLIENT: quote(client), ROLE: Role.VIEWER.value}
     try:
-        url = URL.build(scheme="https", authority=address, path=LEADER_PATH)
-        async with asyncio.timeout(limit_s), aiohttp.ClientSession(headers=headers) as session:
-            response = await session.get(url, ssl=context, allow_redirects=False)
-            return "" if (await response.json()).get("role") == "leader" else NOT_LEADING
+        view = await _leader_view(address, context, {CLIENT: quote(client)}, limit_s)
     except (aiohttp.ClientError, OSError, ValueError) as error:
         return _fault(error)
+    return "" if view.get("role") == "leader" else NOT_LEADING
+
+
+async def leader_known_to(address: str, context: ssl.SSLContext, sender: str, limit_s: float) -> str:
+    """The peer address of the leader that this server knows. Empty if it knows none, or does not respond."""
+    try:
+        view = await _leader_view(address, context, {CLIENT: quote(sender), SENDER: quote(sender)}, limit_s)
+    except (aiohttp.ClientError, OSError, ValueError):
+        return ""
+    return str(view.get("address", ""))
+
+
+async def _leader_view(address: str, context: ssl.SSLContext, headers: dict[str, str], limit_s: float) -> JsonObject:
+    url = URL.build(scheme="https", authority=address, path=LEADER_PATH)
+    async with asyncio.timeout(limit_s), aiohttp.ClientSession(headers=headers | {ROLE: Role.VIEWER.value}) as session:
+        view: JsonObject = await (await session.get(url, ssl=context, allow_redirects=False)).json()
+    return view
 
 
 def _fault(error: BaseException | None) -> str:

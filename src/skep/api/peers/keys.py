@@ -7,13 +7,13 @@ import ssl
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
+from typing import Protocol
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
-from skep.api.leadership import Leadership
 from skep.api.listeners.tls import AlertingContext
 from skep.model.errors import SkepError
 
@@ -23,11 +23,17 @@ _FIRST_DAY, _LAST_DAY = datetime(1950, 1, 1, tzinfo=UTC), datetime(9999, 12, 31,
 """The certificate is valid at any date, because clocks can jump."""
 
 
+class SecretSource(Protocol):
+    """Knows the servers' secret, or None."""
+
+    async def peer_secret(self) -> bytes | None: ...
+
+
 class PeerKeys:
     """Implements tls.Trust. Until the store has a secret, a random one stands in, which no other server knows."""
 
-    def __init__(self, leadership: Leadership) -> None:
-        self._leadership = leadership
+    def __init__(self, source: SecretSource) -> None:
+        self._source = source
         self._secret: bytes | None = None
         self.replaced: Callable[[], None] = lambda: None
         self._derive(secrets.token_bytes(32))
@@ -35,7 +41,7 @@ class PeerKeys:
     async def update(self) -> None:
         """Follow the stored secret. Keeps the last one if the store cannot be read."""
         with suppress(SkepError):
-            secret = await self._leadership.peer_secret()
+            secret = await self._source.peer_secret()
             if secret is not None and secret != self._secret:
                 self._derive(secret)
                 if self._secret is not None:

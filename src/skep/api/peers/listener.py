@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from collections.abc import Callable
 from urllib.parse import unquote
 
 from starlette.datastructures import Headers
@@ -12,7 +13,7 @@ from skep.api.error_body import Problem, problem_response
 from skep.api.leadership import Leadership
 from skep.api.listeners.server import ServerTimeouts, listen_tcp, serve_on, shown_address
 from skep.api.listeners.tls import HANDSHAKE_S, Refusals, TlsAcceptor, TlsProtocol
-from skep.api.peers.forwarding import ACCEPT_STALE, CLIENT, CREDENTIAL, ROLE
+from skep.api.peers.forwarding import ACCEPT_STALE, CLIENT, CREDENTIAL, ROLE, SENDER
 from skep.api.peers.keys import PeerKeys
 from skep.specs.endpoints import listen_address
 from skep.system.logs import log
@@ -34,6 +35,8 @@ class PeerServer:
         keys = PeerKeys(leadership)
         self._acceptor = TlsAcceptor(keys, Refusals(), HANDSHAKE_S, keys.update)
         self.port = 0
+        self.met: Callable[[str], None] = lambda address: None
+        """Is called with the peer address of each server that introduces itself."""
 
     async def serve(self, stop: asyncio.Event) -> None:
         """Serve until `stop`. Raises UnavailableError if the address is in use."""
@@ -50,6 +53,8 @@ class PeerServer:
             problem = Problem("this port serves only requests that other servers forward", "Forbidden")
             await problem_response(403, problem)(scope, receive, send)
             return
+        if SENDER in headers:
+            self.met(unquote(headers[SENDER]))
         scope["state"].update(peer=name, may_change=role == Role.ADMIN, tls_peer=TlsPeer(name, Role(role)))
         scope["state"].update(is_forwarded=True, accepts_stale=ACCEPT_STALE in headers)
         scope["state"]["credential"] = Credential(*json.loads(headers.get(CREDENTIAL, "[]")))

@@ -1,0 +1,69 @@
+"""Remembers the other servers of a shared store, and asks them for a leader when this one sees none.
+
+The lease names the leader to its followers, and each follower introduces itself to the leader.
+"""
+
+import asyncio
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from skep.api.leadership import Leadership
+from skep.api.peers.forwarding import leader_known_to
+from skep.api.peers.keys import PeerKeys
+from skep.server.local_document import LocalDocument
+
+PEERS_FILE = "peers.json"
+
+PEERS_MAX = 16
+"""The addresses that were met last. Servers in containers get a new one at each start."""
+
+ANSWER_S = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class _KnownPeers:
+    """`secret` is a copy of that in the `store`, for a server that starts without it."""
+
+    store: str
+    secret: bytes | None = field(default=None, repr=False)
+    addresses: tuple[str, ...] = ()
+
+
+class Peers:
+    """`address` is this server's own."""
+
+    def __init__(self, leadership: Leadership, address: str, state_dir: Path) -> None:
+        self._leadership, self._address = leadership, address
+        nobody = _KnownPeers(leadership.view().store)
+        self._known = LocalDocument(state_dir / PEERS_FILE, _KnownPeers, nobody)
+        if self._known.value.store != nobody.store:
+            self._known.set(nobody)
+        self._keys = PeerKeys(self)
+        self._introduced_in_term: int | None = None
+
+    async def peer_secret(self) -> bytes | None:
+        if secret := await self._leadership.peer_secret():
+            self._known.set(replace(self._known.value, secret=secret))
+        return self._known.value.secret
+
+    def meet(self, address: str) -> None:
+        known = self._known.value
+        if address not in ("", self._address, *known.addresses):
+            self._known.set(replace(known, addresses=(*known.addresses, address)[-PEERS_MAX:]))
+
+    async def has_leader(self) -> bool:
+        """Whether this server or another one knows a leader. Call it regularly, so that the servers meet in time."""
+        await self._keys.update()
+        view = self._leadership.view()
+        if not view.leader:
+            return any(await asyncio.gather(*map(self._knows_leader, self._known.value.addresses)))
+        self.meet(view.address)
+        is_new_leader = view.role == "follower" and view.term != self._introduced_in_term
+        if is_new_leader and await self._knows_leader(view.address):
+            self._introduced_in_term = view.term
+        return True
+
+    async def _knows_leader(self, address: str) -> bool:
+        leader = await leader_known_to(address, self._keys.client, self._address, ANSWER_S)
+        self.meet(leader)
+        return bool(leader)

@@ -1,0 +1,85 @@
+"""Alerts from each server's own settings while no server leads. All other alerts need a leader, and so the store."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import Never
+
+from skep.model.alerts import Message, Outbox, Receiver, ReceiverAnswer, ReceiverKind
+from skep.model.leadership import LeaderView
+from skep.planner.alerts.lost_store import lost_store_problem, next_outbox
+from skep.planner.alerts.outbox import retry_after_s
+from skep.ports import Clock, Senders
+from skep.server.local_document import LocalDocument
+from skep.settings import Settings
+from skep.system.logs import log
+
+OUTBOXES_FILE = "outboxes.json"
+
+TICK_S = 2.0
+
+
+class StoreAlerts:
+    """The outboxes outlast a restart, which is a usual end of such an outage."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        view: Callable[[], LeaderView],
+        has_leader: Callable[[], Awaitable[bool]],
+        senders: Senders,
+        clock: Clock,
+    ) -> None:
+        self._settings, self._view, self._has_leader = settings, view, has_leader
+        self._senders, self._clock = senders, clock
+        self._outboxes = LocalDocument(settings.state_dir / OUTBOXES_FILE, dict[str, Outbox], {})
+        self._lost_s: float | None = clock.monotonic_s()
+        """The monotonic time since which no leader is known."""
+
+    async def run(self) -> Never:
+        async with asyncio.TaskGroup() as group:
+            for receiver in self._settings.notify:
+                if receiver.kind is not ReceiverKind.HEARTBEAT:
+                    group.create_task(self._serve(receiver), name=f"store alerts {receiver.name}")
+            while True:
+                asked_s = self._clock.monotonic_s()
+                if await self._has_leader():
+                    self._lost_s = None
+                elif self._lost_s is None:
+                    self._lost_s = asked_s
+                await self._clock.sleep(TICK_S)
+        raise AssertionError
+
+    async def _serve(self, receiver: Receiver) -> Never:
+        failures = 0
+        while True:
+            outbox = self._decide(receiver)
+            self._save(receiver, outbox)
+            if outbox.message and await self._send(receiver, outbox.message):
+                self._save(receiver, replace(outbox, message=None))
+                failures = 0
+            elif outbox.message:
+                failures += 1
+            await self._clock.sleep(retry_after_s(failures) if failures else TICK_S)
+
+    def _decide(self, receiver: Receiver) -> Outbox:
+        settings, now_s, problem = self._settings, self._clock.wall_s(), None
+        if self._lost_s is not None:
+            since_s = now_s - (self._clock.monotonic_s() - self._lost_s)
+            problem = lost_store_problem(self._view(), settings.store.kind, since_s)
+        outbox = self._outboxes.value.get(receiver.name, Outbox())
+        return next_outbox(outbox, receiver, problem, settings.controller, now_s)
+
+    def _save(self, receiver: Receiver, outbox: Outbox) -> None:
+        self._outboxes.set(self._outboxes.value | {receiver.name: outbox})
+
+    async def _send(self, receiver: Receiver, message: Message) -> bool:
+        try:
+            answer = await self._senders.send(receiver, message)
+        except Exception as error:  # its text may hold the URL
+            answer = ReceiverAnswer(False, type(error).__name__)
+        if answer.accepted:
+            log.info("sent an alert", receiver=receiver.name, id=message.id)
+        else:
+            log.warning("cannot send an alert", receiver=receiver.name, reason=answer.status)
+        return answer.accepted

@@ -1,0 +1,80 @@
+"""The alerts of a server that finds no leader, in virtual time."""
+
+import asyncio
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from skep.model.alerts import Receiver, ReceiverKind, Topic
+from skep.model.leadership import LeaderView
+from skep.server.store_alerts import OUTBOXES_FILE, StoreAlerts
+from skep.settings import load
+from tests.fakes.senders import FakeSenders
+from tests.sim.loop import SimClock, run
+
+OPS = Receiver("ops", ReceiverKind.WEBHOOK, "")
+VIEW = LeaderView("a", "follower", "", "", 1, "etcd://db", None, "it has no quorum")
+
+
+def told(folder: Path, story: str, receiver: Receiver = OPS) -> list[str]:
+    """The story's steps are `led:SECONDS`, `lost:SECONDS`, `restart`, and `mute:SECONDS`: lost, with ops down."""
+    settings = replace(load({"state_dir": str(folder), "store": "etcd://db"}, {}), notify=(receiver,))
+    senders = FakeSenders()
+
+    async def main() -> None:
+        clock, state = SimClock(), ""
+
+        async def has_leader() -> bool:
+            return state == "led"
+
+        for life in story.split("restart"):
+            running = asyncio.create_task(StoreAlerts(settings, lambda: VIEW, has_leader, senders, clock).run())
+            for state, _, seconds in (step.partition(":") for step in life.split()):
+                senders.down = {"ops"} if state == "mute" else set()
+                await clock.sleep(float(seconds))
+            assert running.cancel()
+            await asyncio.wait([running])
+
+    run(main)
+    alerts = [alert for message in senders.accepted("ops") for alert in message.problems]
+    assert {(alert.reason, alert.error) for alert in alerts} <= {("NoLeader", "it has no quorum")}
+    return [alert.state for alert in alerts]
+
+
+@pytest.mark.parametrize(
+    ("story", "states"),
+    [
+        ("led:100 lost:58 led:400", []),
+        ("lost:40 led:5 lost:40 led:5 lost:40 led:400", []),
+        ("led:100 lost:66", ["new"]),
+        ("lost:66", ["new"]),
+        ("lost:900 led:10 lost:900", ["new"]),
+        ("lost:900 led:40", ["new", "resolved"]),
+        ("lost:900 restart lost:900 restart led:40", ["new", "resolved"]),
+        ("lost:900 led:40 lost:66", ["new", "resolved", "new"]),
+        ("mute:900 lost:61", ["new"]),
+        ("mute:900 restart led:40", ["new", "resolved"]),
+    ],
+)
+def test_a_minute_without_a_leader_is_one_alert(tmp_path: Path, story: str, states: list[str]) -> None:
+    assert told(tmp_path, story) == states
+
+
+@pytest.mark.parametrize(
+    ("receiver", "states"),
+    [
+        (replace(OPS, kind=ReceiverKind.HEARTBEAT), []),
+        (replace(OPS, on=(Topic.DEPLOYS,)), []),
+        (replace(OPS, on=(Topic.NEEDS_YOU,)), ["new"]),
+        (replace(OPS, wait_s=600), []),
+        (replace(OPS, repeat_s=400), ["new", "open", "resolved"]),
+    ],
+)
+def test_the_settings_of_a_receiver_hold(tmp_path: Path, receiver: Receiver, states: list[str]) -> None:
+    assert told(tmp_path, "lost:500 led:400", receiver) == states
+
+
+def test_a_damaged_or_unwritable_outbox_stops_no_alert(tmp_path: Path) -> None:
+    (tmp_path / OUTBOXES_FILE).write_text("{")
+    assert told(tmp_path, "lost:200") == told(tmp_path / "missing", "lost:200") == ["new"]
