@@ -115,6 +115,7 @@ class ControlPlane:
         for feature in self._features:
             await feature.begin(is_restored=is_restored)
         await records.recall(set(keys))
+        await self._core.identities.begin(records.known())
         self.status.monitor.begin(keys)
         if self._options.host:
             await self._objects.late_calls.begin(documents, records)

@@ -115,6 +115,7 @@ def test_a_swarm_becomes_plain_engines_once_that_is_accepted() -> None:
     run(main)
 
 
+@pytest.mark.slow
 @ORIGINS
 def test_a_missing_key_is_no_lost_swarm(monkeypatch: pytest.MonkeyPatch, origin: str) -> None:
     async def deny(engine: FakeEngine) -> None:
@@ -158,6 +159,7 @@ def test_slow_logins_at_the_start_frighten_nobody(monkeypatch: pytest.MonkeyPatc
     run(main)
 
 
+@pytest.mark.slow
 @ORIGINS
 def test_a_lost_quorum_keeps_its_cause(origin: str) -> None:
     async def main() -> None:

@@ -214,6 +214,7 @@ class ClusterRegistry:
             await self._store.delete(SWARMS_PATH + name, term=self._term)
         if self._static.defines(name):
             self._static.forget_swarm(name)
+            self._changed(name)
 
     def joined_by(self, group: str) -> str:
         return self._joined_by(group)
@@ -390,7 +391,8 @@ class ClusterRegistry:
         """Delete the cluster's pins and document after its last manager is destroyed."""
         for pin in await self._store.list(pin_path(name)):
             await self._store.delete(pin.key, term=self._term)
-        await self.forget_swarm(name)
+        for known_as in (name, *(second for second, first in self._static.second_names.items() if first == name)):
+            await self.forget_swarm(known_as)
         await self._store.delete(cluster_path(name), term=self._term)
         self._standing.discard(name)
         self._static.taken_over.discard(name)

@@ -185,13 +185,19 @@ class StaticClusters:
         self._clusters = {c.name: _Cluster(c.name, e, ContainerLocations(e)) for c in static for e in [_endpoints(c)]}
         self.taken_over: set[str] = set()
         """The clusters whose managers a group of hosts holds. They do not count as static while it does."""
+        self.second_names: dict[str, str] = {}
+        """The clusters that are hidden because their Swarm has another name, with that name (`identities.py`)."""
 
     def names(self) -> tuple[str, ...]:
         """Return the cluster names in the order of the settings."""
+        return tuple(filter(self.has, self._clusters))
+
+    def declared(self) -> tuple[str, ...]:
+        """Like `names`, but with the second names."""
         return tuple(name for name in self._clusters if name not in self.taken_over)
 
     def has(self, name: str) -> bool:
-        return name in self._clusters and name not in self.taken_over
+        return name in self._clusters and name not in self.taken_over and name not in self.second_names
 
     def defines(self, name: str) -> bool:
         """Whether the settings have the cluster, even if it is taken over."""

@@ -7,6 +7,7 @@ from skep.controller.automation.run_schedules import RunSchedules
 from skep.controller.automation.scheduler import Scheduler, Schedules
 from skep.controller.backups.guard import hold_of_run
 from skep.controller.backups.marks import Marks
+from skep.controller.clusters.identities import Identities
 from skep.controller.clusters.topology import Topology
 from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.groups.homes import GroupHomes
@@ -15,6 +16,7 @@ from skep.controller.groups.hosts.group import HostParts
 from skep.controller.groups.hosts.roster import Roster
 from skep.controller.groups.machine_reach import MachineReach
 from skep.controller.kinds.handler import KindHandler
+from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
@@ -68,6 +70,10 @@ class Core(Feature):
         self._build_state(world, options)
         self._build_jobs(world, options)
         self._build_status(world, options)
+        configured = {*options.doctor, *options.clean_images, *world.node_endpoints, *world.shared_volumes}
+        self.identities = Identities(
+            self.store, world.clusters, world.static, self.observations, configured, world.clock, self.publish
+        )
 
     def _build_state(self, world: Dependencies, options: Options) -> None:
         store, clock, clusters = self.store, world.clock, world.clusters
@@ -142,6 +148,9 @@ class Core(Feature):
         supervisor.start(RUNS, self.runs.runner.run)
         supervisor.start(PROBES, self.node_facts.probes.run)
         self._scheduler.start()
+        cluster_changed = Alarm(self.clock)
+        self.world.wakeups.listeners.append(cluster_changed.ring)
+        supervisor.repeat("cluster names", self.identities.update, cluster_changed)
 
     def scheduler(self, schedules: Schedules) -> Scheduler:
         return Scheduler(self.store, schedules, self.supervisor, self.clock)

@@ -67,6 +67,10 @@ class RecordRepository:
         """Return the cluster of the key's members, or "" if it has none or the record was never read."""
         return self._made_in.get(key, "")
 
+    def known(self) -> list[Record]:
+        """Return the records that were read or written in this term."""
+        return [record for record, _ in self._cache.values()]
+
     async def glance(self, key: Key) -> Record:
         """Read without caching, since users may ask for keys that never exist. Salvages an unreadable record."""
         known = self._cache.get(key)
