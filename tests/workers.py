@@ -30,6 +30,7 @@ LONGEST_FIRST = (
     "tests/e2e/operations/test_service_alerts.py",
     "tests/e2e/containers/test_state_manager_document.py",
     "tests/e2e/hosts/test_own_hosts.py",
+    "tests/e2e/failover/test_lost_store.py",
     "tests/contract/test_workload.py",
     "tests/e2e/maintenance/test_maintenance.py",
     "tests/e2e/data/test_data_stays.py",

@@ -16,6 +16,7 @@ from skep.api.error_body import Problem, problem_response
 from skep.api.schemas import answer
 from skep.model.errors import (
     ConflictError,
+    DeniedError,
     Fault,
     InvalidError,
     NotFoundError,
@@ -104,7 +105,7 @@ def problem_of(error: Exception, path: str) -> tuple[int, Problem]:
     status = next((STATUSES[kind] for kind in type(error).__mro__ if kind in STATUSES), None)
     if status is None:
         return 500, _incident(error, path)
-    reason = type(error).__name__.removesuffix("Error")
+    reason = "Unavailable" if isinstance(error, DeniedError) else type(error).__name__.removesuffix("Error")
     faults = _bounded(error.faults) if isinstance(error, InvalidError) else ()
     text = "\n".join(map(str, faults)) if faults else str(error)
     return status, Problem(text, reason, faults)

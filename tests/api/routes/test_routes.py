@@ -8,6 +8,7 @@ import pytest
 from skep.model.errors import (
     BugError,
     ConflictError,
+    DeniedError,
     NotReadyError,
     RejectedError,
     SkepError,
@@ -267,6 +268,7 @@ def test_images_are_made_by_name(server: Running, which: str) -> None:
 ERRORS: list[tuple[SkepError, int, str]] = [
     (ConflictError("changed meanwhile"), 409, "Conflict"),
     (UnavailableError("the engine does not answer"), 503, "Unavailable"),
+    (DeniedError("no key"), 503, "Unavailable"),
     (NotReadyError("no manager yet"), 503, "NotReady"),
     (StaleTermError("another one leads"), 503, "StaleTerm"),
     (RejectedError("the engine says no"), 502, "Rejected"),

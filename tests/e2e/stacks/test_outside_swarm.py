@@ -62,6 +62,9 @@ def test_docker_stack_rm_is_not_undone(skep: ProxiedSkep, tmp_path: Path) -> Non
 
 def test_a_new_swarm_gets_nothing_until_it_is_accepted(skep: ProxiedSkep) -> None:
     skep.engine.docker("swarm", "leave", "--force")
+    eventually(lambda: "skep cluster accept prod none" in str(skep.read("status")["problems"]), True)
+    eventually(lambda: needed(skep), [("ClusterUnreachable", "skep cluster describe prod")])
+    assert "shop_default" not in skep.engine.docker("network", "ls", "--filter=driver=bridge")
     skep.engine.docker(*INIT)
     new = skep.engine.docker("info", "--format={{.Swarm.Cluster.ID}}")
     eventually(lambda: needed(skep), [("OtherSwarm", f"skep cluster accept prod {new}")])
