@@ -4,6 +4,7 @@ The real API and control plane run on a Swarm that does almost no work, with a s
 figures are bytes and CPU time, so they hold on a busy host. Exits 1 if a limit is missed.
 
 - memory: the growth of the process over many deploys of one stack, once its history and the event log are full.
+- growth: the CPU time of `stack deploy --wait` with 300 scheduled services, against ten times that of 30.
 - holds: the longest turn of the event loop during each request. A lease's renewal and
   `/healthz` wait that long. Threads do not count, because Python interrupts them every 5 ms.
 """
@@ -25,6 +26,7 @@ from tests.sim.loop import InlineThreads, run
 from bench.scale import resident_mib
 from bench.table import Row, told
 from skep.api.app import create_api
+from skep.cli.wait import poll_pause_s
 from skep.model.engine import Service, Task
 from skep.model.stack_objects import ClusterObject, ObjectKind
 from skep.server.daemon import keep_pauses_short
@@ -38,6 +40,8 @@ HOLD_MAX_MS = 500.0
 """A quarter of the time between two renewals of a lease, at its default length."""
 SETTLE_S = 900.0
 LABEL_CHARS = 100_000
+FEW, MANY, GROWTH_RATIO_MAX = 30, 300, 1.3
+CREATE_S = 0.05
 
 
 class StackSwarm(CheapSwarm):
@@ -69,6 +73,17 @@ class StackSwarm(CheapSwarm):
         self.named[service] = replace(self.named[service], version=version + 1)
 
 
+class SerialSwarm(StackSwarm):
+    """Creates one service after the other, so that a deploy lasts in proportion to its size."""
+
+    free_s = 0.0
+
+    async def create_service(self, spec: Mapping[str, Any], login: str | None = None) -> str:
+        self.free_s = max(self.free_s, self._clock.monotonic_s()) + CREATE_S
+        await self._clock.sleep(self.free_s - self._clock.monotonic_s())
+        return await super().create_service(spec, login)
+
+
 class SlowStore(CountedStore):
     """Lets other tasks run during a write, as the real stores do."""
 
@@ -89,10 +104,10 @@ class TimedLoop(asyncio.SelectorEventLoop):
 
 
 @asynccontextmanager
-async def server() -> AsyncIterator[ASGIApp]:
+async def server(swarm: type[StackSwarm] = StackSwarm) -> AsyncIterator[ASGIApp]:
     cluster = LargeCluster(1, swarm=True)
     cluster.store = SlowStore(cluster.stored)
-    cluster.engines = [StackSwarm(cluster)]
+    cluster.engines = [swarm(cluster)]
     async with cluster.running() as core:
         yield create_api(core)
 
@@ -108,7 +123,14 @@ async def ask(app: ASGIApp, path: str, body: bytes = b"", *, is_admin: bool = Tr
         sent.append(message)
 
     state = {"peer": "bench", "may_change": is_admin, "on_unix_socket": True, "stop": asyncio.Event()}
-    scope = {"type": "http", "method": "POST" if body else "GET", "path": path, "query_string": b"", "state": state}
+    path, _, query = path.partition("?")
+    scope = {
+        "type": "http",
+        "method": "POST" if body else "GET",
+        "path": path,
+        "query_string": query.encode(),
+        "state": state,
+    }
     await app({**scope, "headers": [(b"content-type", b"application/json")]}, receive, send)
     assert sent[0]["status"] == 200, sent
     return b"".join(message.get("body", b"") for message in sent)
@@ -118,10 +140,10 @@ def variables(number: int, release: int) -> dict[str, str]:
     return {"RELEASE": f"release-{release}", "DB_PASSWORD": f"secret-{number}"}
 
 
-def stack(services: int, release: int) -> bytes:
+def stack(services: int, release: int, more: Mapping[str, object] = {}) -> bytes:
     def service(number: int) -> object:
         check = {"test": f"wget -q localhost/health/{release}"}
-        return {"image": "web:1", "environment": variables(number, release), "healthcheck": check}
+        return {"image": "web:1", "environment": variables(number, release), "healthcheck": check, **more}
 
     file = {
         "services": {f"s{number}": service(number) for number in range(services)},
@@ -149,6 +171,28 @@ async def memory() -> list[Row]:
         Row(f"resident memory after {len(sizes)} deploys of {SMALL} services", "MiB", sizes[-1]),
         Row("its growth for each of the last deploys", "KiB", growth, limit=GROWTH_MAX_KIB),
     ]
+
+
+async def deploy_and_wait(app: ASGIApp, services: int) -> None:
+    """Polls as `--wait` does."""
+    body = stack(services, services, {"deploy": {"replicas": 0}, "x-skep": {"schedule": "0 3 1 6 *"}})
+    await ask(app, f"/v1/stacks/shop{services}/deploy", body)
+    while b'"converged":false' in await ask(app, "/v1/status?fresh=true"):  # noqa: ASYNC110
+        await asyncio.sleep(poll_pause_s(services + 1))
+
+
+async def deploy_cpu_s(services: int) -> float:
+    async with server(SerialSwarm) as app:
+        await deploy_and_wait(app, 1)  # builds the routes
+        began_s = time.process_time()
+        await deploy_and_wait(app, services)
+        return time.process_time() - began_s
+
+
+async def growth() -> list[Row]:
+    few_s, many_s = await deploy_cpu_s(FEW), await deploy_cpu_s(MANY)
+    what = f"CPU time of a deploy of {MANY} scheduled services, against {MANY // FEW} of {FEW}"
+    return [Row(what, "s", many_s, few_s * MANY / FEW, GROWTH_RATIO_MAX)]
 
 
 def requests() -> Iterator[tuple[str, str, bytes]]:
@@ -198,6 +242,7 @@ def main(names: Sequence[str]) -> int:
     logs.configure("error")
     keep_pauses_short()
     rows = run(memory, 86_400, InlineThreads) if "memory" in (names or ["memory"]) else []
+    rows += run(growth, 86_400, InlineThreads) if "growth" in (names or ["growth"]) else []
     if "holds" in (names or ["holds"]):
         with asyncio.Runner(loop_factory=TimedLoop) as runner:
             rows += runner.run(holds())

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from skep.api import gateway
-from skep.cli import event_polls, polling, server_list
+from skep.cli import event_polls, polling, server_list, wait
 from skep.cli.client import UNKNOWN_OUTCOME
 from skep.cli.commands import workload_logs
 from skep.cli.errors import ConnectionLost, Failure
@@ -45,7 +45,8 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("skep.cli.commands.leader.ASK_S", DEADLINE_S)
     monkeypatch.setattr(server_list, "HEAD_START_S", DEADLINE_S)
     monkeypatch.setattr(event_polls, "RETRY_S", 0)
-    monkeypatch.setattr(polling, "POLL_S", 0)
+    for module in (polling, wait):
+        monkeypatch.setattr(module, "POLL_S", 0)
 
 
 def response(body: object, headers: str = "", status: int = 200) -> bytes:

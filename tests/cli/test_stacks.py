@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli import parser, polling, stack_tables
+from skep.cli import parser, polling, stack_tables, wait
 from skep.cli.commands.stack_deploy import render
 from skep.controller.kinds.stack import STACK_REMOVED
 from skep.model.errors import Fault, InvalidError
@@ -90,7 +90,8 @@ def front(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> StackFront:
         (tmp_path / name).write_text(text)
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("TAG", raising=False)
-    monkeypatch.setattr(polling, "POLL_S", 0.0)
+    for module in (polling, wait):
+        monkeypatch.setattr(module, "POLL_S", 0.0)
     return StackFront()
 
 

@@ -46,10 +46,10 @@ def poll(
             time.sleep(POLL_S)
             continue
         yield result
-        if time.monotonic() >= deadline_s:
+        if (left_s := deadline_s - time.monotonic()) <= 0:
             return
         give_up_s, told = math.inf, ""
-        time.sleep(pause_s())
+        time.sleep(min(pause_s(), left_s))
 
 
 def wait_ended(cause: object, advice: str) -> Failure:

@@ -19,7 +19,7 @@ from skep.cli.client import Client
 from skep.cli.errors import ConnectionLost, Failure, NoServer, Refusal, Stale
 from skep.cli.last_output import last_outputs
 from skep.cli.output import Table, localised, moment, plain
-from skep.cli.polling import poll, reject_stale
+from skep.cli.polling import POLL_S, poll, reject_stale
 from skep.cli.tables import (
     View,
     objects,
@@ -183,6 +183,9 @@ def _asked(revision: Revision, count: bool) -> Mapping[str, object]:
 
 # --- Polling
 
+OBJECTS_PER_S = 100
+"""A wait for 300 services polls every 3 s, which adds little to their deploy."""
+
 HISTORY_TIMEOUT_S = 2.0
 """The history only selects the output for a report, so it must not hold that report up."""
 
@@ -220,17 +223,25 @@ def goals(changes: Sequence[Mapping[str, Any]], count: bool = False) -> tuple[Go
 def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bool = False) -> None:
     """Return once all goals are met. Raises Failure if a goal fails or the time runs out."""
     began_s, rivals = time.monotonic(), CompetingChanges(client)
+    rows: list[Line] = []
     client.on_stale = reject_stale  # for the histories too
     with open_progress(quiet) as progress:
-        for views in poll(
-            client, lambda: _views(client), progress.say, _advice(wanted), deadline_s=began_s + timeout_s
-        ):
+        polls = poll(
+            client,
+            lambda: _views(client),
+            progress.say,
+            _advice(wanted),
+            deadline_s=began_s + timeout_s,
+            pause_s=lambda: poll_pause_s(len(rows)),
+        )
+        for views in polls:
             waited_s = time.monotonic() - began_s if timeout_s else math.inf
             lines = [
                 _superseded(goal, views.get(goal.key), rivals) or judge(goal, views.get(goal.key), waited_s)
                 for goal in wanted
             ]
-            progress.show([row for line in lines for row in _with_services(line, views.get(line.key))])
+            rows = [row for line in lines for row in _with_services(line, views.get(line.key))]
+            progress.show(rows)
             if all(line.done for line in lines):
                 break
             if any(line.failed for line in lines):
@@ -243,6 +254,11 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
             raise _with_output(client, wanted, views, messages)
     _warn_if_degraded(views[goal.key] for goal in wanted if not goal.gone)
     _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))
+
+
+def poll_pause_s(awaited: int) -> float:
+    """A poll has all objects observed anew. At a fixed rate, that would grow with the square of a deploy's size."""
+    return max(POLL_S, awaited / OBJECTS_PER_S)
 
 
 def _warn_if_stopped(views: Iterable[View]) -> None:

@@ -251,11 +251,13 @@ class ReconcileResult:
     recheck_after_s: when to reconcile again without a wake-up. None waits for the resync.
     over: the object no longer exists.
     rested: nothing changed since the previous reconcile, which succeeded.
+    pause_s: the least time until the next reconcile, in which wake-ups are merged.
     """
 
     recheck_after_s: float | None = None
     over: bool = False
     rested: bool = False
+    pause_s: float = 0.0
 
 
 class Reconciler:

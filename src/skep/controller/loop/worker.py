@@ -159,7 +159,7 @@ class WorkerPool:
                 del self._workers[key]
                 return
             took_s = self._clock.monotonic_s() - began_s
-            await self._clock.sleep(min(max(took_s, PAUSE_MIN_S), PAUSE_MAX_S))
+            await self._clock.sleep(max(min(took_s, PAUSE_MAX_S), PAUSE_MIN_S, turn.pause_s))
             if turn.recheck_after_s is None:  # the resync wakes it
                 await woken.wait()
             else:

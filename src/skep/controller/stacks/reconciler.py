@@ -55,6 +55,10 @@ from skep.store.documents import SpecDocument, StackOwner
 POLL_S = 1.0
 """Interval of reconciles during a deploy or deletion. No event reports that a service has stayed up long enough."""
 
+SERVICES_PER_S, UNPACED_SERVICES = 500, 10
+"""Each service wakes its stack, whose reconcile reads all services. A pause in proportion keeps a deploy's work from
+growing with their square."""
+
 CLUSTER_AGE_S = 10.0
 """Every change of a workload wakes its stack. A prepared cluster is checked again only after this long."""
 
@@ -176,7 +180,8 @@ class StackReconciler:
         await self._records.write(replace(record, observed_generation=document.generation, conditions=plan.conditions))
         for event in new_events(facts, plan):
             self._event_log.report(key, event.reason, event.message)
-        return ReconcileResult(self._schedule(key, facts, plan, check))
+        pause_s = max(0, len(facts.services) - UNPACED_SERVICES) / SERVICES_PER_S
+        return ReconcileResult(self._schedule(key, facts, plan, check), pause_s=pause_s)
 
     async def _with_cluster(self, document: SpecDocument, record: Record, check: _ClusterCheck) -> Record:
         """Store what the check has shown about the stack's cluster."""
