@@ -14,6 +14,8 @@ from random import Random
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
+from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import build_restic_image
@@ -46,7 +48,8 @@ class Bed(ABC):
 
     def restart(self) -> None:
         """Forget all that a server has in memory."""
-        self.jobs = ResticJobs(Jobs(self._clusters, self._static, "skep"), self.repositories, self._image, self.clock)
+        image = HelperImage(LeaderStore(MemoryStore()), self._image)
+        self.jobs = ResticJobs(Jobs(self._clusters, self._static, "skep"), self.repositories, image, self.clock)
 
     async def begin(self) -> None:
         self.path, node_id = name(), (await self.engine.info()).node_id

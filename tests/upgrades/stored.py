@@ -57,6 +57,7 @@ KINDS: Mapping[str, type | None] = {
     documents.MAINTENANCE_PATH: Maintenance,
     documents.DATA_DRAINS_PATH: DataDrain,
     documents.OUTBOXES_PATH: Outbox,
+    documents.HELPER_IMAGES_PATH: documents.HelperDigest,
     documents.SERVERS_PATH: documents.ServerSettings,
     documents.PROBLEMS_PATH: documents.ReportedProblems,
     documents.CLOSED_PATH: documents.Closed,

@@ -525,6 +525,9 @@ variable gets the content. skep itself reads neither.
 The nodes pull `backup_image` for backups, checkups and the measuring of disks. The default names a version, and you
 can add `@sha256:…`. A repository with `rclone:` needs an image that also has rclone.
 
+skep looks the tag up after each start, and stores its digest. While the registry is down, jobs therefore still run on
+each node that has the image. On another node, a restore fails before it changes the volume.
+
 Without a registry, install restic 0.18 or newer on skep's host, and run `skep image restic`. Then set
 `backup_image = "skep/restic:1"`. Add that image to `Images` of each group, or copy it to the nodes with `docker save`
 and `docker load`.

@@ -261,6 +261,17 @@ MAINTENANCE_SCHEDULES_PATH = "maintenance-schedule/"
 DATA_DRAINS_PATH = "data-drain/"
 """Followed by the ID of a node. The document is its `DataDrain`."""
 
+HELPER_IMAGES_PATH = "helper-image/"
+"""The prefix of each Swarm's HelperDigest."""
+
+
+@dataclass(frozen=True, slots=True)
+class HelperDigest:
+    """The image of skep's jobs as the nodes have pulled it: `name:tag@sha256:…`."""
+
+    reference: str
+
+
 SERVERS_PATH = "servers/settings"
 
 
@@ -331,6 +342,7 @@ Document = (
     | AdoptedContainers
     | CheckupRecord
     | ClusterState
+    | HelperDigest
     | Event
     | ReportedProblems
     | Outbox

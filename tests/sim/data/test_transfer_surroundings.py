@@ -279,3 +279,22 @@ async def test_the_history_reads_no_repository_that_only_a_failed_backup_has_nam
     assert (await shop.result()).state == "failed"
     history = await shop.core.transfers.history(VOLUME)
     assert (history.errors, len(history.snapshots)) == ((), 1)
+
+
+@pytest.mark.slow
+def test_the_start_after_a_long_stop_is_neither_a_restore_nor_overdue() -> None:
+    async def scene(shop: Shop) -> None:
+        shop.file["volumes"]["data"] = {"x-skep": {"backup": {"to": REPOSITORY.name, "stop_deadline": "1d"}}}
+        await shop.open()
+        shop.restic.last_pass_s = 700
+        await shop.start(BACKUP)
+        await shop.reach(Step.START)
+        seen = set()
+        for _ in range(100):
+            seen |= {(problem.attention, problem.cause) for problem in await shop.core.status.problems()}
+            await shop.sim.clock.sleep(0.05)
+        assert {cause: attention for attention, cause in seen if attention != "on-purpose"} == {
+            "bringing back shop_db.1": "under-way"
+        }
+
+    with_shop(scene, overview=True)()

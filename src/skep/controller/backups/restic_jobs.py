@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from skep.controller.runs.helper_image import helper_reference
+from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import JobDriver, Jobs
 from skep.model.engine import ClusterKind, EngineState
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError, did_you_mean
@@ -59,10 +59,9 @@ class _Place:
 class ResticJobs:
     """UnavailableError and NotReadyError mean that the cluster cannot be seen now: repeat the step."""
 
-    def __init__(self, jobs: Jobs, repositories: Mapping[str, Repository], image: str, clock: Clock) -> None:
+    def __init__(self, jobs: Jobs, repositories: Mapping[str, Repository], image: HelperImage, clock: Clock) -> None:
         self._jobs, self.repositories, self._image, self._clock = jobs, repositories, image, clock
         self._progress: dict[str, tuple[float, JobState]] = {}
-        self._images: dict[str, str] = {}
         self._swept: set[tuple[str, str]] = set()
         self._passing: set[str] = set()
         self.listeners: list[Callable[[Repository, Order, JobState], Awaitable[None]]] = []
@@ -73,7 +72,7 @@ class ResticJobs:
         for name, driver in self._drivers(order, place).items():
             own = {HELPER_LABEL: _PASSING} if order.name in self._passing else _stored_labels(order, place)
             labels = {**self._jobs.labels(name), **own}
-            helper = Helper(order, self._repository(order), self._image, place.origin, labels, name == order.name)
+            helper = Helper(order, self._repository(order), self._image.name, place.origin, labels, name == order.name)
             job = await (self._on_engine(helper, place.source) if place.source else self._on_swarm(helper, name))
             await driver.prepare(job)
             await driver.create(job)
@@ -234,15 +233,9 @@ class ResticJobs:
             if repository and (fault := access_fault(repository, cluster, secrets, networks)):
                 raise RejectedError(fault)
             network = networks[repository.network] if repository and repository.network else ""
-            helper = replace(helper, image=await self._swarm_image(helper.order, manager))
+            is_urgent = isinstance(action := helper.order.action, Backup | Restore) and action.read_all
+            helper = replace(helper, image=await self._image.reference(cluster, manager, is_urgent=is_urgent))
         return Job(cluster, service_body(helper, name, secrets, network))
-
-    async def _swarm_image(self, order: Order, manager: Engine) -> str:
-        """A failed look-up is repeated, but not in an outage."""
-        known = self._images.get(order.cluster)
-        if not (known and ("@" in known or (isinstance(order.action, Backup | Restore) and order.action.read_all))):
-            self._images[order.cluster] = await helper_reference(manager, self._image)
-        return self._images[order.cluster]
 
     # --- Observations
 

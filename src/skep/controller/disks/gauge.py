@@ -47,7 +47,7 @@ class Gauge:
 
     async def _on_swarm(self, sites: Sequence[Site]) -> list[Reading]:
         if not await self.facts.has_image(sites[0].cluster):
-            raise NoImageError(f"neither the manager nor a registry provides the image {self.facts.image}")
+            raise NoImageError(f"neither the manager nor a registry provides the image {self.facts.image.name}")
         found = await self.facts.disks(sites[0].cluster, [site.id for site in sites])
         return [found.get(site.id, NoReport(Obstacle.ABSENT, "the node has left the Swarm")) for site in sites]
 
@@ -57,7 +57,7 @@ class Gauge:
         name = f"{jobs.controller}-disk"
         driver = jobs.named(site.cluster, name, site.id)
         body: JsonObject = {
-            "Image": self.facts.image,
+            "Image": self.facts.image.name,
             "Labels": jobs.labels(name),
             "Entrypoint": ["sh", "-c", DISK_SCRIPT],
             "Healthcheck": {"Test": ["NONE"]},

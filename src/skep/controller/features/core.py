@@ -35,6 +35,7 @@ from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.copies import Copies
+from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
 from skep.controller.runs.records import RunRecords
 from skep.controller.runs.runner import RUNS
@@ -103,12 +104,13 @@ class Core(Feature):
         catalog, clusters, static, clock = self.catalog, world.clusters, world.static, world.clock
         self.run_records, name = RunRecords(self.store), options.controller
         copies = Copies(catalog, self.observations, clusters, static, self.pins, self.client_logins, clock, name)
+        self.helper_image = HelperImage(self.store, options.backup_image)
         self.jobs = Jobs(clusters, static, name)
         self.marks = Marks(self.pins, self.jobs, clock, has_repositories=bool(options.repositories))
         hold = partial(hold_of_run, self.marks, catalog)
         self.runs = Runs(self.run_records, copies, self.jobs, hold, self.event_log, self.supervisor)
         probes = Probes(self.store, self.jobs, self.supervisor, clock)
-        self.node_facts = NodeFacts(self.jobs, probes, self.group_images, options.backup_image, clock)
+        self.node_facts = NodeFacts(self.jobs, probes, self.group_images, self.helper_image, clock)
         self.mounts = RealMounts(self.node_facts, self.pins, self.node_engines.if_known)
 
     def _build_status(self, world: Dependencies, options: Options) -> None:

@@ -6,13 +6,13 @@ A new reading is a job as in `planner/doctor/requests.py`, a parser as in `plann
 
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from skep.controller.node_facts.probes import Probes
 from skep.controller.node_facts.readings import Parser
 from skep.controller.node_facts.session import ProbeSession, absent
-from skep.controller.runs.helper_image import helper_reference
+from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.model.disks import NodeDisks
@@ -37,14 +37,13 @@ WITNESSES = 3
 
 @dataclass(frozen=True, slots=True)
 class NodeFacts:
-    """`image` is the setting `backup_image`. UnavailableError and NotReadyError mean that no manager responds."""
+    """UnavailableError and NotReadyError mean that no manager responds."""
 
     jobs: Jobs
     probes: Probes
     group_images: GroupImages
-    image: str
+    image: HelperImage
     clock: Clock
-    _digests: dict[str, str] = field(default_factory=dict)
 
     # --- Readings
 
@@ -102,10 +101,7 @@ class NodeFacts:
     async def _image(self, cluster: str, manager: Engine) -> str:
         """The example's image is busybox too. Under its alias, no registry can supply another one."""
         copied = alias(EXAMPLE_IMAGE)
-        has_example = self.image == HELPER_IMAGE and await manager.image(copied) is not None
+        has_example = self.image.name == HELPER_IMAGE and await manager.image(copied) is not None
         if has_example and await self.group_images.reaches_all(cluster, EXAMPLE_IMAGE, manager):
             return copied
-        image = self._digests.get(cluster) or await helper_reference(manager, self.image)
-        if "@" in image:
-            self._digests[cluster] = image
-        return image
+        return await self.image.reference(cluster, manager)
