@@ -4,7 +4,7 @@ The real API and control plane run on a Swarm that does almost no work, with a s
 figures are bytes and CPU time, so they hold on a busy host. Exits 1 if a limit is missed.
 
 - memory: the growth of the process over many deploys of one stack, once its history and the event log are full.
-- growth: the CPU time of `stack deploy --wait` with 300 scheduled services, against ten times that of 30.
+- growth: the CPU time of `stack deploy --wait` for each scheduled service, in stacks of several sizes.
 - holds: the longest turn of the event loop during each request. A lease's renewal and
   `/healthz` wait that long. Threads do not count, because Python interrupts them every 5 ms.
 """
@@ -40,7 +40,8 @@ HOLD_MAX_MS = 500.0
 """A quarter of the time between two renewals of a lease, at its default length."""
 SETTLE_S = 900.0
 LABEL_CHARS = 100_000
-FEW, MANY, GROWTH_RATIO_MAX = 30, 300, 1.3
+SIZES, GROWTH_RATIO_MAX = (30, 100, 300, 600), 1.3
+"""The limit compares the largest with 100. A smaller deploy ends before its wait has had it observed many times."""
 CREATE_S = 0.05
 
 
@@ -190,9 +191,9 @@ async def deploy_cpu_s(services: int) -> float:
 
 
 async def growth() -> list[Row]:
-    few_s, many_s = await deploy_cpu_s(FEW), await deploy_cpu_s(MANY)
-    what = f"CPU time of a deploy of {MANY} scheduled services, against {MANY // FEW} of {FEW}"
-    return [Row(what, "s", many_s, few_s * MANY / FEW, GROWTH_RATIO_MAX)]
+    each_ms = {size: 1000 * await deploy_cpu_s(size) / size for size in SIZES}
+    *rows, largest = (Row(f"CPU time for each of {size} services of a deploy", "ms", each_ms[size]) for size in SIZES)
+    return [*rows, replace(largest, other=each_ms[100], limit=GROWTH_RATIO_MAX)]
 
 
 def requests() -> Iterator[tuple[str, str, bytes]]:

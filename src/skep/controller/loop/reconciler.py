@@ -58,6 +58,9 @@ from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
 from skep.system.logs import log
 
+CREATION_POLL_S = 10.0
+"""A service whose request is still on its way has no tasks to watch. In a large deploy, hundreds wait like that."""
+
 AUTHOR = "skep"
 """The author of automatic rollbacks and pauses."""
 
@@ -417,6 +420,8 @@ class Reconciler:
         for entry in (*settled.resume, *begun):
             self._start(resolved, by_id.get(entry.member) or Member(entry.member), entry)
         await self._event_log.flush()
+        if desired.in_place and not observed.members and self._actions.running(key):
+            return ReconcileResult(_sooner(CREATION_POLL_S, resolved.poll_s))
         return ReconcileResult(_sooner(plan.recheck_after_s, resolved.poll_s))
 
     def _last_reconcile(self, resolved: Resolved, state: _PlanInput, plan: Plan) -> LastReconcile:
