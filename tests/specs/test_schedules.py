@@ -28,12 +28,12 @@ def options(*texts: str, **more: object) -> ServiceOptions:
 
 
 def test_schedule_reaches_the_stored_workload_and_no_request() -> None:
-    settings = 'schedule: "30 2 * * *", timezone: Europe/Berlin, overlap: allow, timeout: 2h, replicas_per_run: 3'
+    settings = 'schedule: "30 2 * * *", timezone: Europe/Berlin, overlap: allow, timeout: 1d2h, replicas_per_run: 3'
     stack = read(web(IDLE, f"x-skep: {{{settings}}}"))
     spec, one = StackSpec("st", stack.contents), workload_of(stack.contents.services[0], "st", "")
     assert stack.warnings == ()
     assert (one.schedule, one.timezone, one.overlap) == ("30 2 * * *", "Europe/Berlin", "allow")
-    assert (one.timeout_s, one.replicas_per_run) == (7200, 3)
+    assert (one.timeout_s, one.replicas_per_run) == (93_600, 3)
     assert (from_json(to_json(spec)), from_json(to_json(one))) == (spec, one)
     assert create_requests(stack.contents) == create_requests(read(web(IDLE)).contents)
 
