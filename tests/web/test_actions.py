@@ -151,6 +151,7 @@ def test_a_machine_is_drained_and_activated(page: Page, site: Site) -> None:
     expect(page.locator("h1")).to_have_text(f"{node.name} drained")
     expect(page.get_by_role("region", name="Status")).to_contain_text("new disk")
     assert site.node_of("shop_db.1").id != node.id
+    expect(page.locator(".screen-header .primary")).to_have_text("Activate…")
     confirm(plan_of(page, "Activate…", "drained → active"), f"Activate {node.name}")
     expect(page.locator("h1")).to_have_text(f"{node.name} ready")
 
