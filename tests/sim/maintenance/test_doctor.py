@@ -320,6 +320,16 @@ async def test_lost_rules_are_one_problem_and_advisory_warnings_are_none(shop):
     assert (problem.name, "lost Docker's iptables rules" in problem.cause) == (node.host.name, True)
 
 
+@with_database
+async def test_a_missed_checkup_runs_late(shop):
+    shop.sim.doctor = {CLUSTER: "0 9 * * *"}
+    await shop.restart()
+    assert await shop.problems(10) == {}
+    condition(shop, shop.workers[0]).clock_s = 30
+    shop.sim.clock.step(3 * 3600)
+    assert (await shop.problems(120)).keys() == {"CheckupWarning"}
+
+
 # --- Plans
 
 

@@ -25,7 +25,8 @@ CALM_S = 2 * BACKUP_S + ROUND_S
 
 def patched_workers() -> dict:
     group = workers(D, E)
-    group["Properties"]["Maintenance"] = {"Schedule": f"@every {ROUND_S}s", "Run": COMMAND, "Reboot": "always"}
+    policy = {"Schedule": f"@every {ROUND_S}s", "Run": COMMAND, "Reboot": "always", "AllowOutages": True}
+    group["Properties"]["Maintenance"] = policy
     return group
 
 
@@ -109,6 +110,18 @@ class Mischief:
             await self.site.disk.put(key, value)
         await self.site.begin()
 
+    async def tidy_up(self) -> None:
+        """End the faults, and follow the advice of the problems."""
+        site = self.site
+        self.mend()
+        await site.clock.sleep(JOB_S)
+        with suppress(SkepError):
+            await site.cancel(force=True)
+        await self.activate()
+        await site.site.apply(WEB, SAVED_DB, JOB)
+        if any(problem.reason == "VolumeDamaged" for problem in await site.needs_you()):
+            await site.transfer(TransferKind.RESTORE, force=True)
+
     def mend(self) -> None:
         site, repository = self.site, self.site.restic.repository
         site.sim.world.calm()
@@ -155,13 +168,13 @@ def test_all_work_happens_or_is_told_and_no_row_is_lost(seed: int) -> None:
                 mischief.mend()
                 print(f"{site.clock.monotonic_s():.0f} s: fault", await mischief.strike())
             await site.clock.sleep(random.uniform(0, 50))
-        if seed % 2 == 0:  # otherwise the last fault stays
-            mischief.mend()
-            with suppress(SkepError):
-                await mischief.activate()
+        if is_tidied := seed % 2 == 0:  # otherwise the last fault stays
+            await mischief.tidy_up()
         await site.clock.sleep(3 * ROUND_S - 60 - site.clock.wall_s() % ROUND_S)
-        told = site.open_alerts()
+        problems = {problem.id for problem in await site.needs_you()}
+        told = [alert for alert in site.open_alerts() if alert.id in problems]
         print("open:", [(alert.id, alert.cause, alert.error) for alert in told])
+        assert not (is_tidied and await undone(site))
         if not any(alert.reason == "StoreNotWritable" or alert.kind == "cluster" for alert in told):
             assert await undone(site) <= {alert.name for alert in told}
             assert not [run for run in (await site.core.runs.history("web")).runs if run.state.is_active]

@@ -8,7 +8,7 @@ from skep.controller.doctor.doctor import Doctor
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.schedules import ScheduleStart
 from skep.planner.doctor.problems import after_refusal
-from skep.planner.schedules import Cancel, Rewind, Start, Step
+from skep.planner.schedules import LATE_MAX_S, Cancel, PassOver, Rewind, Start, Step
 from skep.store.documents import DOCTOR_SCHEDULES_PATH
 
 SETUP_S = 3600.0
@@ -38,8 +38,9 @@ class DoctorSchedules(Schedules):
         )
 
     async def take(self, name: str, step: Step) -> None:
-        """While no manager responds, this raises, and the scheduler tries again."""
-        if isinstance(step, Start):
+        """While no manager responds, this raises, and the scheduler tries again. A late checkup does no harm."""
+        is_missed = isinstance(step, PassOver) and self._doctor.clock.wall_s() - step.due_s >= LATE_MAX_S
+        if isinstance(step, Start) or is_missed:
             try:
                 await self._doctor.examine(name)
             except (NotFoundError, RefusedError) as error:

@@ -140,7 +140,7 @@ class Disks:
         for site, reading in zip(sites, await self._parts.gauge.measure(sites, limit_s), strict=True):
             if levels.percent_of(reading) is None and self._parts.store.failed_writes > failed_writes:
                 continue
-            state = levels.with_reading(self._state(site), reading, self._clock.monotonic_s())
+            state = levels.with_reading(self._state(site), reading)
             self._states[site.cluster][site.id] = state
             if state.failures == 1 and isinstance(reading, NoReport):
                 log.info("cannot measure a disk", cluster=site.cluster, node=site.name, reason=reading.message)

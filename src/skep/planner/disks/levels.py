@@ -1,6 +1,5 @@
 """Decides when a node's disk is measured and cleaned, and when it is a problem."""
 
-import math
 from dataclasses import dataclass, replace
 
 from skep.model.cleaning import Keep, NodeCleaningView
@@ -32,13 +31,12 @@ class Cleaned:
 
 @dataclass(frozen=True, slots=True)
 class DiskState:
-    """The last reading of a node at the monotonic time `read_s`, and the number of failed ones in a row.
+    """The last reading of a node, and the number of failed ones in a row.
 
     A disk `is_full` from the upper level until it is down to the lower one. So a disk at the limit alerts only once.
     """
 
     reading: Reading | None = None
-    read_s: float = -math.inf
     failures: int = 0
     is_full: bool = False
     cleaned: Cleaned | None = None
@@ -51,14 +49,14 @@ def percent_of(reading: Reading | None) -> int | None:
     return 100 if reading and reading.obstacle is Obstacle.NO_SPACE else None
 
 
-def with_reading(state: DiskState, reading: Reading, now_s: float) -> DiskState:
+def with_reading(state: DiskState, reading: Reading) -> DiskState:
     """A node that takes no jobs has not failed."""
     has_failed = isinstance(reading, NoReport) and reading.obstacle in (Obstacle.NO_IMAGE, Obstacle.OTHER)
     percent = reading.fullest.level if isinstance(reading, NodeDisks) else percent_of(reading)
     limit = CLEAN_PERCENT + 1 if state.is_full else FULL_PERCENT
     is_full = state.is_full if percent is None else percent >= limit
     cleaned = state.cleaned if is_full else None
-    return DiskState(reading, now_s, state.failures + 1 if has_failed else 0, is_full, cleaned)
+    return DiskState(reading, state.failures + 1 if has_failed else 0, is_full, cleaned)
 
 
 def needs_cleaning(state: DiskState, now_s: float) -> bool:
