@@ -50,8 +50,9 @@ class Upgraded:
 
     @property
     def environment(self) -> dict[str, str]:
+        """The periodic jobs that only read are off: a recorded engine can neither run them nor list mounts."""
         inherited = {k: v for k, v in os.environ.items() if not k.startswith(("SKEP_", "DOCKER_"))}
-        return inherited | {"SKEP_STATE_DIR": str(self.state), **self.settings}
+        return inherited | {"SKEP_STATE_DIR": str(self.state), "SKEP_DISK_CHECK_S": "0", **self.settings}
 
     def moved(self, text: str) -> str:
         """The text with the copy's path instead of the recorded one."""

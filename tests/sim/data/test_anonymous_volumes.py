@@ -4,6 +4,7 @@ import pytest
 
 from skep.model.doctor import Check
 from skep.model.errors import RefusedError
+from skep.model.restic import HELPER_IMAGE
 from skep.model.spec import Key
 from skep.model.transfers import Step, TransferRequest
 from skep.model.views import Caller
@@ -112,6 +113,7 @@ async def test_a_service_that_writes_no_named_volume_is_only_named(shop):
 @with_overview
 async def test_a_covered_volume_is_one_problem_from_its_first_file_to_its_mount(shop):
     paths, shop.sim.disk_check_s = give_volume(shop, "/data/pg", is_written=False), 60
+    shop.swarm.leader.host.images[HELPER_IMAGE] = "sha256:3"
     await shop.restart()
     await shop.open()
     assert "VolumeCovered" not in await shop.problems(70)

@@ -8,7 +8,6 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.alarm import Alarm
 from skep.controller.node_facts.mounts import RealMounts
 from skep.controller.volume_pins import Pins
-from skep.model.doctor import AnonymousMount
 from skep.model.errors import NotReadyError, UnavailableError
 from skep.model.overview import ProblemView
 from skep.planner.volumes.real_mounts import LiveContainer, UnsavedFiles, covered_problem, is_kept
@@ -17,11 +16,14 @@ from skep.ports import Clock
 LIST_S = 30.0
 """The pause between two listings of the containers."""
 
+FIRST_S = 20.0
+"""The delay of the first one. Groups have listed their machines by then, and a reported problem is still open."""
+
 
 class MountWatch:
     """The jobs for a container become rarer with its age, until they are `interval_s` apart.
 
-    With an interval of 0, this starts no job, and only follows the files that a command has found.
+    With an interval of 0 or without the image, this starts no job, and only follows what commands have found.
     """
 
     def __init__(
@@ -38,6 +40,7 @@ class MountWatch:
         self._found: dict[str, list[UnsavedFiles]] = {}
         self._jobs: dict[str, dict[str, tuple[float, float]]] = {}
         """By cluster and container, the monotonic times of its first and its next job."""
+        self._first_s = clock.monotonic_s() + FIRST_S
         mounts.listeners.append(self.alarm.ring)
 
     async def step(self) -> float:
@@ -45,6 +48,7 @@ class MountWatch:
         is_watching = bool(self._interval_s) or self._mounts.has_found_files or any(self._found.values())
         if not is_watching:
             return math.inf
+        await self._clock.sleep(max(0.0, self._first_s - self._clock.monotonic_s()))
         self._found = {cluster: self._found.get(cluster, []) for cluster in await self._clusters.names()}
         for cluster in self._found:
             with suppress(UnavailableError, NotReadyError):
@@ -55,20 +59,23 @@ class MountWatch:
 
     async def _look(self, cluster: str) -> list[UnsavedFiles]:
         """A service keeps its problem while it has no container."""
-        jobs, now_s = self._jobs.get(cluster, {}), self._clock.monotonic_s()
-
-        def is_due(container: LiveContainer, mounts: Sequence[AnonymousMount] | None) -> bool:
-            first_s, next_s = jobs.get(container.id, (now_s, now_s))
-            if not self._interval_s or now_s < next_s:
-                return False
-            jobs[container.id] = (first_s, now_s + min(self._interval_s, max(LIST_S, now_s - first_s)))
-            return True
-
         services = {spec.name for spec in await self._pins.declared(cluster) if any(map(is_kept, spec.mounts))}
-        report = await self._mounts.look(cluster, services, wanted=is_due)
-        self._jobs[cluster] = {
-            container.id: jobs[container.id] for container in report.containers if container.id in jobs
-        }
+        report = await self._mounts.look(cluster, services, wanted=lambda container, mounts: False)
+        due = self._take_due(cluster, self._mounts.doubtful(report.containers)) if self._interval_s else set()
+        if due and await self._mounts.facts.has_image(cluster):
+            report = await self._mounts.look(cluster, services, wanted=lambda container, mounts: container.id in due)
         absent = services.difference(container.service.name for container in report.containers)
         kept = [files for files in self._found[cluster] if files.service in absent]
         return [*kept, *(files for files in report.files if files.covered)]
+
+    def _take_due(self, cluster: str, containers: Sequence[LiveContainer]) -> set[str]:
+        """Return the IDs of the containers whose job is due, and schedule their next one."""
+        before, now_s = self._jobs.get(cluster, {}), self._clock.monotonic_s()
+        self._jobs[cluster] = jobs = {
+            container.id: before.get(container.id, (now_s, now_s)) for container in containers
+        }
+        due = {id: first_s for id, (first_s, next_s) in jobs.items() if next_s <= now_s}
+        jobs |= {
+            id: (first_s, now_s + min(self._interval_s, max(LIST_S, now_s - first_s))) for id, first_s in due.items()
+        }
+        return set(due)

@@ -46,7 +46,7 @@ class RealMounts:
     def __init__(
         self, facts: NodeFacts, pins: Pins, engine_of: Callable[[str, Node], Awaitable[Engine | None]]
     ) -> None:
-        self._facts, self._pins, self._engine_of = facts, pins, engine_of
+        self.facts, self._pins, self._engine_of = facts, pins, engine_of
         self._known: dict[str, Sequence[AnonymousMount]] = {}
         """By container ID."""
         self._running: dict[str, set[str]] = {}
@@ -76,7 +76,7 @@ class RealMounts:
         if containers is None:
             specs = (spec for spec in await self._pins.declared(cluster) if services is None or spec.name in services)
             return MountReport(unlisted={spec.name: why for spec in specs if any(map(is_kept, spec.mounts))})
-        return mount_report(containers, self._known, {doubt.id: why for doubt in self._doubtful(containers, wanted)})
+        return mount_report(containers, self._known, {doubt.id: why for doubt in self.doubtful(containers, wanted)})
 
     @property
     def has_found_files(self) -> bool:
@@ -88,7 +88,7 @@ class RealMounts:
 
     async def _list(self, cluster: str, names: Collection[str] | None, node_id: str) -> list[LiveContainer]:
         """A plain Engine keeps the volumes of a stopped container, so it needs no look."""
-        jobs = self._facts.jobs
+        jobs = self.facts.jobs
         if (names is not None and not names) or (
             jobs.static.has(cluster) and jobs.static.known(cluster).kind in NO_SWARM
         ):
@@ -109,7 +109,7 @@ class RealMounts:
     async def _read(self, cluster: str, containers: Sequence[LiveContainer], wanted: Wanted) -> MountReport:
         nodes = {container.node.id: container.node for container in containers if container.id not in self._known}
         await asyncio.gather(*(self._ask_engine(cluster, node) for node in nodes.values()))
-        doubtful = self._doubtful(containers, wanted)
+        doubtful = self.doubtful(containers, wanted)
         unseen = await self._run_job(cluster, doubtful) if doubtful else {}
         report = mount_report(containers, self._known, unseen)
         for listener in self.listeners if doubtful and report.files else ():
@@ -125,7 +125,7 @@ class RealMounts:
                 uses = (use for use in container.volumes if is_named_by_docker(use.name))
                 self._known.setdefault(container.id, [AnonymousMount(use.name, use.target) for use in uses])
 
-    def _doubtful(self, containers: Sequence[LiveContainer], wanted: Wanted) -> list[LiveContainer]:
+    def doubtful(self, containers: Sequence[LiveContainer], wanted: Wanted = every) -> list[LiveContainer]:
         """The containers that need a job."""
         at_stake = ((c, c.at_stake(self._known[c.id]) if c.id in self._known else None) for c in containers)
         return [container for container, mounts in at_stake if mounts != [] and wanted(container, mounts)]
@@ -133,7 +133,7 @@ class RealMounts:
     async def _run_job(self, cluster: str, containers: Sequence[LiveContainer]) -> dict[str, NoReport]:
         """Returns why containers were not read, by their ID."""
         nodes, unseen = {container.id: container.node.id for container in containers}, {}
-        found = await self._facts.read(
+        found = await self.facts.read(
             cluster, {*nodes.values()}, "mounts", partial(mounts_job, nodes), anonymous_mounts
         )
         for id, node_id in nodes.items():
