@@ -9,6 +9,7 @@ import pytest
 from tests.e2e.proxied import ProxiedSkep, workload
 from tests.e2e.waiting import eventually
 from tests.engines.host import host_engine
+from tests.engines.receivers import webhook
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
@@ -21,11 +22,13 @@ def readiness(skep: ProxiedSkep) -> str:
 
 
 def test_a_full_disk_is_reported_and_healing_continues_after_it() -> None:
-    with host_engine() as engine:
+    with host_engine() as engine, webhook() as hook, webhook() as alive:
         state = engine.folder / "state"  # the engine unmounts it when it ends
         state.mkdir()
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8m,mode=700", "tmpfs", state], check=True)
         skep = ProxiedSkep(engine, "10.32.0", state=state, clusters={"prod": [engine.endpoint]})
+        receivers = f'[notify.hook]\nurl = "{hook.url}"\nwait_s = 40\n[notify.alive]\nheartbeat = "{alive.url}"\n'
+        (state / "skep.toml").write_text(receivers)
         skep.start()
         try:
             skep.run("image", "example")
@@ -38,7 +41,14 @@ def test_a_full_disk_is_reported_and_healing_continues_after_it() -> None:
             assert "disk is full" in skep.run("status", "-o", "wide")
             errors = [line for line in skep.log.read_text().splitlines() if "the store cannot be written" in line]
             assert "error" in errors[0].partition("the store")[0].lower()
+            beats = len(alive.requests)
+            eventually(lambda: bool(hook.requests), True)  # over a minute after the first failure
+            told = {problem["kind"]: problem for problem in hook.accepted()[0]["problems"]}
+            assert (told.keys(), told["server"]["reason"]) == ({"server", "workload"}, "StoreNotWritable")
+            assert all("disk is full" in problem["error"] for problem in told.values())
+            assert len(alive.requests) == beats > 0
             (state / "filler").unlink()
+            eventually(lambda: len(alive.requests) > beats, True)
             eventually(lambda: (readiness(skep), skep.workload("web")["ready"]), ("ready\n", 2))
         finally:
             skep.stop()
