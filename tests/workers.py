@@ -26,6 +26,7 @@ LONGEST_FIRST = (
     *ONE_WORLD,
     "tests/e2e/data/test_backups.py",
     "tests/e2e/data/test_backup_faults.py",
+    "tests/e2e/data/test_older_state.py",
     "tests/e2e/data/test_damaged_repositories.py",
     "tests/e2e/operations/test_service_alerts.py",
     "tests/e2e/containers/test_state_manager_document.py",

@@ -36,6 +36,7 @@ async def begin_to_overwrite(shop: Shop) -> None:
     shop.restic.last_pass_s = 2
 
 
+@pytest.mark.slow
 @either_copy
 def test_a_forgotten_restore_is_stopped_and_no_service_starts_on_its_copy(take):
     async def test(shop):
@@ -81,6 +82,7 @@ async def test_a_partial_copy_is_accepted_only_after_its_forgotten_job_has_ended
     assert shop.runs_on() == [home.id]
 
 
+@pytest.mark.slow
 @with_shop
 async def test_the_halt_on_a_partial_copy_does_not_confirm_an_older_spec(shop):
     await shop.open()
