@@ -95,3 +95,38 @@ def test_a_key_whose_recovery_fails_too_is_retried_and_delays_no_other() -> None
         assert supervisor.problems["work"].cause == "its work on work is failing (bad)"
 
     supervised(body)
+
+
+@pytest.mark.parametrize("first", [[UnavailableError("connection reset")], [NotReadyError("no leader")] * 3])
+def test_a_long_step_that_is_interrupted_twice_is_no_problem(first: list[Exception]) -> None:
+    interruptions = [*((1, error) for error in first), (90, UnavailableError("connection reset"))]
+
+    async def drain(key: str) -> None:
+        after_s, error = interruptions.pop(0) if interruptions else (300, None)
+        await asyncio.sleep(after_s)
+        if error:
+            raise error
+
+    async def body(supervisor: Supervisor) -> None:
+        KeyedTasks(supervisor, "drains", drain).start("prod", "prod")
+        assert (await attention(supervisor, 200), interruptions) == ("", [])
+
+    supervised(body)
+
+
+@pytest.mark.parametrize("outage", [UnavailableError("no route"), NotReadyError("no leader")])
+def test_an_outage_resolves_no_problem(outage: Exception) -> None:
+    errors: list[Exception] = [RefusedError("unreadable")]
+
+    async def step() -> float:
+        raise errors[-1]
+
+    async def body(supervisor: Supervisor) -> None:
+        supervisor.has_outage = lambda: True
+        supervisor.repeat("work", step, Alarm(SimClock()))
+        assert await attention(supervisor, 70) == "needs-you"
+        errors.append(outage)
+        assert await attention(supervisor, 300) == "needs-you"
+        assert supervisor.problems["work"].error == "unreadable"
+
+    supervised(body)

@@ -52,3 +52,7 @@ def test_nothing_in_a_cluster_is_resolved_until_its_outage_ends() -> None:
     seconds = [[replace(LOST, cluster="prod")]] * 20 + [[replace(outage, cluster="prod")]] * 20
     assert [event.split()[1] for event in events(seconds)] == ["UnderWay"] * 2
     assert [event.split()[1] for event in events(seconds + [[]] * 20)[2:]] == ["Resolved"] * 2
+
+
+def test_a_problem_without_a_command_advises_none() -> None:
+    assert events([[replace(STUCK, command="")]] * 20) == ["group/workers NeedsYou w1: machine lost; affects web"]

@@ -133,8 +133,11 @@ class Supervisor:
             log.error(UNEXPECTED, task=task, subject=subject or "", exc_info=error)
         elif before is None and not isinstance(error, NotReadyError):
             log.warning("background work will be retried", task=task, subject=subject or "", error=text)
-        since_s = before.since_s if before and not self._is_waiting(error) else now_s
-        failures[subject] = TaskFailure(subject or "", text, is_bug, since_s, now_s)
+        if not self._is_waiting(error):
+            since_s, attempts = (before.since_s, before.attempts) if before and before.attempts else (now_s, 0)
+            failures[subject] = TaskFailure(subject or "", text, is_bug, since_s, now_s, attempts + 1)
+        elif not (before and before.is_lasting):  # only a success ends a problem
+            failures[subject] = TaskFailure(subject or "", text, is_bug, now_s, now_s, 0)
         self._report(task)
         return text
 

@@ -12,20 +12,24 @@ SERVER = "server"
 LASTING_S = 60.0
 """Work that has failed for this long needs a user."""
 
+ATTEMPTS_MIN = 3
+"""A step that takes minutes, such as a drain, may meet two passing errors."""
+
 
 @dataclass(frozen=True, slots=True)
 class TaskFailure:
-    """A step that has failed at each attempt from `since_s` to `last_s`. `error` is the last one."""
+    """A step that has failed all `attempts` from `since_s` to `last_s`, lastly with `error`. Waits do not count."""
 
     subject: str
     error: str
     is_bug: bool
     since_s: float
     last_s: float
+    attempts: int
 
     @property
     def is_lasting(self) -> bool:
-        return self.last_s - self.since_s >= LASTING_S
+        return self.last_s - self.since_s >= LASTING_S and (self.is_bug or self.attempts >= ATTEMPTS_MIN)
 
 
 def task_problem(controller: str, task: str, failures: Iterable[TaskFailure], since_s: float) -> ProblemView | None:

@@ -77,7 +77,7 @@ def _last_success(history: RunHistory) -> Run | None:
 
 
 def _problem(name: str, cluster: str, reason: str, cause: str, since_s: float) -> ProblemView:
-    """Both reasons share an ID, so that an overdue run that then fails is one alert."""
+    """Both reasons share an ID, so that an overdue job is not resolved when its run fails."""
     return ProblemView(
         id=f"{Key(Kind.WORKLOAD, name)}/RunFailed",
         attention=Attention.NEEDS_YOU,

@@ -167,7 +167,7 @@ def _message(problem: ProblemView) -> str:
     parts = [_node_prefix(problem) + problem.cause + (f": {problem.error}" if problem.error else "")]
     if problem.services and problem.kind != "workload":
         parts.append(f"affects {listing(list(problem.services))}")
-    if problem.attention is Attention.NEEDS_YOU:
+    if problem.attention is Attention.NEEDS_YOU and problem.command:
         parts.append(f"try `{problem.command}`")
     elif problem.next:
         parts.append(f"next: {problem.next}")

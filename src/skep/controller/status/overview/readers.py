@@ -108,12 +108,22 @@ class ClusterReader:
                 group.create_task(self._follow_reservations())
                 group.create_task(self._follow_use())
         finally:
-            self._sources.supervisor.forget(READINGS, self.name)
+            for reading in ("nodes", "reservations", "use"):
+                self._forget_failure(reading)
 
-    async def _timed(self, read: Callable[[], Awaitable[None]]) -> float:
+    def _forget_failure(self, reading: str) -> None:
+        self._sources.supervisor.forget(READINGS, f"{reading} of {self.name}")
+
+    async def _await_watcher(self, reading: str) -> bool:
+        """Without a watcher, no success would end the reading's failure."""
+        if not self._watched.is_set():
+            self._forget_failure(reading)
+        return await self._watched.wait() and await self._nodes_read.wait()
+
+    async def _timed(self, reading: str, read: Callable[[], Awaitable[None]]) -> float:
         """Run one reading, and return the pause that it has earned."""
         began_s = self._clock.monotonic_s()
-        with self._sources.supervisor.guard(READINGS, self.name):
+        with self._sources.supervisor.guard(READINGS, f"{reading} of {self.name}"):
             try:
                 await read()
             except SkepError as error:
@@ -126,7 +136,7 @@ class ClusterReader:
     async def _follow_nodes(self) -> None:
         while True:
             self._due.clear()
-            await self._clock.sleep(min(POLL_S, await self._timed(self._read_nodes)))
+            await self._clock.sleep(min(POLL_S, await self._timed("nodes", self._read_nodes)))
             is_failing = self.error or (self.sight and not all(engine.answers for engine in self.sight.engines))
             pause_s = POLL_S if self._watched.is_set() else SLOW_POLL_S if is_failing else self._sources.resync_s
             with suppress(TimeoutError):
@@ -175,8 +185,8 @@ class ClusterReader:
     # --- Reservations
 
     async def _follow_reservations(self) -> None:
-        while await self._watched.wait() and await self._nodes_read.wait():
-            rest_s = await self._timed(self._read_reservations)
+        while await self._await_watcher("reservations"):
+            rest_s = await self._timed("reservations", self._read_reservations)
             self.complete.set()
             await self._clock.sleep(max(rest_s, SLOW_POLL_S if self.kind in CONTAINERS else POLL_S))
 
@@ -226,8 +236,8 @@ class ClusterReader:
     # --- Use
 
     async def _follow_use(self) -> None:
-        while await self._watched.wait() and await self._nodes_read.wait():
-            await self._clock.sleep(max(SLOW_POLL_S, await self._timed(self._read_use)))
+        while await self._await_watcher("use"):
+            await self._clock.sleep(max(SLOW_POLL_S, await self._timed("use", self._read_use)))
 
     async def _read_use(self) -> None:
         nodes = {node.id: node for node in self.nodes} if self.kind is ClusterKind.SWARM else {}
