@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from ipaddress import IPv4Network
 
+from skep.model.doctor import Finding
 from skep.model.engine import EngineInfo
 from skep.model.host_networks import ranges
 from skep.model.state import Role
@@ -76,6 +77,7 @@ class HostRecord:
     request: the ledger ID of the action that brought it into `group`.
     node_id, swarm_id, machine_id: empty until it has joined.
     leaving: its group has begun to remove or demote it.
+    is_untested: its overlay has not passed a test since it joined. `overlay_fault` is the last failure of that test.
     """
 
     address: str
@@ -87,6 +89,8 @@ class HostRecord:
     swarm_id: str = ""
     machine_id: str = ""
     leaving: bool = False
+    is_untested: bool = False
+    overlay_fault: Finding | None = None
 
     @property
     def is_free_to_move(self) -> bool:

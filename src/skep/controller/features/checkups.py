@@ -7,6 +7,7 @@ from skep.controller.disks.needs import StoredNeeds
 from skep.controller.disks.sweeps import Sweeps
 from skep.controller.doctor.doctor import Doctor
 from skep.controller.doctor.forming import Forming
+from skep.controller.doctor.join_tests import JoinTests
 from skep.controller.doctor.records import CheckupRecords
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
@@ -22,6 +23,7 @@ class CheckupFeature(Feature):
         forming = Forming(core.catalog, core.topology, core.observations, clock)
         self.doctor = Doctor(core.node_facts, core.mounts, records, forming, core.pins, clock)
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
+        self._join_tests = JoinTests(core.hosts.parts, core.node_facts, core.supervisor, core.publish)
         needs = StoredNeeds(core.catalog, core.observations, (options.backup_image, *options.helper_images))
         sweeps, gauge = Sweeps(world.clusters, world.static, core.node_engines, needs), Gauge(core.node_facts)
         login_for = core.client_logins.for_image
@@ -30,8 +32,10 @@ class CheckupFeature(Feature):
 
     async def begin(self, *, is_restored: bool) -> None:
         await self.doctor.records.begin()
+        await self._join_tests.report()
 
     def start(self, supervisor: Supervisor) -> None:
         self._scheduler.start()
+        self._join_tests.start()
         if self._watches_disks:
             supervisor.start(DISKS, self.disks.run)

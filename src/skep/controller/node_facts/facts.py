@@ -52,16 +52,26 @@ class NodeFacts:
         return await self.read(cluster, node_ids, "disks", requests.disk_job, output.disks)
 
     async def overlay_of(self, cluster: str, node_id: str) -> Finding:
-        """The worst finding of the names and packets between this node and a few others."""
+        """Like `overlays_of`, for one node."""
+        if finding := (await self.overlays_of(cluster, [node_id])).get(node_id):
+            return finding
+        raise NotReadyError(f"cluster {cluster} does not list node {node_id}")
+
+    async def overlays_of(self, cluster: str, node_ids: Collection[str]) -> dict[str, Finding]:
+        """The worst finding of the names and packets between each of these nodes and a few others, by node ID."""
         async with self.session(cluster) as session:
-            if not (own := [node for node in session.nodes if node.id == node_id]):
-                raise NotReadyError(f"cluster {cluster} does not list node {node_id}")
-            others = [node for node in session.nodes if node.id != node_id and not output.absence(node)]
-            found = await session.overlays([*own, *others[:WITNESSES]], RETURN_PATIENCE_S)
-        findings = (finding for finding in found if finding.node_id == node_id)
-        worst = min(findings, key=lambda finding: [*CheckResult].index(finding.result))
-        is_lost = worst.result is CheckResult.NOT_CHECKED and bool(others)
-        return replace(worst, result=CheckResult.UNKNOWN) if is_lost else worst
+            own = [node for node in session.nodes if node.id in node_ids]
+            able = [node for node in session.nodes if not output.absence(node)]
+            others = [node for node in able if node.id not in node_ids]
+            found = await session.overlays([*own, *others[:WITNESSES]], RETURN_PATIENCE_S) if own else []
+
+        def worst_of(node: Node) -> Finding:
+            findings = (finding for finding in found if finding.node_id == node.id)
+            worst = min(findings, key=lambda finding: [*CheckResult].index(finding.result))
+            is_lost = worst.result is CheckResult.NOT_CHECKED and any(other is not node for other in able)
+            return replace(worst, result=CheckResult.UNKNOWN) if is_lost else worst
+
+        return {node.id: worst_of(node) for node in own}
 
     # --- Jobs
 

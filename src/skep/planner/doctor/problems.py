@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from skep.model.doctor import Check, CheckResult, Finding
+from skep.model.durations import duration_text
 from skep.model.engine import Node
 from skep.model.nodes import is_maintained
 from skep.model.overview import Attention, ProblemView
@@ -58,6 +59,13 @@ def problems(cluster: str, findings: Sequence[Finding]) -> Iterator[ProblemView]
         nodes, first = sorted({one.node for one in unknown if one.node}), unknown[0]
         cause = f"some checks could not be made{' on ' + listing(nodes) if nodes else ''}: {first.detail}"
         yield _problem(cluster, "incomplete", INCOMPLETE, cause, Finding(first.check, first.result, "", first.advice))
+
+
+def join_problem(cluster: str, fault: Finding, retest_s: float) -> ProblemView:
+    """The problem of a new node. A checkup that finds the same fault gives it the same ID, so it alerts once."""
+    cause = f"it has joined without a working overlay network: {fault.detail}"
+    advice = f"{fault.advice[:1].upper()}{fault.advice[1:]}. skep tests it again every {duration_text(retest_s)}."
+    return replace(_problem(cluster, _key(fault), REASONS[fault.result], cause, fault), advice=advice)
 
 
 def _problem(cluster: str, key: str, reason: str, cause: str, about: Finding) -> ProblemView:

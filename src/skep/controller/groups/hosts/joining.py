@@ -76,16 +76,19 @@ class Joining:
         return (await self._parts.roster.of(self._cluster)).get(self._host.address)
 
     async def _claim(self, node_id: str = "", machine_id: str = "") -> None:
-        """Store the host as a member of this group."""
+        """Store the host as a member of this group. A new node needs a test, unless its Swarm is being adopted."""
         group, host, swarm_id = self._group, self._host, await self._parts.swarm_id(self._cluster)
         record = HostRecord(host.address, group.spec.id, group.role, host.endpoint, self._request)
+        record = replace(record, node_id=node_id, swarm_id=swarm_id, machine_id=machine_id)
 
         def claimed(before: HostRecord | None) -> HostRecord:
             if before and before.group != group.spec.id and not before.is_free_to_move:
                 raise NotReadyError(f"group {before.group} has not handed {host.address} over yet")
             if before and before.node_id not in ("", node_id):
                 raise RejectedError(f"the old node of {host.address} has to be removed first")
-            return replace(record, node_id=node_id, swarm_id=swarm_id, machine_id=machine_id)
+            if before and before.node_id:
+                return replace(record, is_untested=before.is_untested, overlay_fault=before.overlay_fault)
+            return replace(record, is_untested=bool(node_id and (before or not self._adopts)))
 
         await self._parts.roster.update(self._cluster, host.address, claimed)
 

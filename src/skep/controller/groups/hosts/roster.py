@@ -1,7 +1,8 @@
 """Stores which hosts belong to which group, and keeps each cluster's list of managers in step with that."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.repository.leader_store import LeaderStore
@@ -22,6 +23,17 @@ class Roster:
     def __init__(self, store: LeaderStore, catalog: SpecCatalog, clusters: ClusterRegistry) -> None:
         self._store, self._catalog, self._clusters = store, catalog, clusters
         self._writing = asyncio.Lock()
+        self.listeners: list[Callable[[], object]] = []
+        """Called after each attempt to change a record: a write without a response may have succeeded."""
+
+    @asynccontextmanager
+    async def _changing(self) -> AsyncIterator[None]:
+        try:
+            async with self._writing:
+                yield
+        finally:
+            for listener in self.listeners:
+                listener()
 
     async def of(self, cluster: str) -> Mapping[str, HostRecord]:
         """The records of a cluster's hosts, by address."""
@@ -33,7 +45,7 @@ class Roster:
 
     async def update(self, cluster: str, address: str, change: Change) -> HostRecord | None:
         """Apply `change` to the current record, and return the result. Raises RejectedError for a freed group."""
-        async with self._writing:
+        async with self._changing():
             path, before = host_path(cluster, address), (await self.of(cluster)).get(address)
             after = change(before)
             if after is not None and not await self._exists(after.group):
@@ -54,7 +66,7 @@ class Roster:
 
     async def release(self, group: str) -> None:
         """Drop the records of a group. Its hosts stay as they are."""
-        async with self._writing:
+        async with self._changing():
             for stored in await self._store.list(host_path()):
                 if decode(HostRecord, stored.value).group == group:
                     await self._store.delete(stored.key, term=self._store.term)

@@ -1,0 +1,109 @@
+"""Tests the overlay of each host that has joined. A node is Ready even if it cannot reach the other nodes' containers.
+
+The host's record says that the test is owed, so a new leader makes up for it.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from skep.controller.groups.hosts.group import HostParts
+from skep.controller.loop.alarm import Alarm
+from skep.controller.loop.supervisor import Supervisor
+from skep.controller.node_facts.facts import NodeFacts
+from skep.model.doctor import Check, CheckResult, Finding
+from skep.model.hosts import HostRecord
+from skep.model.overview import ProblemView
+from skep.model.spec import Key, Kind
+from skep.planner.doctor.output import absence
+from skep.planner.doctor.problems import join_problem
+
+TITLE = "tests of new hosts"
+
+TOGETHER_S = 5.0
+"""Hosts that join within this time share a test."""
+
+RETEST_S = 120.0
+
+ATTEMPTS = 3
+"""A test that gives no result this often is given up."""
+
+_NO_IMAGE = Finding(Check.OVERLAY, CheckResult.UNKNOWN, "the image of the setting backup_image is not available")
+
+
+class JoinTests:
+    """A leader task that calls no engine unless a test is owed. `publish` replaces the problems of a source."""
+
+    def __init__(
+        self,
+        hosts: HostParts,
+        facts: NodeFacts,
+        supervisor: Supervisor,
+        publish: Callable[[str, Sequence[ProblemView]], None],
+    ) -> None:
+        self._hosts, self._facts, self._supervisor, self._publish = hosts, facts, supervisor, publish
+        self._clock, self._alarm = hosts.clock, Alarm(hosts.clock)
+        self._due_s: dict[str, float] = {}
+        """The monotonic time of each node's next test."""
+        self._attempts = Counter[str]()
+        hosts.roster.listeners.append(self._alarm.ring)
+
+    def start(self) -> None:
+        self._supervisor.repeat(TITLE, self._step, self._alarm)
+
+    async def report(self) -> dict[str, list[HostRecord]]:
+        """Publish the stored faults. Returns the untested hosts by cluster."""
+        untested = {}
+        for cluster in sorted(await self._hosts.clusters.names()):
+            if hosts := [host for host in (await self._hosts.roster.of(cluster)).values() if host.is_untested]:
+                untested[cluster] = hosts
+        faults = ((cluster, host.overlay_fault) for cluster, hosts in untested.items() for host in hosts)
+        self._publish(TITLE, [join_problem(cluster, fault, RETEST_S) for cluster, fault in faults if fault])
+        return untested
+
+    async def _step(self) -> float:
+        """An unreachable cluster does not keep the others from their tests."""
+        untested, now_s = await self.report(), self._clock.monotonic_s()
+        ids = (host.node_id for hosts in untested.values() for host in hosts)
+        self._due_s = {id: self._due_s.get(id, now_s + TOGETHER_S) for id in ids}
+        for cluster in {*filter(None, self._supervisor.failing(TITLE))} - untested.keys():
+            self._supervisor.forget(TITLE, cluster)
+        for cluster, hosts in untested.items():
+            if any(self._due_s[host.node_id] <= now_s for host in hosts):
+                with self._supervisor.guard(TITLE, cluster):
+                    await self._test(cluster, hosts)
+                self._due_s |= {host.node_id: self._clock.monotonic_s() + RETEST_S for host in hosts}
+        return self._clock.wall_s() + min(self._due_s.values(), default=math.inf) - self._clock.monotonic_s()
+
+    async def _test(self, cluster: str, hosts: Sequence[HostRecord]) -> None:
+        """A node that is drained or down gets its test later. A Swarm's only node needs none."""
+        nodes = await self._hosts.read_nodes(cluster)
+        able = {id for id, node in nodes.items() if not absence(node)}
+        ready = {host.node_id: host for host in hosts if host.node_id in able and not host.leaving}
+        if len(nodes) == 1:
+            for host in ready.values():
+                await self._store(cluster, host, None)
+        elif ready and len(able) > 1:
+            can_probe = await self._facts.has_image(cluster)
+            found = await self._facts.overlays_of(cluster, ready) if can_probe else dict.fromkeys(ready, _NO_IMAGE)
+            for id, finding in found.items():
+                await self._judge(cluster, ready[id], finding)
+
+    async def _judge(self, cluster: str, host: HostRecord, finding: Finding) -> None:
+        """Only a test that passes ends a fault."""
+        self._attempts[host.node_id] += 1
+        if finding.result in (CheckResult.OK, CheckResult.FAILED):
+            await self._store(cluster, host, finding if finding.result.fails else None)
+        elif self._attempts[host.node_id] >= ATTEMPTS and not host.overlay_fault:
+            text = f"the overlay of host {host.address} was not tested: {finding.detail}. Run `skep doctor {cluster}`"
+            await self._hosts.events.announce(str(Key(Kind.GROUP, host.group)), "OverlayNotTested", text)
+            await self._store(cluster, host, None)
+
+    async def _store(self, cluster: str, host: HostRecord, fault: Finding | None) -> None:
+        def tested(now: HostRecord | None) -> HostRecord | None:
+            if now is None or now.node_id != host.node_id:
+                return now
+            return replace(now, is_untested=fault is not None, overlay_fault=fault)
+
+        await self._hosts.roster.update(cluster, host.address, tested)
