@@ -22,7 +22,9 @@ def test_a_host_that_rejoins_without_an_overlay_needs_a_user(ssh_hosts: SshHosts
         return [f"{problem['name']}: {problem['cause'].partition(':')[0]}" for problem in problems]
 
     try:
-        eventually(causes, ["host2: it has joined without a working overlay network"], within_s=1.4 * WITHIN_S, poll_s=5)
+        eventually(
+            causes, ["host2: it has joined without a working overlay network"], within_s=1.4 * WITHIN_S, poll_s=5
+        )
     finally:  # DEBUG
         print(ssh_skep.read("status")["problems"], ssh_skep.last_words(), worker.run("tail -12 /var/log/docker.log"))
         print(fleet.ask("/tasks"))

@@ -125,6 +125,19 @@ def test_a_round_judges_the_host_and_not_the_exit_code(ssh_hosts: SshHosts, ssh_
     assert worker.reboots() == 1
 
 
+@pytest.mark.slow
+def test_a_command_that_turns_off_forwarding_stops_the_round(ssh_hosts: SshHosts, ssh_skep: Skep) -> None:
+    """Each host has a network namespace of its own."""
+    fleet = form(ssh_hosts, ssh_skep, 1, 1)
+    [worker] = fleet.workers
+    ssh_skep.apply(PROXY)
+    told = maintain(ssh_skep, "--run", "echo 0 >/proc/sys/net/ipv4/ip_forward", *only(worker), code=1)
+    assert "does not forward" in told
+    eventually(lambda: [*needs_you(ssh_skep)], ["MaintenanceStopped"])
+    worker.run("echo 1 >/proc/sys/net/ipv4/ip_forward")
+    assert "Warning" not in maintain(ssh_skep, "--resume")
+
+
 @pytest.fixture(scope="module")
 def five(host_engine: HostEngine, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     """Three managers and two workers with the shop. Its database is on the first worker."""

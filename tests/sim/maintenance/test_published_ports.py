@@ -58,3 +58,13 @@ def test_ports_that_never_answered_are_only_a_warning() -> None:
         assert (round.state, ["tests none" in warning for warning in round.warnings]) == ("succeeded", [True])
 
     maintained(test)
+
+
+def test_a_node_that_does_not_forward_stops_the_round_before_a_port_moves_there() -> None:
+    async def test(fleet: Fleet) -> None:
+        await fleet.start(Work("true"), nodes=(B, C))
+        await fleet.reach(Step.RUN)
+        fleet.sim.world.probes.hosts[B].forwards = False
+        assert ("net.ipv4.ip_forward=1" in (await fleet.result()).error, fleet.order) == (True, [B])
+
+    maintained(test)

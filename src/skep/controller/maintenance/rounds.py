@@ -114,7 +114,7 @@ class Rounds:
             survey,
             faults={id: one for id, one in found.items() if isinstance(one, str)},
             hosts={id: one for id, one in found.items() if not isinstance(one, str)},
-            can_probe=await parts.can_probe(cluster),
+            can_probe=await parts.node_facts.has_image(cluster),
         )
 
     async def _ids(self, cluster: str, names: Sequence[str]) -> Collection[str]:

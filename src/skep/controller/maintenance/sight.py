@@ -10,6 +10,7 @@ from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.maintenance.holds import Holds
+from skep.controller.node_facts.facts import NodeFacts
 from skep.controller.node_facts.mounts import likely
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.operations.node_engines import NodeEngines
@@ -17,7 +18,6 @@ from skep.controller.operations.nodes import LIST_S
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.transfers import TransferRecords
 from skep.controller.workloads.swarm.group_readiness import Readiness
-from skep.model.doctor import Finding
 from skep.model.engine import ALIVE, LIVE, Node
 from skep.model.errors import RefusedError, SkepError, StaleTermError, UnavailableError, shortened
 from skep.model.maintenance import PortReply, Step, StoredRound
@@ -40,7 +40,7 @@ HOST_S = 900.0
 
 @dataclass(frozen=True, slots=True)
 class MaintenanceParts:
-    """The surroundings of all rounds. `test_overlay` takes a cluster and the ID of a node."""
+    """The surroundings of all rounds."""
 
     catalog: SpecCatalog
     observations: Observations
@@ -53,8 +53,7 @@ class MaintenanceParts:
     holds: Holds
     groups: Readiness
     scope: Callable[[str], Awaitable[DrainScope]]
-    test_overlay: Callable[[str, str], Awaitable[Finding]]
-    can_probe: Callable[[str], Awaitable[bool]]
+    node_facts: NodeFacts
     clock: Clock
     rng: Random
     supervisor: Supervisor
@@ -120,7 +119,8 @@ async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -
         case Step.RETURN:
             return replace(facts, engine=await parts.engines.engine(visit.endpoint).info())
         case Step.TEST if not (round.cancelled_by or visit.is_forced):
-            return replace(facts, overlay=await parts.test_overlay(round.cluster, round.node_id))
+            fault = await parts.node_facts.forwarding_fault(round.cluster, round.node_id)
+            return replace(facts, network=fault or await parts.node_facts.overlay_of(round.cluster, round.node_id))
     return facts
 
 

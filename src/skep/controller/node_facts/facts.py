@@ -16,13 +16,14 @@ from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.model.disks import NodeDisks
-from skep.model.doctor import CheckResult, Finding, NoReport
+from skep.model.doctor import CheckResult, Finding, HostNetwork, NoReport
 from skep.model.engine import Node
 from skep.model.errors import NotReadyError
 from skep.model.images import EXAMPLE_IMAGE, alias
 from skep.model.json import JsonObject
 from skep.model.restic import HELPER_IMAGE
 from skep.planner.doctor import output, requests
+from skep.planner.doctor.network_checks import forwarding_finding
 from skep.planner.doctor.requests import Target
 from skep.ports import Clock, Engine
 
@@ -50,6 +51,15 @@ class NodeFacts:
     async def disks(self, cluster: str, node_ids: Collection[str] | None = None) -> dict[str, NodeDisks | NoReport]:
         """The disks of these nodes, or of all, by node ID."""
         return await self.read(cluster, node_ids, "disks", requests.disk_job, output.disks)
+
+    async def forwarding_fault(self, cluster: str, node_id: str) -> Finding | None:
+        """The finding if the node is seen not to forward packets, or to have lost Docker's firewall rules."""
+        reports = await self.read(cluster, [node_id], "network", requests.network_job, output.host_network)
+        for node in await self._nodes(cluster):
+            if isinstance(report := reports.get(node.id), HostNetwork):
+                finding = forwarding_finding(node, report)
+                return finding if finding.result.fails else None
+        return None
 
     async def overlay_of(self, cluster: str, node_id: str) -> Finding:
         """Like `overlays_of`, for one node."""

@@ -28,11 +28,16 @@ def network_findings(nodes: Sequence[Node], reports: Reports, usage: Usage) -> I
         if isinstance(report := reports[node.id], NoReport):
             yield from (unreported(check, node, report) for check in (Check.FORWARDING, Check.EXPOSURE))
             continue
-        yield on_node(Check.FORWARDING, node, *_forwarding(report))
+        yield forwarding_finding(node, report)
         if public(report.addresses):
             yield on_node(Check.EXPOSURE, node, CheckResult.WARNING, EXPOSED, advice)
         else:
             yield on_node(Check.EXPOSURE, node, CheckResult.OK, "no interface has a public address")
+
+
+def forwarding_finding(node: Node, report: HostNetwork) -> Finding:
+    """Whether packets pass between the node's containers and the outside."""
+    return on_node(Check.FORWARDING, node, *_forwarding(report))
 
 
 def _forwarding(report: HostNetwork) -> tuple[CheckResult, str, str]:

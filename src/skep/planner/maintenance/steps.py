@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
-from skep.model.doctor import CheckResult, Finding
+from skep.model.doctor import Check, CheckResult, Finding
 from skep.model.durations import duration_text
 from skep.model.engine import EngineInfo, Node
 from skep.model.hosts import CommandState, HostBoot, HostCommand
@@ -101,7 +101,7 @@ class Facts:
     boot: HostBoot | None = None
     command: HostCommand | None = None
     engine: EngineInfo | None = None
-    overlay: Finding | None = None
+    network: Finding | None = None
     ports: Sequence[PublishedPort] | None = None
 
 
@@ -574,7 +574,7 @@ def _done(stored: StoredRound, remark: str = "") -> StoredRound:
 
 
 def _test(stored: StoredRound, facts: Facts) -> Next:
-    round, finding = stored.round, facts.overlay
+    round, finding = stored.round, facts.network
     if round.cancelled_by or stored.visit.is_forced:
         remark = "its overlay has not passed the test"
         return _at(_marked(stored, round.node_id, NodeProgress.BEGUN, remark), Step.SETTLE)
@@ -584,7 +584,8 @@ def _test(stored: StoredRound, facts: Facts) -> Next:
         return _at(stored, Step.SETTLE)
     verdict = "has failed its test" if finding.result is CheckResult.FAILED else "could not be tested"
     told = "; ".join(filter(None, (finding.detail, finding.advice)))
-    return stopped(stored, f"the overlay of node {_name(stored)} {verdict}: {told}", facts.now_s)
+    subject = "network" if finding.check is Check.FORWARDING else "overlay"
+    return stopped(stored, f"the {subject} of node {_name(stored)} {verdict}: {told}", facts.now_s)
 
 
 def _settle(stored: StoredRound, facts: Facts) -> Next:
