@@ -203,8 +203,9 @@ class Visit:
     attempt: the number of the command's attempts that have failed.
     boot_id: the boot that is to end. It is stored before the reboot is requested.
     reboot_reason: why the host still needs a reboot after its turn.
-    has_tried_ports: the present step is done with the published ports.
+    has_tried_ports: the published ports have answered in the present step.
     dependants: the names of the services whose runs would fail while the node is out.
+    has_awaited_runs: those that were due just before the turn have had a moment to show their tasks.
     """
 
     is_impatient: bool = False
@@ -224,6 +225,7 @@ class Visit:
     reboot_reason: str = ""
     has_tried_ports: bool = False
     dependants: tuple[str, ...] = ()
+    has_awaited_runs: bool = False
 
     @property
     def awaits_command(self) -> bool:

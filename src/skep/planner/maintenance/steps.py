@@ -361,7 +361,7 @@ def _drain(stored: StoredRound, facts: Facts) -> Next:
     if facts.swarm is None or node is None or not (visit.endpoint or facts.boot):
         return _unseen(facts)
     if not visit.endpoint:
-        return _prepare(stored, facts, facts.swarm)
+        return _prepare(stored, facts)
     drain = drain_of(node)
     if drain is None and node.availability != "drain":
         return _request_drain(stored, facts, facts.swarm, node)
@@ -372,17 +372,12 @@ def _drain(stored: StoredRound, facts: Facts) -> Next:
     return _await_replacements(stored, facts, facts.swarm, node)
 
 
-def _prepare(stored: StoredRound, facts: Facts, swarm: SwarmData) -> Next:
-    """Schedules wait from this step on. A run that was due just before gets a moment to show its task."""
-    if ports_to_try(stored, swarm):
-        return _unseen(facts) if facts.ports is None else _note_ports(stored, facts.ports)
-    prepared = _noted(stored, endpoint=facts.endpoint)
-    return Wait(f"draining node {_name(stored)}", STEADY_S, then=prepared) if stored.visit.dependants else prepared
-
-
-def _note_ports(stored: StoredRound, ports: Sequence[PublishedPort]) -> StoredRound:
-    noted = _noted(replace(stored, ports=(*stored.ports, *ports)), has_tried_ports=True)
-    if any(port.reply.rank for port in noted.ports if port.node_id == stored.round.node_id):
+def _prepare(stored: StoredRound, facts: Facts) -> Next:
+    """Note the host's login, and the replies of its ports."""
+    if facts.ports is None:
+        return _unseen(facts)
+    noted = _noted(replace(stored, ports=(*stored.ports, *facts.ports)), endpoint=facts.endpoint)
+    if not facts.ports or any(port.reply.rank for port in noted.ports if port.node_id == stored.round.node_id):
         return noted
     return _warned(noted, f"skep reaches no published port of node {_name(stored)} from outside, so it tests none")
 
@@ -418,6 +413,8 @@ def _request_drain(stored: StoredRound, facts: Facts, swarm: SwarmData, node: No
     is_new = _work_on(node, stored, facts, swarm) or not (stored.visit.is_forced or is_accepted)
     if is_new or checks.is_paused(node):
         return _with(stored, step=Step.CHECK)
+    if stored.visit.dependants and not stored.visit.has_awaited_runs:
+        return Wait(f"draining node {node.name}", STEADY_S, then=_noted(stored, has_awaited_runs=True))
     return Wait(f"draining node {node.name}", GRACE_S, Act.DRAIN)
 
 
