@@ -54,6 +54,8 @@ class Probes:
             try:
                 await self._store.put(PROBES_PATH + cluster, b"{}", term=self._store.term)
                 yield f"skep-doctor-{int(self._clock.wall_s() * 1000):x}"
+                # This fails if the term has ended. The sweep would then remove the probes of the next leader.
+                await self._store.put(PROBES_PATH + cluster, b"{}", term=self._store.term)
             except BaseException:
                 self._left[cluster] = self._clock.monotonic_s() + LATE_S
                 self._alarm.ring()
