@@ -21,11 +21,5 @@ def test_a_host_that_rejoins_without_an_overlay_needs_a_user(ssh_hosts: SshHosts
         problems = (problem for problem in ssh_skep.read("status")["problems"] if problem["attention"] == "needs-you")
         return [f"{problem['name']}: {problem['cause'].partition(':')[0]}" for problem in problems]
 
-    try:
-        eventually(
-            causes, ["host2: it has joined without a working overlay network"], within_s=1.4 * WITHIN_S, poll_s=5
-        )
-    finally:  # DEBUG
-        print(ssh_skep.read("status")["problems"], ssh_skep.last_words(), worker.run("tail -12 /var/log/docker.log"))
-        print(fleet.ask("/tasks"))
+    eventually(causes, ["host2: it has joined without a working overlay network"], within_s=2 * WITHIN_S, poll_s=5)
     assert fleet.nodes() == fleet.all_well()

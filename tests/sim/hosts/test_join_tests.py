@@ -47,3 +47,15 @@ def test_a_host_that_cannot_be_tested_is_only_an_event() -> None:
         assert ([F in event for event in fleet.events("OverlayNotTested")], fleet.events("NeedsYou")) == ([True], [])
 
     maintained(test)
+
+
+def test_new_hosts_behind_one_firewall_are_one_problem() -> None:
+    async def test(fleet: Fleet) -> None:
+        for host in (E, F):
+            fleet.sim.world.probes.hosts[host].blocks_data = True
+        await fleet.site.apply(workers(D, E, F))
+        await fleet.clock.sleep(100)
+        [problem] = await fleet.needs_you()
+        assert (problem.name, problem.cause.endswith(f"also fails on {E}")) == (F, True)
+
+    maintained(test, managers(A, B, C), workers(D))

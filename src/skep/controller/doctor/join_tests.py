@@ -54,12 +54,13 @@ class JoinTests:
 
     async def report(self) -> dict[str, list[HostRecord]]:
         """Publish the stored faults. Returns the untested hosts by cluster."""
-        untested = {}
+        untested, problems = {}, []
         for cluster in sorted(await self._hosts.clusters.names()):
             if hosts := [host for host in (await self._hosts.roster.of(cluster)).values() if host.is_untested]:
                 untested[cluster] = hosts
-        faults = ((cluster, host.overlay_fault) for cluster, hosts in untested.items() for host in hosts)
-        self._publish(TITLE, [join_problem(cluster, fault, RETEST_S) for cluster, fault in faults if fault])
+            if faults := [host.overlay_fault for host in hosts if host.overlay_fault]:
+                problems.append(join_problem(cluster, faults, RETEST_S))
+        self._publish(TITLE, problems)
         return untested
 
     async def _step(self) -> float:

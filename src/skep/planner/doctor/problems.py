@@ -61,9 +61,11 @@ def problems(cluster: str, findings: Sequence[Finding]) -> Iterator[ProblemView]
         yield _problem(cluster, "incomplete", INCOMPLETE, cause, Finding(first.check, first.result, "", first.advice))
 
 
-def join_problem(cluster: str, fault: Finding, retest_s: float) -> ProblemView:
-    """The problem of a new node. A checkup that finds the same fault gives it the same ID, so it alerts once."""
-    cause = f"it has joined without a working overlay network: {fault.detail}"
+def join_problem(cluster: str, faults: Sequence[Finding], retest_s: float) -> ProblemView:
+    """One problem for all new nodes that have failed their test. It has the ID of a checkup's, so it alerts once."""
+    *others, fault = sorted(faults, key=lambda finding: finding.node)
+    also = f"; the test also fails on {listing([other.node for other in others])}" if others else ""
+    cause = f"it has joined without a working overlay network: {fault.detail}{also}"
     advice = f"{fault.advice[:1].upper()}{fault.advice[1:]}. skep tests it again every {duration_text(retest_s)}."
     return replace(_problem(cluster, _key(fault), REASONS[fault.result], cause, fault), advice=advice)
 
