@@ -63,7 +63,6 @@ def test_each_trouble_of_the_only_manager_is_named(ssh_hosts: SshHosts, ssh_skep
     skep.start()
     eventually(lambda: causes(skep), ["skep cannot log in to the managers"])
     for told in (skep.run("status"), skep.call("recover", "managers").stderr):
-        print(told)
         assert ("denied the login" in told, "quorum" in told, "for good" in told) == (True, False, False)
     hidden.rename(ssh_hosts.key)
     skep.await_converged()
@@ -72,7 +71,6 @@ def test_each_trouble_of_the_only_manager_is_named(ssh_hosts: SshHosts, ssh_skep
     eventually(lambda: causes(skep), ["none of its known managers manages the Swarm now"])
     way_out = "skep group destroy managers --dissolve --cascade"
     eventually(lambda: way_out in " ".join(skep.run("status").split()), True)
-    print(skep.run("status"))
     assert way_out in skep.call("recover", "managers").stderr
     skep.run(*way_out.split()[1:], "--wait")
     skep.apply(groups([host], []))

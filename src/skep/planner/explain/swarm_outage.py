@@ -113,7 +113,9 @@ class SwarmOutage:
         destroy = f"run `skep group destroy {self.group}{' --dissolve' if self.on_hosts else ''} --cascade`"
         end = destroy if self.group else "free the cluster's groups, stacks and workloads"
         data = "Hosts keep their volumes" if self.on_hosts else "Destroyed machines lose their volumes"
-        return f"If all are gone for good, the Swarm is lost: {end}, and apply your files again. {data}."
+        return (
+            f"If all are gone for good, with their data, the Swarm is lost: {end}, and apply your files again. {data}."
+        )
 
     def __str__(self) -> str:
         if self.fault is ManagerFault.NO_LEADER:

@@ -99,7 +99,9 @@ def _keys_tried(log: str) -> str:
             "without a passphrase, or set IdentityFile in that user's ~/.ssh/config"
         )
     if accepted := _last(r"Server accepts key: (.+?) \S+ SHA256:", last):
-        return f"{agent} an SSH agent. The host accepts {accepted}, but that key needs a passphrase or a second factor"
+        is_missing = os.access(f"{accepted}.pub", os.F_OK) and not os.access(accepted, os.F_OK)
+        why = "only its .pub file exists" if is_missing else "that key needs a passphrase or a second factor"
+        return f"{agent} an SSH agent. The host accepts {accepted}, but {why}"
     return (
         f"{agent} an SSH agent, and offered {', '.join(offered)}: add one of these keys to authorized_keys on the "
         "host, or set IdentityFile in that user's ~/.ssh/config"
