@@ -3,7 +3,7 @@
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from inspect import signature
 from pathlib import Path
 from random import Random
@@ -24,6 +24,7 @@ from tests.contract.engine_bed import Bed, Check, name, swarm_of_two
 from tests.engines.debian import engine_programs
 from tests.engines.host import HostEngine
 from tests.engines.host import host_engine as new_engine
+from tests.engines.newer import containerd_node_tar
 from tests.fakes.store_swarm import KEY
 from tests.sim.loop import SimClock, run
 from tests.sim.world import World
@@ -61,8 +62,8 @@ async def _real_bed(host: HostEngine, image: str) -> AsyncIterator[Bed]:
         await engines.close()
 
 
-@pytest.fixture(scope="module")
-def on_real_bed(host_engine: HostEngine, node_image: str) -> Iterator[Callable[[Check], None]]:
+@contextmanager
+def _shared_bed(host_engine: HostEngine, node_image: str) -> Iterator[Callable[[Check], None]]:
     """Runs a check on two real engines, which all checks share: one loop for all of them."""
     with asyncio.Runner() as runner:
         context = _real_bed(host_engine, node_image)
@@ -73,10 +74,35 @@ def on_real_bed(host_engine: HostEngine, node_image: str) -> Iterator[Callable[[
             runner.run(context.__aexit__(None, None, None))
 
 
+@pytest.fixture(scope="module")
+def on_real_bed(host_engine: HostEngine, node_image: str) -> Iterator[Callable[[Check], None]]:
+    with _shared_bed(host_engine, node_image) as run_check:
+        yield run_check
+
+
+@pytest.fixture(scope="module")
+def on_newest_bed(host_engine: HostEngine) -> Iterator[Callable[[Check], None]]:
+    """The nearest to a new installation: Engine 28.5 or later, with the containerd image store."""
+    image = "skep/node-sid:1"
+    host_engine.docker("import", str(containerd_node_tar()), image)
+    with _shared_bed(host_engine, image) as run_check:
+        machine = host_engine.docker("ps", "-q", f"--filter=ancestor={image}").split()[0]
+        info = host_engine.docker("exec", machine, "docker", "info", "--format={{.ServerVersion}} {{.DriverStatus}}")
+        assert (info >= "28.5", "io.containerd.snapshotter" in info) == (True, True), info
+        yield run_check
+
+
 @pytest.mark.docker
 @pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.__name__)
 def test_real(check: Check, on_real_bed: Callable[[Check], None]) -> None:
     on_real_bed(check)
+
+
+@pytest.mark.docker
+@pytest.mark.slow
+@pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.__name__)
+def test_newest(check: Check, on_newest_bed: Callable[[Check], None]) -> None:
+    on_newest_bed(check)
 
 
 STORE_TESTS = [
