@@ -7,7 +7,7 @@ time ends at once, with the list of tasks that wait and where.
 import asyncio
 import selectors
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from typing import Any, TypeVar
 
 from skep.controller import off_loop
@@ -93,13 +93,22 @@ class InlineThreads(VirtualLoop):
         return self.computed(func, *args)
 
 
-def run(main: Callable[[], Awaitable[T]], max_virtual_s: float = 3600.0, loop: type[VirtualLoop] = VirtualLoop) -> T:
+def run(
+    main: Callable[[], Awaitable[T]],
+    max_virtual_s: float = 3600.0,
+    loop: type[VirtualLoop] = VirtualLoop,
+    *,
+    injects_bugs: bool = False,
+) -> T:
     """What `main()` returns, run in virtual time from 0 s on. StuckError when it can't end within `max_virtual_s`."""
 
     async def entry() -> T:
         return await main()
 
-    with _no_bugs(), asyncio.Runner(loop_factory=lambda: loop(max_virtual_s)) as runner:
+    with (
+        nullcontext() if injects_bugs else _no_bugs(),
+        asyncio.Runner(loop_factory=lambda: loop(max_virtual_s)) as runner,
+    ):
         try:
             return runner.run(entry())
         finally:

@@ -316,7 +316,7 @@ def test_markers_appear_nowhere(
         return witness
 
     with capture_logs() as lines:
-        witness = run(main, loop=InlineThreads)
+        witness = run(main, loop=InlineThreads, injects_bugs=error is ValueError)
     texts = [*witness.texts, *(("log", str(line)) for line in lines)]
     content = base64.b64encode(marker("content", 1).encode()).decode()[:16]
     found = ((source, text, text.find(mark)) for source, text in texts for mark in (MARK, content))
