@@ -100,6 +100,7 @@ class FakeRestic:
     """`calls` has the host's name and the arguments of each job that has started.
 
     open_s: the time of each call. pass_s, last_pass_s: of a copy, and of one that reads every file.
+    delays_s: by volume, how much longer its next copy takes.
     free_bytes: by host. unreadable: volumes with a file that cannot be read.
     """
 
@@ -107,6 +108,7 @@ class FakeRestic:
         self.kernel = kernel
         self.repositories: dict[str, SimRepository] = defaultdict(SimRepository)
         self.open_s, self.pass_s, self.last_pass_s = 0.5, 10.0, 3.0
+        self.delays_s: dict[str, float] = {}
         self.free_bytes: dict[str, int] = defaultdict(lambda: 100 * 2**30)
         self.unreadable: set[str] = set()
         self.calls: list[tuple[str, list[str]]] = []
@@ -268,7 +270,8 @@ class _Job:
 
     def _copy(self, size_bytes: int, key: str, *, reads_all: bool) -> Generator[None, None, bool]:
         """Returns whether a writer has run meanwhile."""
-        ticks = max(1, round((self.restic.last_pass_s if reads_all else self.restic.pass_s) / TICK_S))
+        pass_s = self.restic.last_pass_s if reads_all else self.restic.pass_s
+        ticks = max(1, round((pass_s + self.restic.delays_s.pop(self.volume, 0.0)) / TICK_S))
         is_shared = bool(writers(self.host, self.volume))
         for done in range(ticks):
             total = 1 if key == "bytes_skipped" else size_bytes  # only the changed files that it has found so far

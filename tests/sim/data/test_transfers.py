@@ -15,6 +15,7 @@ from skep.model.spec import Key
 from skep.model.transfers import Step, TransferRequest
 from skep.model.views import Caller
 from skep.model.volume_views import VolumeRequest, VolumeView
+from skep.planner.backups.steps import STALL_S
 from skep.store.memory import MemoryStore
 from tests.fakes.restic import SECRET, STALE_S, Content, SimLock
 from tests.sim.controller import workers
@@ -294,6 +295,18 @@ async def test_the_progress_of_a_pass_over_existing_files_counts_the_whole_volum
     await shop.sim.clock.sleep(30)
     transfer = (await view(shop)).transfer
     assert (transfer.bytes_done, transfer.bytes_total) == (pytest.approx(2048, rel=0.2), 4096)
+
+
+@pytest.mark.slow
+@with_shop
+async def test_a_slow_volume_goes_on_after_a_larger_one_is_copied(shop):
+    shop.db["volumes"].append("log:/log")
+    shop.file["volumes"]["log"] = {}
+    source, target = await shop.open()
+    shop.restic.write(source.host, "shop_log", "line", size_bytes=1000)
+    shop.restic.delays_s["shop_log"] = STALL_S + 30
+    await shop.start(MOVE, node=target.id)
+    assert ((await shop.result(within_s=900)).error, shop.runs_on()) == ("", [target.id])
 
 
 @with_shop

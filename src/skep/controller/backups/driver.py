@@ -42,7 +42,7 @@ class _Work:
     """This server's work on one transfer. Times are monotonic.
 
     stored: its state at the start of the present turn.
-    stage, done_bytes: how far the transfer had come at `stage_s` and `progress_s`.
+    stage, done_bytes: how far the transfer had come at `stage_s` and `progress_s`. Only running jobs count bytes.
     doubted: by job, when a request to create it may last have been sent without a response.
     refused: the jobs that could not be created, with their outcomes.
     """
@@ -114,7 +114,7 @@ class Driver:
         if stored is None or not (stored.transfer.is_active or stored.spent):
             return None
         work.stored = stored
-        if (stage := (stored.transfer.step, stored.transfer.state, stored.serial)) != work.stage:
+        if (stage := (stored.transfer.step, stored.transfer.state, stored.serial, stored.jobs)) != work.stage:
             work.stage, work.done_bytes = stage, 0
             work.stage_s = work.progress_s = self._clock.monotonic_s()
         async with asyncio.timeout(steps.STALL_S):
