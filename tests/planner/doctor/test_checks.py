@@ -100,6 +100,14 @@ def test_skep_deletes_only_the_copies_that_it_knows() -> None:
     assert "`skep volume rm data --node n0`" in judged(report, Check.VOLUMES, known).advice
 
 
+@pytest.mark.parametrize(("volumes", "problems"), [({"data"}, []), ({"data", "log"}, ["log (in use on n1)"])])
+def test_a_copy_that_skep_has_left_is_no_problem(volumes: set[str], problems: list[str]) -> None:
+    homes = {"data": Home("n1", "n1", frozenset({"n0"})), "log": Home("n1", "n1")}
+    found = node_findings(NODE, NodeReport(volumes=frozenset(volumes)), Context("prod", 0, homes, {}))
+    kept = open_findings((), [finding for finding in found if finding.check is Check.VOLUMES])
+    assert [finding.detail.removeprefix("has a stale copy of ") for finding in kept] == problems
+
+
 def test_a_slow_start_or_response_is_no_wrong_clock() -> None:
     def ticks(*times_s: int) -> list[LogLine]:
         return [LogLine(at_s * SECOND_NS, False, "tick") for at_s in times_s]

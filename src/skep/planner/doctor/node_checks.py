@@ -165,11 +165,13 @@ def _volumes(node: Node, report: NodeReport, context: Context) -> _Verdict | Non
     stale = {name: home for name, home in context.homes.items() if name in report.volumes and home.node_id != node.id}
     if not stale:
         return _ok("no stale copy of a volume")
-    copies = listing([f"{name} (in use on {home.node})" for name, home in sorted(stale.items())])
-    first = min(stale)
-    is_known = node.id in stale[first].old_copies
-    command = f"`skep volume rm {first} --node {node.name}`" if is_known else f"`docker volume rm {first}` on the node"
-    return CheckResult.WARNING, f"has a stale copy of {copies}", f"if its data is not needed, run {command}"
+    unknown = sorted(name for name, home in stale.items() if node.id not in home.old_copies)
+    copies = listing([f"{name} (in use on {stale[name].node})" for name in unknown or sorted(stale)])
+    if unknown:
+        advice = f"if its data is not needed, run `docker volume rm {unknown[0]}` on the node"
+        return CheckResult.WARNING, f"has a stale copy of {copies}", advice
+    advice = f"if its data is not needed, run `skep volume rm {min(stale)} --node {node.name}`"
+    return CheckResult.OK, f"skep has left a copy of {copies}", advice
 
 
 _JUDGES: Mapping[Check, Callable[[Node, NodeReport, Context], _Verdict | None]] = {
