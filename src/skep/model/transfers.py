@@ -228,6 +228,7 @@ class TransferRecord:
     last_due_s: the latest due time that was ever started, or 0.
     last_good: the newest backup that succeeded. It outlasts the list. If its repository is gone, it is `lost_backup`.
     damage: why the pinned copy is half-restored, with the way out. Its services stay stopped while this is set.
+    excused_s: the latest due time at which the volume had no data, because its service waited for a restore.
     """
 
     cluster: str
@@ -239,6 +240,7 @@ class TransferRecord:
     old_copies: tuple[OldCopy, ...] = ()
     damage: str = ""
     lost_backup: Transfer | None = None
+    excused_s: float = 0.0
 
     @property
     def active(self) -> Transfer | None:
@@ -257,7 +259,7 @@ class Cargo:
     repository: where a restore reads that snapshot. All else happens in the transfer's own.
     was_partial: the target's copy was incomplete before this transfer.
     must_save: the target has data, or may have. `saved` is the snapshot of that data.
-    is_read: the whole `snapshot` of a restore was read.
+    is_read: the whole `snapshot` of a restore was read. `is_read_back` says the same of `saved`.
     fill: the state of the target's copy. It is `partial` from before the first write until the pin names it.
     is_done: the present step has nothing more to do for it.
     """
@@ -277,6 +279,7 @@ class Cargo:
     fill: Literal["", "partial", "undone", "pinned"] = ""
     is_done: bool = False
     is_read: bool = False
+    is_read_back: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -362,6 +365,7 @@ class StoredTransfers:
     damage: str = ""
     lost_with: str = ""
     search: BackupSearch | None = None
+    excused_s: float = 0.0
 
     def named(self, id: str) -> StoredTransfer | None:
         return next((one for one in self.transfers if one.transfer.id == id), None)

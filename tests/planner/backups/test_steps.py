@@ -180,6 +180,23 @@ def test_only_the_restore_reads_another_volume_and_repository(step, repository, 
     assert order == restic.Order("job", "prod", "A", repository, action, lane="copy")
 
 
+@pytest.mark.parametrize(
+    ("stored", "read"),
+    [
+        (at("restore", "queued", must_save=True), ["old", "keep"]),
+        (at("restore", "keep", must_save=True, saved="save", **HALTED), ["old", "keep"]),
+        (at("restore", "restore", must_save=True, saved="keep", fill="partial", **HALTED), []),
+        (at("move", "first-backup", must_save=True, saved="keep"), ["keep"]),
+    ],
+)
+def test_a_transfer_of_an_earlier_release_reads_before_its_first_write(stored, read) -> None:
+    stored = replace(stored, steps=tuple(step for step in stored.steps if step not in (Step.READ, Step.READ_BACK)))
+    history = list(states(stored))
+    actions = [steps.order_of(state, job).action for state in history for job in state.jobs if not state.cargo[0].fill]
+    assert [action.snapshot for action in actions if isinstance(action, restic.Read)] == read
+    assert history[-1].transfer.state is TransferState.SUCCEEDED
+
+
 # --- Single steps
 
 OBSTACLES = {

@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.errors import RefusedError
 from skep.model.overview import Attention
-from skep.model.transfers import BackupSearch, TransferKind, TransferState
+from skep.model.transfers import BackupSearch, TransferKind, TransferRequest, TransferState
 from skep.model.views import Caller
 from skep.model.volume_views import VolumeRequest
 from tests.fakes.restic import SECRET, Content, SimSnapshot
@@ -35,7 +35,7 @@ async def test_the_service_waits_for_the_restore_even_after_a_restart(shop):
     await shop.restart()
     problems = await shop.problems(100)
     problem = problems.pop("WaitingForVolume")
-    assert (problem.attention, list(problems), shop.copies()) == (Attention.NEEDS_YOU, ["BackupFailed"], [])
+    assert (problem.attention, list(problems), shop.copies()) == (Attention.NEEDS_YOU, [], [])
     assert f"skep volume restore {VOLUME} --from offsite" in problem.advice
     shop.restic.repository.cut = False
     assert await shop.transfer(TransferKind.RESTORE) is TransferState.SUCCEEDED
@@ -45,6 +45,31 @@ async def test_the_service_waits_for_the_restore_even_after_a_restart(shop):
     await shop.settle()
     await shop.transfer(TransferKind.BACKUP)
     assert await shop.problems() == {}
+
+
+@pytest.mark.slow
+@with_repository
+async def test_backups_are_excused_only_while_their_service_waits(shop):
+    inherit(shop)
+    shop.db["volumes"].append("log:/log")
+    for key in ("data", "log"):
+        shop.set_policy(key, schedule="@every 1m")
+    await shop.send()
+    [problem] = (await shop.problems(140)).values()
+    assert "all its new volumes" in problem.advice
+    assert {due.state for due in shop.history("shop_log")} == {TransferState.SKIPPED}
+    await shop.core.volumes.pin(replace(ASKED, force=True), shop.workers[0].host.name)
+    shop.set_node(shop.workers[0], availability="pause")
+    assert "BackupFailed" in await shop.problems(70)
+
+
+@with_repository
+async def test_a_restore_records_that_it_has_passed_over_an_earlier_swarm(shop):
+    await shop.deploy()
+    inherit(shop)
+    await shop.transfer(TransferKind.BACKUP)
+    begun = await shop.core.transfers.start(TransferRequest(TransferKind.RESTORE, VOLUME, "ann", force=True))
+    assert "--at aaaaaaaa" in begun.warning
 
 
 @pytest.mark.parametrize("is_deployed", [False, True])

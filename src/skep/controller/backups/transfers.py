@@ -32,6 +32,7 @@ from skep.planner.backups import plans, steps
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.records import with_transfer
 from skep.planner.backups.reports import end_event, start_event, subject_of
+from skep.planner.volumes.pins import linked
 from skep.ports import Clock
 
 PROBE_S = 45.0
@@ -163,7 +164,19 @@ class Transfers:
                 raise
             if active := self.records.of(cluster, request.volume).active:
                 return await self._record(request, cluster, TransferState.SKIPPED, f"{subject_of(active)} was running")
+            if await self._awaits_restore(cluster, request.volume):
+                await self.records.change(cluster, request.volume, lambda now: replace(now, excused_s=request.due_s))
+                return await self._record(request, cluster, TransferState.SKIPPED, "its service waited for a restore")
             return await self._record(request, cluster, TransferState.FAILED, "; ".join(str(error).splitlines()))
+
+    async def _awaits_restore(self, cluster: str, volume: str) -> bool:
+        """Whether the volume is new, and its service waits for a restore of any of its volumes. That is a problem."""
+        pins = await self._places.pins.stored(cluster)
+        if volume in pins or cluster in self._places.pins.shared:
+            return False
+        volumes, _ = linked(volume, await self._places.specs(cluster))
+        searches = (self.records.document(cluster, name).search for name in volumes.difference(pins))
+        return any(search and search.snapshot_s for search in searches)
 
     async def pass_over(self, cluster: str, volume: str, state: TransferState, due_s: float, message: str) -> None:
         """Record a due time as missed or skipped, unless it has been dealt with."""
@@ -171,7 +184,11 @@ class Transfers:
 
     async def rewind(self, cluster: str, volume: str, to_s: float) -> None:
         """Accept due times after `to_s` again, as is needed after a clock was far ahead."""
-        await self.records.change(cluster, volume, lambda one: replace(one, last_due_s=min(one.last_due_s, to_s)))
+
+        def rewound(document: StoredTransfers) -> StoredTransfers:
+            return replace(document, last_due_s=min(document.last_due_s, to_s), excused_s=min(document.excused_s, to_s))
+
+        await self.records.change(cluster, volume, rewound)
 
     async def _record(self, request: TransferRequest, cluster: str, state: TransferState, why: str) -> Transfer:
         """Store a due time that gets no steps."""

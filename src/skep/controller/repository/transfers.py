@@ -123,6 +123,7 @@ class TransferRecords:
             document.old_copies,
             "" if is_written else document.damage,
             lost_backup=document.last_good if document.lost_with else None,
+            excused_s=document.excused_s,
         )
 
     def all(self) -> list[TransferRecord]:

@@ -384,8 +384,10 @@ def with_snapshots(
     notes = []
     if first.origin != listings[0].origin:
         notes.append(f"another cluster named {first.cluster} took the snapshot, or this one before it was rebuilt")
-    for found, listed in zip(chosen, listings, strict=True) if not request.snapshot else ():
-        notes += _passed_over(found, listed) if found else ()
+    unnamed = () if request.snapshot else zip(chosen, listings, strict=True)
+    passed = [note for found, listed in unnamed if found for note in _passed_over(found, listed)]
+    notes += passed
+    transfer = replace(transfer, warning="; ".join(passed))  # a script may never see the plan
     if sum(map(bool, chosen)) > 1:
         notes.append("the volumes were backed up one by one, so their snapshots may not match")
     return replace(stored, transfer=transfer, cargo=cargo), notes

@@ -108,7 +108,7 @@ def failed_backups(record: TransferRecord) -> list[Transfer]:
 
 def _recurrence(record: TransferRecord, policy: BackupPolicy, since_s: float) -> Recurrence:
     last = record.last_good or record.lost_backup
-    base_s = max(since_s, taken_s(last) if last else 0.0)
+    base_s = max(since_s, record.excused_s, taken_s(last) if last else 0.0)
     missed = tuple((due.due_s, due.ended_s) for due in record.transfers if due.state is TransferState.MISSED)
     is_catching_up = record.active is not None and record.active.kind is not TransferKind.RESTORE
     return Recurrence(policy.schedule, policy.timezone, base_s, missed, LATE_MAX_S if is_catching_up else 0.0)

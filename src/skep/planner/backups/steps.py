@@ -455,7 +455,7 @@ def _pending(stored: StoredTransfer) -> list[Cargo]:
             Step.MEASURE: bool(one.snapshot or stored.transfer.kind is TransferKind.MOVE)
             and is_worth_saving(stored, one),
             Step.SAVE: one.must_save and is_worth_saving(stored, one),
-            Step.READ_BACK: bool(one.saved),
+            Step.READ_BACK: bool(one.saved) and not one.is_read_back,
             Step.KEEP: bool(one.saved),
             Step.FIRST_RESTORE: bool(one.snapshot),
             Step.RESTORE: bool(one.snapshot),
@@ -511,6 +511,8 @@ def _launch(stored: StoredTransfer, facts: Facts) -> Turn:
     step, pending = stored.transfer.step, _pending(stored)
     if not pending:
         return _next(stored, facts.now_s)
+    if step in RESTORES and (reads := _missing_reads(stored)):
+        return _next(replace(stored, steps=(*reads, step, *stored.steps)), facts.now_s)
     if 0 < stored.retry_s - facts.now_s <= RETRY_S:
         return Wait(f"{stored.transfer.message}: about to try again")
     if (step in RESTORES or step is Step.SAVE) and (writer := _earlier_writer(stored, facts.others)):
@@ -522,6 +524,14 @@ def _launch(stored: StoredTransfer, facts: Facts) -> Turn:
     for one in pending if step in RESTORES else ():
         stored = _with_cargo(stored, one.volume, fill="partial")
     return replace(stored, jobs=jobs, serial=stored.serial + len(jobs), has_drafts=stored.has_drafts or step in BACKUPS)
+
+
+def _missing_reads(stored: StoredTransfer) -> list[Step]:
+    """The reads that must precede the first write. The steps that release 0.3.0 has stored lack them."""
+    if any(cargo.fill for cargo in stored.cargo):
+        return []
+    reads = (step for step in steps_of(stored.transfer.kind) if step in (Step.READ, Step.READ_BACK))
+    return [step for step in reads if _pending(_with(stored, step=step))]
 
 
 def _earlier_writer(stored: StoredTransfer, others: Sequence[StoredTransfer]) -> Wait | None:
@@ -602,6 +612,7 @@ def _after_success(stored: StoredTransfer, job: StoredJob, outcome: restic.Outco
     if not isinstance(outcome, Snapshot):
         stored = _with_cargo(stored, volume, fill="undone") if step is Step.UNDO else stored
         stored = _with_cargo(stored, volume, is_read=True) if step is Step.READ else stored
+        stored = _with_cargo(stored, volume, is_read_back=True) if step is Step.READ_BACK else stored
         return replace(stored, has_repository=True)
     if step in (Step.SAVE, Step.KEEP):
         stored = _with_cargo(stored, volume, saved=outcome.id)

@@ -45,9 +45,10 @@ def held_pins(new: NewVolume, search: BackupSearch | None, kept: tuple[str, ...]
     volume, node = new.volume, new.node.name
     if search is None:
         return ServicePins(kept, hold=f"looking for backups of the new volume {volume} in repository {new.repository}")
+    start = "start all its new volumes empty" if kept[1:] else "start empty"
     trouble = waiting(
         empty_start(new, search),
-        f"Restore it with `skep volume restore {volume} --from {new.repository} --node {node} --wait`. Or start empty, "
+        f"Restore it with `skep volume restore {volume} --from {new.repository} --node {node} --wait`. Or {start}, "
         f"which deletes nothing: `skep volume pin {volume} {node} --force`. Then repeat a deploy that has failed.",
     )
     return ServicePins(kept, trouble=trouble, hold=trouble.cause)
