@@ -97,8 +97,9 @@ class Customers:
         requests, outages = self.requests(first_request), self.outages[first_outage:]
         lost = [request for request in requests if request.status != 200]
         print(f"{len(lost)} of {len(requests)} requests were lost")
-        assert {outage.service for outage in outages} == down
-        assert [request for request in lost if not any(outage.explains(request) for outage in outages)] == []
+        assert {outage.service for outage in outages} == down, outages
+        unexplained = [request for request in lost if not any(outage.explains(request) for outage in outages)]
+        assert not unexplained, unexplained
 
     def ask(self, method: str, path: str, body: bytes | None = None) -> tuple[int, str]:
         connection = http.client.HTTPConnection(self.site.proxy_host.address, timeout=ANSWER_S)

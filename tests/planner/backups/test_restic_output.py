@@ -1,11 +1,13 @@
 """The causes in restic's errors, as restic 0.18 words them for a folder, a REST server and S3."""
 
+import json
+
 import pytest
 
 from skep.model.logs import LogLine
-from skep.model.restic import Cause, Failure, Order, Restore
+from skep.model.restic import Backup, Cause, Failure, Order, Restore
 from skep.model.runs import RunState, Verdict
-from skep.planner.backups.restic_output import failure, progress
+from skep.planner.backups.restic_output import failure, lacks_only_deleted_files, lines_needed, progress
 
 ORDER = Order("job", "prod", "A", "offsite", Restore("data", "s1", "data"))
 MISSING = "ReadFull(<data/13aeb08ad4>): The specified key does not exist."
@@ -53,3 +55,22 @@ def test_a_job_is_given_up_if_it_cannot_store_its_lock(locks: str, error: str, c
     log = [LogLine(0, True, f"Save(<lock/{lock}>) returned error, retrying after 1s: {error}") for lock in locks]
     outcome = progress(ORDER, None, "a", log).outcome
     assert (outcome.cause if isinstance(outcome, Failure) else None) is cause
+
+
+GONE = "/volumes/data/a: no such file or directory"
+
+
+@pytest.mark.parametrize(
+    ("code", "errors", "is_good"),
+    [
+        (3, [f"lstat {GONE}", f"open {GONE}", f"incomplete metadata for /volumes/data/a: xattr.list {GONE}"], True),
+        (3, ["read /volumes/data/b: input/output error", *[f"open {GONE}"] * 100], False),
+        (3, [f"incomplete metadata for /volumes/data/a: readlink {GONE}"], False),
+        (3, [], False),
+        (1, [f"open {GONE}"], False),
+    ],
+)
+def test_only_deleted_files_may_be_missing_from_a_backup(code: int, errors: list[str], is_good: bool) -> None:
+    action, end = Backup("data", read_all=True), Verdict(RunState.FAILED, exit_code=code)
+    log = [LogLine(0, True, json.dumps({"message_type": "error", "error": {"message": text}})) for text in errors]
+    assert lacks_only_deleted_files(action, end, log[-(lines_needed(action, end) or 0) :]) is is_good

@@ -253,8 +253,8 @@ class ResticJobs:
             if part.task and (part.node is None or part.node.state == "down"):
                 return JobState(Failure(Cause.NODE_DOWN, f"node {part.node_name} is down"), False, True)
             with suppress(NotFoundError, RejectedError):
-                log = await driver.output(part, restic_output.lines_needed(action, has_succeeded=has_succeeded))
-        if has_succeeded:
+                log = await driver.output(part, restic_output.lines_needed(action, part.end))
+        if has_succeeded or restic_output.lacks_only_deleted_files(action, part.end, log):
             outcome = restic_output.result(order, place.origin, part.node_name, log)
         else:
             outcome = restic_output.failure(order, repository, part.node_name, part.end, log)

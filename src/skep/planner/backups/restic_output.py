@@ -15,7 +15,7 @@ from skep.model.errors import shortened
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
 from skep.model.logs import LogLine
 from skep.model.restic import Cause, Done, Failure, JobState, Order, Outcome, Repository, Snapshot, SnapshotKind
-from skep.model.runs import RunFailure, Verdict
+from skep.model.runs import RunFailure, RunState, Verdict
 from skep.model.swarm_errors import NODE_DIED_CODE, STOPPED_CODE, is_missing_volume
 from skep.planner.backups.restic_requests import (
     DISK_FULL_CODE,
@@ -60,6 +60,8 @@ _DAMAGE = re.compile(
     r"repository contains errors|packs from index missing|ciphertext verification failed|invalid data returned"
     r"|not found in (repository|index)|<data/\w+>.*(no such file|not exist|too short)"
 )
+_DELETED = re.compile(r"(lstat|open|incomplete metadata for .*: xattr\.\w+) .*: no such file or directory")
+"""A link whose target could not be read does not count: it may be in the snapshot without one."""
 _FAILED_OPENING = re.compile(r"Stat\(<config/\w*>\) returned error")
 _FAILED_LOCK = re.compile(r"Save\(<lock/\w*>\) returned error")
 _ID = re.compile(r'\s*"id": "(\w+)"')
@@ -88,11 +90,24 @@ def has_result(action: restic.Action) -> bool:
     return _is_listing(action) or isinstance(action, restic.Backup | restic.Measure)
 
 
-def lines_needed(action: restic.Action, *, has_succeeded: bool) -> int | None:
+def lines_needed(action: restic.Action, end: Verdict) -> int | None:
     """How much of the end of its log tells a job's outcome. None for all of it."""
-    if has_succeeded:
+    if end.state is RunState.SUCCEEDED:
         return None if _is_listing(action) else TAIL
+    if _is_incomplete(action, end):
+        return None
     return FAILED_RESTORE_TAIL if isinstance(action, restic.Restore) else TAIL
+
+
+def lacks_only_deleted_files(action: restic.Action, end: Verdict, log: Sequence[LogLine]) -> bool:
+    """Whether a backup that restic calls incomplete is good. A running service deletes its temporary files."""
+    records = (_record(line) for line in log if line.stderr) if _is_incomplete(action, end) else ()
+    errors = [str(value_at(record, "error", "message")) for record in records if record.get("message_type") == "error"]
+    return bool(errors) and all(map(_DELETED.fullmatch, errors))
+
+
+def _is_incomplete(action: restic.Action, end: Verdict) -> bool:
+    return isinstance(action, restic.Backup) and end.exit_code == _INCOMPLETE_CODE
 
 
 def _is_listing(action: restic.Action) -> bool:
