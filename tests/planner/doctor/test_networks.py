@@ -1,5 +1,6 @@
 """The judgements of the hosts' own networks, and the choice of an address pool, as tables."""
 
+import subprocess
 from dataclasses import replace
 
 import pytest
@@ -8,6 +9,7 @@ from skep.model.doctor import Check, Finding, NoReport, Obstacle
 from skep.model.host_networks import free_pool, ranges, routed
 from skep.planner.doctor import output
 from skep.planner.doctor.network_checks import firewall_advice, network_findings, public
+from skep.planner.doctor.requests import NETWORK_SCRIPT
 from skep.planner.doctor.subnets import Usage, User
 from tests.planner.doctor.test_checks import NODE, lines, network
 
@@ -39,6 +41,15 @@ def judged(check: Check, *said: str, usage: Usage = USED) -> Finding:
 def test_a_node_must_forward_and_keep_dockers_rules(said: tuple[str, ...], result: str, advice: str) -> None:
     finding = judged(Check.FORWARDING, *said)
     assert (finding.result, advice in finding.advice) == (result, True)
+
+
+@pytest.mark.parametrize(("table", "has_rules"), [("nat", None), ("filter", None), ("mangle", False)])
+def test_a_table_that_only_nft_can_list_is_no_lost_rule(table: str, has_rules: bool | None) -> None:
+    """iptables-save leaves out a table with one native rule, such as a VPN's, and exits 0."""
+    tools = 'saved=$1; ip() { :; }; chroot() { echo "$saved"; }'
+    saved = f"# Table `{table}' is incompatible, use 'nft' tool."
+    said = subprocess.check_output(["sh", "-c", tools + NETWORK_SCRIPT, "sh", saved], text=True)
+    assert output.host_network(lines(*said.splitlines())).has_rules is has_rules
 
 
 def test_half_a_log_is_no_report() -> None:

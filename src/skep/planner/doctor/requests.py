@@ -61,14 +61,17 @@ for name in all docker_gwbridge $(awk '$2 $8 ~ /^0+$/ {{ print $1 }}' /proc/net/
 done
 for tool in iptables-save iptables-legacy-save iptables-nft-save; do
     rules=$(PATH=$PATH:/usr/sbin:/sbin chroot /host $tool 2>/dev/null) || continue
-    echo "read $tool"
+    echo "$rules" | grep -Eq '^# Table .(nat|filter). is incompatible' || echo "read $tool"
     echo "$rules" | sed -nE 's/^-A (PREROUTING|FORWARD|POSTROUTING) .*-j ([^ ]+).*/rule \1 \2/p' | sort -u
 done
 cat /host/etc/docker/daemon.json $(grep -slx dockerd /host/proc/[0-9]*/comm | sed 's/comm$/cmdline/') 2>/dev/null |
     tr -d '\000\t\r\n" ' | grep -Eq '(iptables|ip-masq)[:=]false|firewall-backend[:=]?nftables' && echo own-rules
 echo end
 """
-"""The image has no iptables, so the host's own reads the rules. Without a table's name, it loads no kernel module."""
+"""The image has no iptables, so the host's own reads the rules. Without a table's name, it loads no kernel module.
+
+It leaves out a table in which a VPN or a firewall has put a rule that only nft can list, and still exits 0.
+"""
 
 PROBE_SCRIPT = rf"""
 mtu=$(cat /sys/class/net/eth0/mtu) || exit
