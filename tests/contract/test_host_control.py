@@ -211,6 +211,8 @@ async def test_engine_versions_are_plain_numbers(bed: Bed) -> None:
         ("6.8.0-90-generic", "6.8.0-100-generic.dpkg-tmp", False),
         ("6.8.0-90-generic", "6.8.0-1021-aws", False),
         ("6.6.31+rpt-rpi-v8", "6.6.31+rpt-rpi-2712", False),
+        ("6.1.0-rpi7-rpi-v8", "6.1.0-rpi8-rpi-v8", True),
+        ("6.1.0-rpi8-rpi-v8", "6.6.31+rpt-rpi-v8", True),
         ("6.6.1", "linux", False),
     ],
 )

@@ -36,7 +36,8 @@ SIGNALLED = 128
 
 _ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,199}")
 _ESCAPE = re.compile(r"\x1b(\[[0-?]*[ -/]*[@-~]|[78])")
-_FLAVOUR = re.compile(r"-[a-z].*|$")
+_FLAVOUR = re.compile(r"-(?!rpi\d+-)[a-z].*|$")
+"""In Raspberry Pi's 6.1.0-rpi7-rpi-v8, rpi7 belongs to the version."""
 _VERSION = re.compile(r"(?:\d+:)?(\d+(?:\.\d+)*)")
 
 # dpkg keeps the files that people have edited, and apt waits for an unattended upgrade that holds its lock.
@@ -52,7 +53,15 @@ APT::Update::Error-Mode "any";
 _APT_WRAPPER = f"""\
 #!/bin/sh
 bin=${{0%/*}} name=${{0##*/}}
-case "$name $1" in "sudo apt" | "sudo apt-get") name=$1; shift ;; esac
+[ "$name" != sudo ] || for word; do
+    case $word in
+        apt | apt-get)
+            while name=$1; shift; [ "$name" != "$word" ]; do case $name in *=*) export "$name" ;; esac; done
+            break ;;
+        -[EHn] | [A-Za-z_]*=*) ;;
+        *) break ;;
+    esac
+done
 PATH=$(echo "$PATH" | tr : '\\n' | grep -vxF "$bin" | paste -sd:)
 [ "$name" != sudo ] || exec sudo "$@"
 for second in $(seq {APT_LOCK_S}); do
