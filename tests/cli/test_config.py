@@ -95,3 +95,19 @@ def test_a_server_that_answers_is_asked_too(server: Running, state: Path) -> Non
     result = shell.skep("config", "check", "-f", str(state / "web.yaml"))
     assert (result.code, result.out) == (1, "")
     assert result.err.startswith(f"skep: {state}/web.yaml:1: no JSON")
+
+
+def test_each_schedule_shows_three_runs(alone: Shell, state: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    repository = 'url = "/backups"\nsecrets = {RESTIC_PASSWORD_FILE = "password"}\n'
+    (state / "skep.toml").write_text(
+        '[clusters.a]\nendpoints = ["unix:///a.sock"]\ndoctor = "* 0 3 * * *"\n'
+        f'[repositories.weekly]\n{repository}[repositories.off]\n{repository}check = "never"\n'
+    )
+    monkeypatch.setattr("time.time", lambda: 1_767_225_600.0)
+    assert alone.skep("config", "check").out.split("\n\n")[1].splitlines() == [
+        "repositories.weekly.check: next run 2026-01-04 12:00:00Z, then 2026-01-11 12:00:00Z, "
+        "then 2026-01-18 12:00:00Z",
+        "clusters.a.doctor: next run 2026-01-01 03:00:00Z, then 2026-01-01 03:00:01Z, then 2026-01-01 03:00:02Z",
+    ]
+    _, doctor = json.loads(alone.skep("config", "check", "-o", "json").out)["schedules"]
+    assert doctor == {"name": "clusters.a.doctor", "nextRunsSeconds": [1_767_236_400, 1_767_236_401, 1_767_236_402]}

@@ -1,6 +1,7 @@
 """The command `config check`."""
 
 import os
+import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from tomllib import loads
@@ -9,10 +10,11 @@ from typing import Any
 from skep.cli.client import Client
 from skep.cli.errors import Failure, NoServer, Refusal, texts_of
 from skep.cli.find_server import socket_path
-from skep.cli.output import Table, emit, show
+from skep.cli.output import Table, emit, moment, show
 from skep.cli.settings_flags import Flag, check_store, given, settings_of
 from skep.cli.spec_files import post_files, read_specs
 from skep.cli.stack_files import StackFlags
+from skep.model.timetable import first_due_times_s
 from skep.model.user_text import decode
 from skep.notify import apprise_process
 from skep.settings import SETTINGS, Settings
@@ -41,15 +43,15 @@ def check(names: tuple[str, ...], stack: str | None, form: str, **flags: Flag) -
     keys, asked = _checked_specs(names, stack, str(settings.socket) if settings else socket_path(None, None), faults)
     if faults:
         raise Failure("\n".join(([f"{len(faults)} errors:"] if len(faults) > 1 else []) + faults))
-    rows = _origins(settings, flags)
+    rows, schedules = _origins(settings, flags), _next_runs_s(settings)
     found = {
         "settings": [{"name": name, "value": value, "from": origin} for name, value, origin in rows],
+        "schedules": [{"name": name, "nextRunsSeconds": [*times_s]} for name, times_s in schedules.items()],
         "specs": keys,
         "asked": asked,
     }
-    emit(
-        found, form, lambda: _lines(rows if form == "wide" else [row for row in rows if row[2] != DEFAULT], keys, asked)
-    )
+    shown = rows if form == "wide" else [row for row in rows if row[2] != DEFAULT]
+    emit(found, form, lambda: _lines(shown, schedules, keys, asked))
 
 
 def _collect_errors(act: Callable[[], Any], faults: list[str]) -> Any:
@@ -104,6 +106,13 @@ def _origins(settings: Settings, flags: Mapping[str, Flag]) -> list[tuple[str, s
     return rows + [(name, value, str(settings.config)) for name, value in tables]
 
 
+def _next_runs_s(settings: Settings) -> dict[str, tuple[float, ...]]:
+    """The next due times of each schedule, by its setting."""
+    schedules = {f"repositories.{name}.check": repository.check for name, repository in settings.repositories.items()}
+    schedules |= {f"clusters.{name}.doctor": schedule for name, schedule in settings.doctor.items()}
+    return {name: first_due_times_s(schedule, "", time.time()) for name, schedule in schedules.items() if schedule}
+
+
 def _in_file(config: str) -> frozenset[str]:
     file = Path(config)
     return frozenset(loads(decode(file.read_bytes()))) if file.exists() else frozenset()
@@ -113,8 +122,12 @@ def _shown(value: object) -> str:
     return " ".join(map(str, value)) if isinstance(value, tuple) else str(value)
 
 
-def _lines(rows: list[tuple[str, str, str]], keys: list[str], asked: bool) -> list[str]:
+def _lines(
+    rows: list[tuple[str, str, str]], schedules: Mapping[str, tuple[float, ...]], keys: list[str], asked: bool
+) -> list[str]:
     lines = show(Table(("SETTING", "VALUE", "FROM"), tuple(rows)), "The settings are valid: all are defaults.")
+    runs = [f"{name}: next run {', then '.join(map(moment, times_s))}" for name, times_s in schedules.items()]
+    lines = [*lines, "", *runs] if runs else lines
     if not keys:
         return lines
     by = "" if asked else " (no server is running, so plugins did not check them)"
