@@ -207,6 +207,9 @@ class FrontDouble:
         self.previous_logs = SimpleNamespace(open=self.open_previous)
         self.runs = self.run_logs = self.schedules = self.service_changes = SimpleNamespace()
 
+    def second_names(self) -> dict[str, str]:
+        return {name: view.name for view in self.known_clusters for name in view.second_names}
+
     async def examine(self, cluster: str) -> Checkup:
         self._ask()
         return self.checkup

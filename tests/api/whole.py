@@ -1,6 +1,7 @@
 """A real core over the simulated world in real time, as the front of a server."""
 
 import asyncio
+from collections.abc import Mapping
 from dataclasses import replace
 from operator import attrgetter
 from random import Random
@@ -44,6 +45,9 @@ class WholeFront:
 
     def is_ready(self) -> bool:
         return self._life is not None and self.core.is_ready()
+
+    def second_names(self) -> Mapping[str, str]:
+        return self.core.second_names() if self._life else {}
 
     @property
     def core(self) -> ControlPlane:

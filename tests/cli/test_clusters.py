@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -71,3 +72,19 @@ def test_no_clusters_are_a_sentence_that_says_what_to_do(shell: Shell, front: Fr
 )
 def test_the_state_of_a_cluster_is_the_worst_of_its_engines(view: ClusterView, wanted: str) -> None:
     assert state_of(as_json(view)) == wanted
+
+
+def test_commands_take_a_second_name(shell: Shell, front: FrontDouble) -> None:
+    front.known_clusters = (replace(SWARM, second_names=("prod",)),)
+    for command in (("cluster", "describe"), ("cluster", "clean"), ("recover",)):
+        result = shell.skep(*command, "prod", "-o", "json")
+        assert (result.code, result.out) == (0, shell.skep(*command, "managers", "-o", "json").out)
+    shell.skep("drain", "node1", "--cluster", "prod", "--dry-run")
+    assert [cluster for _, cluster, *_ in front.drains] == ["managers"]
+
+
+def test_a_query_takes_a_second_name(shell: Shell, front: FrontDouble) -> None:
+    front.known_clusters = (replace(SWARM, second_names=("prod",)),)
+    front.nodes.list = AsyncMock(wraps=front.list_nodes)
+    shell.skep("cluster", "describe", "prod")
+    front.nodes.list.assert_awaited_once_with("managers")

@@ -9,6 +9,7 @@ from fastapi.routing import APIRoute
 from starlette.requests import ClientDisconnect
 from starlette.types import Message, Receive, Scope, Send
 
+from skep.api.cluster_names import cluster_names
 from skep.api.errors import JsonLine, install, problem_schemas
 from skep.api.file_parser import FileParser
 from skep.api.leadership import Leadership
@@ -61,7 +62,7 @@ def create_api(
         openapi_url=None,
         redirect_slashes=False,  # an empty name must return 404, not redirect to the list
         default_response_class=JsonLine,
-        dependencies=[Depends(reject_unknown_query)],
+        dependencies=[Depends(reject_unknown_query), Depends(cluster_names(plane.second_names))],
     )
     app.add_middleware(BodyLimit)
     install(app)

@@ -9,6 +9,7 @@ from fastapi import HTTPException, Query, Request, Response
 from fastapi.routing import APIRoute
 from pydantic import BeforeValidator, Field
 
+from skep.api.cluster_names import ClusterName
 from skep.api.schemas import Body
 from skep.model.errors import Fault, InvalidError
 from skep.specs.validation import COUNT_MAX
@@ -131,7 +132,7 @@ class ActivateBody(Body):
     """cluster: the node's cluster; defaults to searching all. why: a reason, shown in events. dryRun: only check the
     request and report the node."""
 
-    cluster: str = ""
+    cluster: ClusterName = ""
     why: Why = ""
     dry_run: bool = False
 

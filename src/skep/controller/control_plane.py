@@ -49,7 +49,7 @@ class ControlPlane:
         self.replicas, self.node_engines, self.node_facts = core.replicas, core.node_engines, core.node_facts
         self.logs, self.exec, self.client_logins, self.pins = core.logs, core.exec, core.client_logins, core.pins
         self.runs, self.run_logs, self.schedules = core.runs, core.run_logs, core.schedules
-        self.previous_logs = core.previous_logs
+        self.previous_logs, self.second_names = core.previous_logs, core.status.second_names
         self.transfers, self.restic_jobs = backups.transfers, backups.jobs
         self.nodes, self.volumes = drains.nodes, drains.volumes
         self.doctor, self.disks = checkups.doctor, checkups.disks

@@ -338,7 +338,7 @@ class EngineView:
 class ClusterView:
     """A cluster. `origin` is settings, or the key of the manager group that forms it.
 
-    `kind` is engine, swarm, worker, classic, mixed or unknown.
+    `kind` is engine, swarm, worker, classic, mixed or unknown. `secondNames` stand for it in requests.
     """
 
     name: str
@@ -346,6 +346,7 @@ class ClusterView:
     origin: str
     engines: tuple[EngineView, ...] = ()
     partitioned: bool = False
+    second_names: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -66,6 +66,23 @@ def test_an_unused_second_name_is_hidden_until_it_names_another_swarm() -> None:
     run(main)
 
 
+def test_specs_with_a_hidden_name_go_to_the_first() -> None:
+    async def main() -> None:
+        site, stack = await formed(), request(shop(service("web"), cluster="prod"))
+        async with site.sim.running() as core:
+            await seen(site)
+            await site.apply(workload(count=1) | {"Cluster": "prod"})
+            (change,) = await core.commands.apply(stack, ANN)
+            assert "prod is a second name of cluster managers" in "".join(change.stack.notes)
+            await site.sim.converged(120)
+        async with site.sim.running() as core:
+            assert [change.change for change in await core.commands.apply(stack, ANN)] == ["unchanged"]
+            assert await seen(site) == (["managers"], 2, [])
+            assert [view.second_names for view in await core.status.clusters()] == [("prod",)]
+
+    run(main)
+
+
 def test_a_swarm_that_a_group_founds_on_a_declared_engine_has_one_name() -> None:
     async def main() -> None:
         site = new_site(docker=True)

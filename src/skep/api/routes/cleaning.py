@@ -3,6 +3,7 @@
 from fastapi import APIRouter, Request
 
 from skep.api.bodies import StrictRoute, Why
+from skep.api.cluster_names import ClusterName
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
 from skep.api.schemas import Body, answer
@@ -28,7 +29,7 @@ def cleaning_router(disks: Disks) -> APIRouter:
         operation_id="clean_cluster",
         responses=problems(404, 409, 415, 502),
     )
-    async def clean(name: str, request: Request, body: CleanBody | None = None) -> CleaningView:
+    async def clean(name: ClusterName, request: Request, body: CleanBody | None = None) -> CleaningView:
         """Remove the images that nothing needs and that a registry has. A node that was not cleaned has an `error`."""
         body = body or CleanBody()
         return await disks.clean(name, Caller(who(request), body.why), dry_run=body.dry_run)

@@ -3,6 +3,7 @@
 from fastapi import APIRouter, Request
 
 from skep.api.bodies import AcceptBody, ActivateBody, DrainBody, RecoverBody, StrictRoute
+from skep.api.cluster_names import ClusterName
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
 from skep.api.schemas import answer, answers
@@ -34,7 +35,7 @@ def clusters_router(commands: ClusterCommands, status: Status) -> APIRouter:
         tags=["clusters"],
         responses=problems(404, 409, 502),
     )
-    async def export(name: str) -> ExportView:
+    async def export(name: ClusterName) -> ExportView:
         """Describe a Swarm's nodes as groups of hosts."""
         return await commands.export(name)
 
@@ -45,7 +46,7 @@ def clusters_router(commands: ClusterCommands, status: Status) -> APIRouter:
         tags=["clusters"],
         responses=problems(404, 409, 415, 502),
     )
-    async def accept(name: str, body: AcceptBody, request: Request) -> ClusterView:
+    async def accept(name: ClusterName, body: AcceptBody, request: Request) -> ClusterView:
         """Run a cluster's workloads and stacks on the Swarm that has replaced the remembered one."""
         return await commands.accept(name, body.swarm, Caller(who(request), body.why))
 
@@ -56,7 +57,7 @@ def clusters_router(commands: ClusterCommands, status: Status) -> APIRouter:
         tags=["clusters"],
         responses=problems(404, 409, 415, 502),
     )
-    async def recover(name: str, body: RecoverBody, request: Request) -> RecoveryView:
+    async def recover(name: ClusterName, body: RecoverBody, request: Request) -> RecoveryView:
         """Recover a Swarm that has lost its quorum from a surviving manager."""
         return await commands.recover(name, body.manager, Caller(who(request), body.why), confirmed=body.confirmed)
 
@@ -69,7 +70,7 @@ def nodes_router(nodes: Nodes) -> APIRouter:
     change, with_body = answer(NodeChangeView), problems(415, 502)
 
     @router.get("", response_model=answer(NodeListView), operation_id="list_nodes", name="nodes")
-    async def list_nodes(cluster: str = "") -> NodeListView:
+    async def list_nodes(cluster: ClusterName = "") -> NodeListView:
         """List the nodes of one Swarm, or of all."""
         return await nodes.list(cluster)
 

@@ -6,6 +6,7 @@ from fastapi import APIRouter, Request
 from pydantic import Field
 
 from skep.api.bodies import StrictRoute, Why
+from skep.api.cluster_names import ClusterName
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
 from skep.api.routes.volumes import Name
@@ -68,28 +69,28 @@ def maintenance_router(rounds: Rounds) -> APIRouter:
     changes: dict[str, Any] = {"response_model": answer(Round), "responses": with_body}
 
     @router.get(path, response_model=answer(Round), operation_id="get_maintenance", name="maintenance")
-    async def get(name: str) -> Round:
+    async def get(name: ClusterName) -> Round:
         """Show the cluster's present round of maintenance, or else its last one."""
         return await rounds.get(name)
 
     @router.post(path, operation_id="start_maintenance", status_code=201, **changes)
-    async def maintain(name: str, body: MaintainBody, request: Request) -> Round:
+    async def maintain(name: ClusterName, body: MaintainBody, request: Request) -> Round:
         """Start a round. The response comes as soon as it is stored."""
         return await rounds.start(body.about(name, request))
 
     @router.post(f"{path}/plan", response_model=answer(RoundPlan), operation_id="plan_maintenance", responses=with_body)
-    async def plan_maintenance(name: str, body: MaintainBody, request: Request) -> RoundPlan:
+    async def plan_maintenance(name: ClusterName, body: MaintainBody, request: Request) -> RoundPlan:
         """Show what a round would do. Logs in to the hosts, and changes nothing."""
         return await rounds.plan(body.about(name, request))
 
     @router.post(f"{path}/resume", operation_id="resume_maintenance", **changes)
-    async def resume_maintenance(name: str, request: Request, body: ResumeRoundBody | None = None) -> Round:
+    async def resume_maintenance(name: ClusterName, request: Request, body: ResumeRoundBody | None = None) -> Round:
         """Continue a stopped round. A command that has failed runs again."""
         body = body or ResumeRoundBody()
         return await rounds.resume(name, Caller(who(request), body.why), body.ignore, force=body.force)
 
     @router.post(f"{path}/cancel", operation_id="cancel_maintenance", **changes)
-    async def cancel_maintenance(name: str, request: Request, body: CancelRoundBody | None = None) -> Round:
+    async def cancel_maintenance(name: ClusterName, request: Request, body: CancelRoundBody | None = None) -> Round:
         """End a round. It stays `running` until the node that it has drained is active again."""
         body = body or CancelRoundBody()
         return await rounds.cancel(name, Caller(who(request), body.why), force=body.force)

@@ -7,6 +7,7 @@ from fastapi import APIRouter, Query, Request
 from pydantic import Field
 
 from skep.api.bodies import StrictRoute, Why
+from skep.api.cluster_names import ClusterName
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import may_change, until_stop, who
 from skep.api.routes.events import WAIT_S_MAX
@@ -29,7 +30,7 @@ TIME_S_MAX = 253_402_214_400
 class _TransferBody(Body):
     kind: ClassVar[TransferKind]
 
-    cluster: str = ""
+    cluster: ClusterName = ""
     repository: str = ""
     why: Why = ""
 
@@ -85,7 +86,7 @@ class MoveBody(_TransferBody):
 class TransferCancelBody(Body):
     """cluster: the volume's cluster; defaults to searching all. why: a reason, shown in the history and in events."""
 
-    cluster: str = ""
+    cluster: ClusterName = ""
     why: Why = ""
 
 
@@ -102,7 +103,7 @@ def transfers_router(transfers: Transfers) -> APIRouter:
         responses=problems(502),
     )
     async def history(
-        name: str, request: Request, cluster: str = "", repository: str = "", stored: bool = False
+        name: str, request: Request, cluster: ClusterName = "", repository: str = "", stored: bool = False
     ) -> VolumeHistoryView:
         """List a volume's transfers and snapshots. stored: list only the snapshot of the last backup, and start no
         job that reads the repository. Viewers may not start that job."""
@@ -115,7 +116,7 @@ def transfers_router(transfers: Transfers) -> APIRouter:
         name: str,
         transfer: str,
         request: Request,
-        cluster: str = "",
+        cluster: ClusterName = "",
         wait_s: Annotated[float, Query(ge=0, le=WAIT_S_MAX)] = 0,
     ) -> Transfer:
         """Show one transfer, by its ID or as `latest`. wait_s: wait up to this long for it to end."""

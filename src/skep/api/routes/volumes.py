@@ -6,6 +6,7 @@ from fastapi import APIRouter, Request
 from pydantic import Field
 
 from skep.api.bodies import StrictRoute, Why
+from skep.api.cluster_names import ClusterName
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
 from skep.api.schemas import Body, answer
@@ -19,7 +20,7 @@ Name = Annotated[str, Field(min_length=1, max_length=255)]
 class VolumeBody(Body):
     """The fields that a pin and a removal share."""
 
-    cluster: str = ""
+    cluster: ClusterName = ""
     why: Why = ""
     force: bool = False
     dry_run: bool = False
@@ -47,7 +48,7 @@ def volumes_router(volumes: Volumes) -> APIRouter:
     change, with_body = answer(VolumeChangeView), problems(415, 502)
 
     @router.get("", response_model=answer(VolumeListView), operation_id="list_volumes", name="volumes")
-    async def list_volumes(cluster: str = "") -> VolumeListView:
+    async def list_volumes(cluster: ClusterName = "") -> VolumeListView:
         """List the local volumes of one Swarm, or of all, with their nodes."""
         return await volumes.list(cluster)
 

@@ -32,7 +32,7 @@ def cluster_describe(client: Client, name: str, form: str) -> None:
       skep cluster describe production
     """
     views = client.get("/v1/clusters")
-    found = [view for view in views if view["name"] == name]
+    found = [view for view in views if name in (view["name"], *view.get("secondNames", ()))]
     if not found:
         names = [view["name"] for view in views]
         hint = did_you_mean(name, names) or f"; known: {', '.join(names) or 'none'}"

@@ -1,7 +1,7 @@
 """Gives each Swarm one name, by its ID.
 
 A store in `swarm://` needs a cluster in the settings, which is often the Swarm that a group has formed under another
-name. Such a second name is hidden while nothing uses it. Otherwise it keeps working, and is a problem.
+name. Such a second name is only an alias while nothing uses it. Otherwise it stays a cluster, and is a problem.
 """
 
 import asyncio

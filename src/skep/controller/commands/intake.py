@@ -1,7 +1,7 @@
 """Reads and admits the files of a request. `apply`, `plan` and `check` all begin here."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.admission.checks import Checks
@@ -10,7 +10,7 @@ from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.groups.hosts.checks import HostChecks
 from skep.controller.kinds.handler import Candidate, KindHandler
 from skep.model.errors import Fault, InvalidError
-from skep.model.spec import Key, Kind, Spec
+from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.views import ApplyOptions
 from skep.specs.canonical import hidden_faults
 from skep.specs.parse import ParsedSpec, SourceFile, read
@@ -24,6 +24,7 @@ class Admitted:
 
     parsed: Sequence[ParsedSpec]
     candidates: Mapping[Key, Candidate]
+    notes: Notes
 
     @property
     def specs(self) -> list[Spec]:
@@ -40,10 +41,12 @@ class Intake:
     kinds: Mapping[Kind, KindHandler]
     checks: Checks
     hosts: HostGroups
+    second_names: Callable[[], Mapping[str, str]]
 
     async def admit(self, files: Sequence[SourceFile], options: ApplyOptions) -> Admitted:
         """Parse and validate the files, and check them against existing objects."""
-        parsed, faults = read(files, options.kind)
+        written, faults = read(files, options.kind)
+        parsed, notes = _under_first_names(written, self.second_names())
         hidden = [(one, hidden_faults(one)) for one in parsed]
         readable = [one for one, its_faults in hidden if not its_faults]
         found = [*faults, *(fault for _, its_faults in hidden for fault in its_faults)]
@@ -53,7 +56,7 @@ class Intake:
                 candidates[one.spec.key] = await self.kinds[one.spec.key.kind].admit(one, specs, options)
             except InvalidError as error:
                 found += [replace(fault, file=one.file) for fault in error.faults]
-        admitted = Admitted(parsed, candidates)
+        admitted = Admitted(parsed, candidates, notes)
         of_data = await self.checks.volumes.faults(admitted.data(), is_new=True)
         for one in readable:
             for fault in of_data.get(one.spec.key, ()):
@@ -75,4 +78,17 @@ class Intake:
 
     async def data_notes(self, admitted: Admitted) -> Notes:
         """Say what the specs mean for data and for networks. Call this before they are stored."""
-        return await self.checks.notes(admitted.data())
+        found = await self.checks.notes(admitted.data())
+        return {**found} | {key: (*notes, *found.get(key, ())) for key, notes in admitted.notes.items()}
+
+
+def _under_first_names(parsed: Sequence[ParsedSpec], names: Mapping[str, str]) -> tuple[list[ParsedSpec], Notes]:
+    """Replace the second names of Swarms. A group's is among its flavor's properties, which are stored as written."""
+    placed, notes = [], {}
+    for source in parsed:
+        spec = source.spec
+        if not isinstance(spec, GroupSpec) and (first := names.get(spec.cluster)):
+            notes[spec.key] = (f"{spec.cluster} is a second name of cluster {first}; backups go by the name {first}",)
+            spec = replace(spec, cluster=first)
+        placed.append(replace(source, spec=spec))
+    return placed, notes

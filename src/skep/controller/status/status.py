@@ -201,7 +201,15 @@ class Status:
         await self._catch_up()
         return tuple(await asyncio.gather(*map(self.cluster, await self._clusters.names())))
 
+    def second_names(self) -> Mapping[str, str]:
+        """The hidden names of Swarms, each with the name that it stands for."""
+        return self._static.second_names
+
     async def cluster(self, name: str) -> ClusterView:
+        names = tuple(second for second, first in self.second_names().items() if first == name)
+        return replace(await self._cluster(name), second_names=names)
+
+    async def _cluster(self, name: str) -> ClusterView:
         if self._static.has(name):
             return static_view(await self._static.sight(name))
         try:

@@ -106,6 +106,7 @@ export interface ClusterView {
   origin: string;
   engines: Array<EngineView>;
   partitioned: boolean;
+  secondNames: Array<string>;
 }
 
 export interface Condition {

@@ -1,0 +1,29 @@
+"""Lets a request use the second name of a Swarm. Behind the routes, only the first name exists."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextvars import ContextVar
+from typing import Annotated
+
+from pydantic import AfterValidator
+
+SecondNames = Callable[[], Mapping[str, str]]
+
+_SECOND_NAMES = ContextVar[SecondNames]("second names")
+"""FastAPI passes no context to validators."""
+
+
+def _first_name(name: str) -> str:
+    return name and _SECOND_NAMES.get()().get(name, name)
+
+
+ClusterName = Annotated[str, AfterValidator(_first_name)]
+"""A cluster in a path, a query or a body."""
+
+
+def cluster_names(second_names: SecondNames) -> Callable[[], Awaitable[None]]:
+    """The application's dependency for ClusterName. It is async, so that it runs in the task of the request."""
+
+    async def provide() -> None:
+        _SECOND_NAMES.set(second_names)
+
+    return provide
