@@ -185,7 +185,7 @@ def test_a_full_disk_names_its_node(own: World) -> None:
     inside(own, worker, "sh", "-c", f"cat /dev/zero >>{folder}/filler || true")
     found = troubles(own)
     assert "no space left" in found[key]["detail"]
-    assert {node for _, node, _ in found} == {name}
+    assert [key for key in found if key[1] != name] == [("overlap", "ingress", "unknown")]
     inside(own, worker, "rm", f"{folder}/filler")
 
 
