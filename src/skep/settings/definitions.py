@@ -506,7 +506,8 @@ Swarm, and `{hostname}` is its name in `docker node ls`. skep rejects values tha
 | `files` | On a plain Engine: the same variables, each with an absolute path on the engine's host. |
 | `env` | Variables that are not secret. `docker inspect` shows them, so passwords and keys are refused. |
 | `network` | The Docker network of the jobs, for a repository that runs in the cluster. |
-| `check` | The schedule of `restic check`, in UTC, or `"never"`. The default is `"0 12 * * 0"`. |
+| `check` | The schedule of `restic check`, in UTC, or `"never"`. The default is `"0 12 * * 0"`. \
+A damaged repository is checked daily in any case. |
 | `check_percent` | The share of the data that each check reads. The default is 5. |
 
 A variable that ends with `_FILE`, `_CACERT`, `_CLIENT_CERT` or `_CREDENTIALS` gets the path of its secret. Any other

@@ -13,6 +13,7 @@ from skep.model.overview import (
     Overview,
     OverviewChange,
     ProblemView,
+    Remedy,
     ReplicaState,
     ReplicaSummary,
     ServiceSummary,
@@ -47,6 +48,7 @@ PROBLEMS = (
         then_at_s=NOW_S + 1080,
         advice="push the image or correct its name",
         command="skep workload rollback checkout",
+        remedy=Remedy("rollback", "workload", "checkout"),
         services=("checkout",),
         nodes=("wkr-2",),
     ),
@@ -74,6 +76,7 @@ PROBLEMS = (
         "drained by ops: kernel update",
         since_s=NOW_S - 4440,
         command="skep activate wkr-3",
+        remedy=Remedy("activate", "node", "wkr-3"),
         nodes=("wkr-3",),
     ),
 )

@@ -260,12 +260,12 @@ OF_GROUPS = (
         "return False and",
     ),
     # pinned data
-    Mutant("data is no reason to stay", "data_holds", "return bool(member.volumes) and", "return False and"),
+    Mutant("data is no reason to stay", "data_holds", "bool(member.volumes) and member.life", "False and member.life"),
     Mutant("a failed machine goes with its data", "draft", "if self.holds(member):", "if False:"),
     Mutant("a lost machine is kept for its data", "data_holds", " and member.life is not Life.GONE", ""),
     Mutant("data blocks the deletion of its group", "data_holds", " and not desired.removed", ""),
-    Mutant("a scale-in holds although another machine could go", "data_holds", "(1 if one.healthy else -1)", "-1"),
-    Mutant("a replacement goes in place of the failed machine", "data_holds", "(1 if one.healthy else -1)", "1"),
+    Mutant("a scale-in holds although another machine could go", "data_holds", "1 if m.healthy else -1", "-1"),
+    Mutant("a replacement goes in place of the failed machine", "data_holds", "1 if m.healthy else -1", "1"),
     Mutant("a failed machine with data gets no replacement", "draft", "            self.total -= 1\n", ""),
     Mutant(
         "a machine with data that won't start is not replaced",

@@ -321,6 +321,7 @@ def test_an_ambiguous_name_needs_a_cluster() -> None:
         sim = simulation(seed=1)
         await found(sim, "10.9.5.1")
         sim.static += (replace(sim.static[0], name="twin"),)
+        sim.doctor = dict.fromkeys(("prod", "twin"), "@yearly")  # an unused second name would be hidden
         async with sim.running() as core:
             with pytest.raises(RefusedError, match=r"matches 2 nodes: .* in prod.* in twin.* or --cluster"):
                 await core.nodes.drain("10.9.5.1", "", Caller("ada"))
