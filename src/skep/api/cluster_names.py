@@ -6,24 +6,22 @@ from typing import Annotated
 
 from pydantic import AfterValidator
 
-SecondNames = Callable[[], Mapping[str, str]]
-
-_SECOND_NAMES = ContextVar[SecondNames]("second names")
-"""FastAPI passes no context to validators."""
+_SECOND_NAMES = ContextVar[Mapping[str, str]]("second names")
+"""FastAPI passes no context to validators. Tasks inherit the value, so it must not refer to a control plane."""
 
 
 def _first_name(name: str) -> str:
-    return name and _SECOND_NAMES.get()().get(name, name)
+    return name and _SECOND_NAMES.get().get(name, name)
 
 
 ClusterName = Annotated[str, AfterValidator(_first_name)]
 """A cluster in a path, a query or a body."""
 
 
-def cluster_names(second_names: SecondNames) -> Callable[[], Awaitable[None]]:
+def cluster_names(second_names: Callable[[], Mapping[str, str]]) -> Callable[[], Awaitable[None]]:
     """The application's dependency for ClusterName. It is async, so that it runs in the task of the request."""
 
     async def provide() -> None:
-        _SECOND_NAMES.set(second_names)
+        _SECOND_NAMES.set(second_names())
 
     return provide
