@@ -1,0 +1,1 @@
+"""The steps of `skep install` that call the API or print."""
