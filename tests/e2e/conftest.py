@@ -6,6 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.e2e.laptop import Laptop, laptop
 from tests.e2e.skep import Skep
 from tests.e2e.specs import QUICKSTART_CENSUS, quickstart
 from tests.e2e.waiting import eventually, phase
@@ -64,3 +65,10 @@ def ssh_skep(ssh_hosts: SshHosts) -> Iterator[Skep]:
         yield skep
     finally:
         skep.remove()
+
+
+@pytest.fixture(name="laptop")
+def _laptop(host_engine: HostEngine) -> Iterator[Laptop]:
+    """An admin's computer. `boot` gives it hosts."""
+    with laptop(host_engine) as computer:
+        yield computer

@@ -1,10 +1,11 @@
-"""The systems that an SSH host can boot in its container: init scripts, with or without Docker, or a real systemd."""
+"""The systems that an SSH host can boot in its container: init scripts or a real systemd, with or without Docker."""
 
 from dataclasses import dataclass, replace
 
 from skep.plugins.docker.containers import CAPABILITIES
 
-INSTALL_DOCKER = "apt-get update && apt-get install -y --no-install-recommends docker.io docker-cli"
+_INSTALL = "apt-get update && apt-get install -y --no-install-recommends"
+INSTALL_DOCKER = f"{_INSTALL} docker.io docker-cli"
 IS_UP = "ls /run/booted || systemctl is-active ssh; [ ! -x /etc/init.d/docker ] || docker version"
 
 
@@ -90,8 +91,8 @@ WITH_DOCKER = replace(PLAIN, image="skep/ssh-host:docker", install=INSTALL_DOCKE
 # It must not reach the machine that runs the tests. So it gets few capabilities and no devices, /sys and /proc/sys stay
 # read-only but for its own network and cgroups, and the units that set up a kernel or hardware are masked.
 
-_INSTALL_SYSTEMD = rf"""
-{INSTALL_DOCKER} systemd systemd-sysv dbus python3
+_SYSTEMD = "systemd systemd-sysv dbus"
+_CONFINE_SYSTEMD = r"""
 cd /usr/lib/systemd/system
 for unit in *sysctl* *modules* modprobe* kmod* *udev* *binfmt* *timesyncd* *random-seed* *remount-fs* *pstore* \
     *firstboot* *networkd* *audit* *getty* swap.target sys-*.mount dev-*.mount *.timer; do
@@ -127,7 +128,7 @@ exec env -i container=docker /lib/systemd/systemd SYSTEMD_CGROUP_ENABLE_LEGACY_F
 
 WITH_SYSTEMD = System(
     image="skep/ssh-host:systemd",
-    install=_INSTALL_SYSTEMD,
+    install=f"{INSTALL_DOCKER} {_SYSTEMD} python3{_CONFINE_SYSTEMD}",
     options=(
         *(f"--cap-add={name}" for name in ("SYS_ADMIN", "NET_ADMIN", "SYS_PTRACE", "IPC_LOCK", "SYS_NICE")),
         *(f"--security-opt={name}=unconfined" for name in ("seccomp", "apparmor")),
@@ -138,3 +139,6 @@ WITH_SYSTEMD = System(
     boot=_BOOT_SYSTEMD,
 )
 """With Docker and Python, and Debian's own units."""
+
+BARE_SYSTEMD = replace(WITH_SYSTEMD, image="skep/ssh-host:bare", install=f"{_INSTALL} {_SYSTEMD}{_CONFINE_SYSTEMD}")
+"""Without Docker and Python. apt offers both."""
