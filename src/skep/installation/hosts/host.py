@@ -1,0 +1,105 @@
+"""The interface through which an install examines and changes one host."""
+
+from collections.abc import Collection, Mapping
+from contextlib import AbstractAsyncContextManager
+from pathlib import Path
+from typing import Protocol
+
+from skep.model.installation import HostState, Login, ManagerKey, Setup, Stamp
+from skep.model.leadership import LeaderView
+
+UP_S = 120.0
+"""The time for a server to come up. A Swarm's election and skep's own take up to 35 s together."""
+
+
+class Host(Protocol):
+    """Each operation looks before it acts, and can be repeated after a kill. All but `examine` need the lock.
+
+    Errors name the host. UnavailableError: it is out of reach, and the outcome is unknown. RejectedError: the
+    operation has failed there. RefusedError: it would do harm, or the lock is not held, and nothing was changed.
+    """
+
+    @property
+    def address(self) -> str:
+        """Its address in the Swarm."""
+
+    def lock(self, holder: str) -> AbstractAsyncContextManager[None]:
+        """Keep other installs away, until the block ends or this laptop falls silent. The event loop may block.
+
+        Waits for an operation that a killed install has left running. Raises RefusedError, which names the other
+        `holder`, and RejectedError without sudo.
+        """
+
+    async def examine(self) -> HostState:
+        """Changes nothing, and needs neither Python nor Docker."""
+
+    async def stamp(self, stamp: Stamp) -> None:
+        """Record the installation and its serial."""
+
+    # --- Keys
+
+    async def make_key(self) -> str:
+        """Return this manager's public key, which is made once."""
+
+    async def authorize(self, keys: Collection[ManagerKey]) -> None:
+        """Make these the only keys of skep's that the login accepts. See `keys_of`."""
+
+    async def set_logins(self, logins: Collection[Login]) -> None:
+        """Tell this manager's server how to log in to the hosts, without a restart. See `logins_of`."""
+
+    async def try_logins(self, addresses: Collection[str]) -> Mapping[str, str]:
+        """Log in to these hosts as this manager's server does. Returns the errors by address."""
+
+    # --- The server
+
+    async def install_python(self) -> None:
+        """Install the distribution's Python, unless it is there."""
+
+    async def upload(self, build: str, archive: Path) -> None:
+        """Send a .tar.gz of the contents of site-packages, unless the host has this build."""
+
+    async def prepare(self, setup: Setup, files: Mapping[str, bytes]) -> None:
+        """Write the settings for an uploaded build, and have it check them. The running server is not affected.
+
+        `files` has `skep.toml`, and the files that it names by relative paths. Only root can read them.
+        `docker/config.json` holds the server's registry logins.
+        """
+
+    async def switch(self, setup: Setup) -> None:
+        """Start the server with a prepared setup, unless it runs with it. This takes over root's own unit.
+
+        `wait_until_up` tells the result. Raises RefusedError if the kind of store would change.
+        """
+
+    async def wait_until_up(self, timeout_s: float = UP_S) -> LeaderView:
+        """Wait until the server has read the store and sees a leader. Then keep its setup, and prune the others.
+
+        Raises RejectedError with the end of its log, at the timeout or once the server keeps exiting.
+        """
+
+    async def go_back(self) -> bool:
+        """Start the last setup that came up, or the unit that was taken over. `wait_until_up` tells the result.
+
+        Returns False, and changes nothing, if there is nothing to go back to.
+        """
+
+    async def back_up(self, copy_to: Path | None = None) -> str:
+        """Run `skep backup`, and return the file's path on the host. `copy_to` gets a verified, private copy.
+
+        The backup of a foreign skep needs a prepared setup with its kind of store.
+        """
+
+    async def move_store(self, setup: Setup) -> None:
+        """Stop the server, move its SQLite store into the Swarm, and switch to this prepared setup, for good.
+
+        `wait_until_up` tells the result. If the copy fails, the server starts again as it was.
+        """
+
+    async def remove_server(self, *, with_store: bool = False) -> None:
+        """Remove the server, with its builds, secrets, key, state and backups. The host stays in the installation.
+
+        Raises RefusedError if the store is this host's SQLite file, unless `with_store`. A foreign skep is left alone.
+        """
+
+    async def remove(self, *, with_store: bool = False) -> None:
+        """Remove the server, the managers' keys and the stamp. Docker and the Swarm stay as they are."""

@@ -1,0 +1,187 @@
+"""The state of a host, as `skep install` finds it."""
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+
+from skep.model.leadership import LeaderView
+
+SSH_CONFIG = "/opt/skep/ssh/config"
+"""An installed server's own ssh config."""
+
+
+class StoreKind(StrEnum):
+    """The place of an installation's state."""
+
+    SQLITE = "sqlite"
+    SWARM = "swarm"
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """A program and its settings, which a server changes together. `settings` is the keyed hash of their files.
+
+    In a host's state, `build` is empty if it does not fit the host's Python, and `settings` if a file was edited.
+    """
+
+    build: str
+    settings: str
+    store: StoreKind
+
+
+@dataclass(frozen=True, slots=True)
+class Stamp:
+    """The last install that changed a host. `version` is the release of skep that ran it."""
+
+    installation: str
+    serial: int
+    version: str = ""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Login:
+    """The servers' way into a host. Each host key is `TYPE BASE64`."""
+
+    address: str
+    user: str
+    port: int
+    host_keys: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class ManagerKey:
+    """A manager's public key, as `TYPE BASE64`. Hosts accept it only from `address`."""
+
+    address: str
+    key: str
+
+
+class Membership(StrEnum):
+    """NONE includes a host without Docker. UNKNOWN: its Engine is silent, locked, or on its way into a Swarm."""
+
+    NONE = "none"
+    WORKER = "worker"
+    MANAGER = "manager"
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class SwarmState:
+    """A host's view of its Swarm.
+
+    id: known also on a worker and without a quorum, from the node's certificate. Empty if unknown.
+    managers: their addresses, as this node has last heard.
+    has_quorum: this manager has just read from the Swarm.
+    stores: the controller names of skep's stores in the Swarm. None means unknown.
+    error: why the membership or the stores are unknown.
+    """
+
+    membership: Membership = Membership.NONE
+    id: str = ""
+    node_id: str = ""
+    address: str = ""
+    managers: tuple[str, ...] = ()
+    has_quorum: bool = False
+    stores: tuple[str, ...] | None = None
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ForeignSkep:
+    """A skep that `skep install` has not set up. `what` names it, as in `root's unit skep.service`.
+
+    obstacle: why it cannot be adopted. The fields below count only if this is empty.
+    store_key_sha256: of the key of its store in the Swarm, in hex.
+    settings: the names of the settings that it has set, such as `resync_s` and `notify.team`.
+    """
+
+    what: str
+    obstacle: str = ""
+    controller: str = "skep"
+    store: StoreKind = StoreKind.SQLITE
+    store_key_sha256: str = ""
+    settings: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class HostState:
+    """The result of `Host.examine`.
+
+    python: its version, or the one that apt would install if `has_python` is false. None if there is neither.
+    glibc: None for another C library.
+    builds: the complete uploads that fit this Python.
+    setup: the one that its unit starts. `is_running`: a process of that setup runs, and the unit starts at boot.
+    last_up: the last setup that came up.
+    view: the response of its server, also of a foreign one. None without a response.
+    has_database: the state directory has a SQLite file. Servers of a store in the Swarm keep a closed one.
+    is_moving: a move of the store has begun here. The store in the Swarm may be incomplete until it is repeated.
+    key, logins: a manager's public key, and the hosts that its server knows. `authorized`: the keys that open `login`.
+    """
+
+    login: Login
+    hostname: str = ""
+    machine_id: str = ""
+    system: str = ""
+    addresses: tuple[str, ...] = ()
+    architecture: str = "x86_64"
+    glibc: tuple[int, int] | None = None
+    python: tuple[int, int] | None = None
+    has_python: bool = True
+    has_systemd: bool = True
+    has_docker: bool = False
+    swarm: SwarmState = SwarmState()
+    stamp: Stamp | None = None
+    builds: frozenset[str] = frozenset()
+    setup: Setup | None = None
+    last_up: Setup | None = None
+    is_running: bool = False
+    view: LeaderView | None = None
+    has_database: bool = False
+    is_moving: bool = False
+    foreign: ForeignSkep | None = None
+    key: str = ""
+    logins: frozenset[Login] = frozenset()
+    authorized: frozenset[ManagerKey] = frozenset()
+
+    @property
+    def address(self) -> str:
+        return self.login.address
+
+    @property
+    def is_up(self) -> bool:
+        return self.is_running and not why_not_up(self.view)
+
+    @property
+    def is_switching(self) -> bool:
+        """Whether no install has seen the present setup come up."""
+        return self.setup != self.last_up
+
+
+def why_not_up(view: LeaderView | None) -> str:
+    """Empty if the server has read the store, and sees a leader."""
+    if view is None:
+        return "it does not respond"
+    if view.store_error or view.store_age_s is None:
+        return f"it cannot read the store: {view.store_error or 'no response yet'}"
+    if view.leader_error:
+        return f"it cannot reach the leader at {view.address}: {view.leader_error}"
+    return "" if view.leader else "it sees no leader"
+
+
+def logins_of(addresses: Collection[str], states: Collection[HostState]) -> frozenset[Login]:
+    """The logins to these hosts. A host without a state keeps the one that the managers know."""
+    known = {login.address: login for state in _newest_last(states) for login in state.logins}
+    known |= {state.address: state.login for state in states}
+    return frozenset(login for address, login in known.items() if address in addresses)
+
+
+def keys_of(managers: Collection[str], states: Collection[HostState]) -> frozenset[ManagerKey]:
+    """The keys of these managers. A manager without a state keeps the one that the other managers accept."""
+    trusted = _newest_last(state for state in states if state.key)
+    known = {key.address: key.key for state in trusted for key in sorted(state.authorized)}
+    known |= {state.address: state.key for state in states}
+    return frozenset(ManagerKey(address, key) for address, key in known.items() if key and address in managers)
+
+
+def _newest_last(states: Iterable[HostState]) -> list[HostState]:
+    return sorted(states, key=lambda state: state.stamp.serial if state.stamp else 0)
