@@ -87,12 +87,14 @@ make_venv() {
 }
 
 # uv ignores pip's settings, so pass pip's index URL on.
+# Up to 0.3 the distribution was called skep. It owns the same programs as skep-swarm, so it must go first.
 install_locked() {
   local folder=$1 lock=$2 index
   index=$("$folder/bin/pip" config get global.index-url 2>/dev/null || true)
   index=${PIP_INDEX_URL:-$index}
   if [[ -n $index ]]; then export UV_DEFAULT_INDEX=${UV_DEFAULT_INDEX:-$index}; fi
   VIRTUAL_ENV=$folder "$folder/bin/uv" pip install --quiet --no-config --require-hashes --compile-bytecode -r "$lock" &&
+    VIRTUAL_ENV=$folder "$folder/bin/uv" pip uninstall --quiet --no-config skep &&
     VIRTUAL_ENV=$folder "$folder/bin/uv" pip install --quiet --no-config --no-deps --no-build-isolation --editable .
 }
 
@@ -185,6 +187,7 @@ docker_client_package() {
 missing_test_packages() {
   missing_engine_packages
   missing_image_packages
+  has age || echo age
   has curl || echo curl
   has git || echo git
   has openssl || echo openssl
@@ -200,6 +203,7 @@ missing_dev_packages() {
   has vagrant || echo vagrant
   has chromium || printf '%s\n' chromium fonts-inter fonts-dejavu-core
   has pk12util || echo libnss3-tools
+  has pebble || echo pebble
   has npm || echo npm
   has docker-registry || echo docker-registry
   compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || echo postgresql

@@ -63,8 +63,8 @@ def test_groups_with_a_possessive_quantifier_are_atomic() -> None:
 
 
 def test_locks_name_no_hosts() -> None:
-    locks = sorted(ROOT.glob("requirements*.lock"))
-    assert len(locks) == 3
+    locks = [*ROOT.glob("requirements*.lock"), *ROOT.glob("src/**/*.lock")]
+    assert len(locks) == 4
     assert _told(house.lock_faults(locks)) == ""
 
 

@@ -1,0 +1,39 @@
+"""The properties of a host that decide which wheels run on it."""
+
+from dataclasses import dataclass
+
+PYTHON_MIN = (3, 11)
+GLIBC_MIN = (2, 28)
+"""The oldest for which all locked libraries have wheels."""
+ARCHITECTURES = ("x86_64", "aarch64")
+
+
+def dotted(version: tuple[int, int]) -> str:
+    """`3.11`."""
+    return f"{version[0]}.{version[1]}"
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Platform:
+    """`architecture` is the output of `uname -m`. `glibc` is (0, 0) with another C library."""
+
+    python: tuple[int, int]
+    architecture: str
+    glibc: tuple[int, int]
+
+    def __str__(self) -> str:
+        return f"Python {dotted(self.python)} on {self.architecture}"
+
+    def faults(self) -> list[str]:
+        """The reasons why skep's server cannot run here."""
+        faults = []
+        if self.python < PYTHON_MIN:
+            faults.append(
+                f"Python {dotted(self.python)} is too old: a manager needs {dotted(PYTHON_MIN)} or newer, "
+                "as in Debian 12 and Ubuntu 24.04"
+            )
+        if self.architecture not in ARCHITECTURES:
+            faults.append(f"a manager must be {' or '.join(ARCHITECTURES)}, not {self.architecture}")
+        if self.glibc < GLIBC_MIN:
+            faults.append(f"a manager needs glibc {dotted(GLIBC_MIN)} or newer")
+        return faults
