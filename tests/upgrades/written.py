@@ -198,5 +198,6 @@ STACK_FILES: Sequence[Mapping[str, object]] = [
     stack_file({}, {"x-skep": {"disposable": True}}),
     stack_file({}, {"x-skep": {"backup": {"to": "offsite"}}}),
     stack_file({}, {"x-skep": {"backup": {**BACKUP, "keep": {name.lower(): n for name, n in KEEP.items()}}}}),
+    stack_file({"x-skep": {"url": "https://shop.example.org/health", "connect_to": "192.0.2.1", "expect_status": 401}}),
 ]
 """The keys of `x-skep`. The scenario has `encrypted`, which needs a file."""

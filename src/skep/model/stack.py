@@ -45,6 +45,7 @@ class ServiceOptions:
     rollback: with `keep`, a rollback of the stack leaves the service as it is.
     disposable: the full names of the volumes whose data may be lost.
     backups: the policies of its volumes, by their full names.
+    url, connect_to, ca, expect_status: as in `UrlCheck`. Without a URL, nothing is probed.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -58,6 +59,10 @@ class ServiceOptions:
     timeout_s: float = TIMEOUT_S
     replicas_per_run: int = 1
     backups: tuple[tuple[str, BackupPolicy], ...] = ()
+    url: str = ""
+    connect_to: str = ""
+    ca: str = ""
+    expect_status: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,6 +39,7 @@ from skep.specs.maintenance_policy import maintenance_document
 from skep.specs.parse import ParsedSpec, spec_of
 from skep.specs.schema import Properties, documented
 from skep.specs.stack_service import workload_of
+from skep.specs.urls import shown_settings
 from skep.specs.validation import Form, forms
 from skep.specs.workload import FOREVER, INHERIT, NANO, NetworkPart, WorkloadDocument
 
@@ -263,6 +264,7 @@ def stack_summary(
         workload = workload_of(service, spec.name, "", spec.resolve_image)
         order = summary["Services"][service.name].get("DependsOn")
         shown = _object(_workload(workload, hide, others) if hide else workload, WorkloadDocument)
+        shown |= shown_settings(service.options)
         if service.options.rollback == "keep":
             shown["OnRollback"] = "keep"
         summary["Services"][service.name] = shown | ({"DependsOn": order} if order else {})

@@ -63,11 +63,15 @@ _FIELDS = {
     "user": ("User",),
     "volumes": ("Mounts",),
     "working_dir": ("Dir", "WorkingDir"),
+    "x-skep.ca_file": ("Ca",),
+    "x-skep.connect_to": ("ConnectTo",),
+    "x-skep.expect_status": ("ExpectStatus",),
     "x-skep.overlap": ("Overlap",),
     "x-skep.replicas_per_run": ("ReplicasPerRun",),
     "x-skep.schedule": ("Schedule",),
     "x-skep.timeout": ("Timeout",),
     "x-skep.timezone": ("Timezone",),
+    "x-skep.url": ("URL",),
 }
 _KEYS = {field: key for key, fields in _FIELDS.items() for field in fields} | {"Updating.ProgressDeadline": ""}
 

@@ -31,6 +31,7 @@ from skep.specs.short_forms import name_fault
 from skep.specs.stack import compact
 from skep.specs.stack import document as stored_document
 from skep.specs.stack_service import workload_of
+from skep.specs.urls import STATUS_MAX, STATUS_MIN, address_fault, ca_fault, url_fault
 from skep.specs.validation import COUNT_MAX, Name, Zone, bind, prefixed, schedule_faults, validated_by
 from skep.specs.workload import ReplicasPerRun, RunTimeout
 
@@ -65,6 +66,10 @@ class OptionsPart(Properties):
     timeout: RunTimeout = TIMEOUT_S
     replicas_per_run: ReplicasPerRun = 1
     backups: dict[str, BackupPart] = msgspec.field(default_factory=dict)
+    url: Annotated[str, validated_by(url_fault)] = ""
+    connect_to: Annotated[str, validated_by(address_fault)] = ""
+    ca: Annotated[str, validated_by(ca_fault)] = ""
+    expect_status: Annotated[int, msgspec.Meta(ge=STATUS_MIN, le=STATUS_MAX)] = 0
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

@@ -19,7 +19,7 @@ from skep.model.errors import NotFoundError
 from skep.model.service_stop import without_stop
 from skep.model.service_update import with_earlier_login
 from skep.model.spec import Kind, Spec, WorkloadSpec
-from skep.model.stack import StackContents
+from skep.model.stack import ServiceOptions, StackContents
 from skep.model.stack_objects import ObjectRef
 from skep.model.views import EffectView, FieldView, ObjectPlanView, ServicePlanView, StackTotalsView
 from skep.planner.render.anonymous_volumes import are_used
@@ -40,6 +40,7 @@ from skep.ports import Clock, Engine
 from skep.specs.canonical import to_json
 from skep.specs.hidden_values import HiddenValues, values_of_service
 from skep.specs.stack_keys import file_key
+from skep.specs.urls import shown_settings
 from skep.store.documents import spec_of
 
 # --- Services
@@ -126,6 +127,7 @@ class ServicePreview:
         note = _note(live, spec, change, is_taken_back=own is not None and not is_managed, is_pinned=bool(pin))
         hidden |= HiddenValues.of(spec) | HiddenValues(lambda: [values_of_service(live.spec)])
         changed = [*(_redacted(one, hidden) for one in change.fields), *_changes_of_runs(earlier, spec)]
+        changed += _changes_of_url(earlier[0] if earlier else None, spec)
         return ServicePlanView(
             spec.name,
             "adopted" if not is_managed else "configured" if changed else "unchanged",
@@ -154,6 +156,7 @@ class ServicePreview:
             replicas, restarts = _counts(() if stored else await self._effects_on_found(survey, spec))
             return ServicePlanView(spec.name, "adopted" if replicas else "created", (), replicas, restarts)
         changed = [one for one in fields(stored.spec, to_json(spec), others=hidden) if one.field != _DEPLOY_OPTION]
+        changed += _changes_of_url(spec_of(stored.spec), spec)
         note = ""
         replicas, restarts = _counts(await self.predictor.of(stored, spec))
         kept = min(replicas, spec.count) if spec.mode == "replicated" else replicas
@@ -215,6 +218,18 @@ def _changes_of_runs(earlier: Sequence[WorkloadSpec], spec: WorkloadSpec) -> tup
 
     old, new = settings(earlier[0]) if earlier else WorkloadSpec("a", "a", 0), settings(spec)
     return () if old == new else fields(to_json(old), to_json(new))
+
+
+def _changes_of_url(earlier: Spec | None, spec: WorkloadSpec) -> Iterator[FieldView]:
+    before = earlier.stack.options if isinstance(earlier, WorkloadSpec) and earlier.stack else ServiceOptions()
+    after = origin_of(spec).options
+    old, new = shown_settings(before), shown_settings(after)
+    for name in new | old:
+        if old.get(name) != new.get(name):
+            change = "added" if name not in old else "changed" if name in new else "removed"
+            yield FieldView(name, change, old.get(name, ""), new.get(name, ""))
+        elif name == "URL" and before.url != after.url:
+            yield FieldView(name, "changed", secret=True)
 
 
 def _updates_service(plan: ServicePlanView) -> bool:

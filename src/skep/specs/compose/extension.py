@@ -3,8 +3,9 @@
 from typing import get_args
 
 from skep.model.stack import LeftField, Overlap, ServiceOptions
-from skep.specs.compose import backups, scalars, schedules
+from skep.specs.compose import backups, scalars, schedules, urls
 from skep.specs.compose.bodies import Namespace
+from skep.specs.compose.host import Files
 from skep.specs.compose.shapes import EXTENSION, Section, choice, list_of, record, scalar, text
 
 
@@ -25,6 +26,7 @@ ON_SERVICE = {
             "overlap": choice(*get_args(Overlap)),
             "timeout": scalar(schedules.timeout_s),
             "replicas_per_run": scalar(schedules.replicas_per_run),
+            **urls.KEYS,
         }
     )
 }
@@ -32,7 +34,7 @@ ON_VOLUME = {EXTENSION: record({"disposable": scalar(scalars.boolean), "backup":
 ON_DATA = {EXTENSION: record({"encrypted": scalar(scalars.boolean)})}
 
 
-def service_options(service: Section, namespace: Namespace) -> ServiceOptions:
+def service_options(service: Section, namespace: Namespace, files: Files) -> ServiceOptions:
     """The settings of a service, and of the volumes that it mounts."""
     own, volumes = service.section(EXTENSION), namespace.project.section("volumes")
     mounted = {one.get("source", "") for one in service.get("volumes", ()) if one["type"] in ("volume", "")}
@@ -43,4 +45,4 @@ def service_options(service: Section, namespace: Namespace) -> ServiceOptions:
         disposable=tuple(sorted({namespace.name(key, volumes[key]) for key in disposable})),
         backups=backups.policies(mounted, namespace),
     )
-    return schedules.with_schedule(options, service, namespace.report)
+    return urls.with_url(schedules.with_schedule(options, service, namespace.report), own, files, namespace.report)

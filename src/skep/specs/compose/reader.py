@@ -114,7 +114,7 @@ def read_stack(
     depends_on = dependencies(project, report)
     awaited = {one.service for entries in depends_on.values() for one in entries if one.condition == "completed"}
     services = tuple(
-        stack_service(service, namespace, entries, must_complete=service in awaited)
+        stack_service(service, namespace, sources, entries, must_complete=service in awaited)
         for service, entries in depends_on.items()
     )
     compose_behaviour.warn_about_restarts(project, awaited, report)

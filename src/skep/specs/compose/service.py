@@ -10,6 +10,7 @@ from skep.specs.compose.bodies import Namespace, omit_empty, omit_none, renamed
 from skep.specs.compose.compose_behaviour import HOST_NAMES
 from skep.specs.compose.engine_only import engine_only
 from skep.specs.compose.extension import service_options
+from skep.specs.compose.host import Files
 from skep.specs.compose.mounts import mount_body
 from skep.specs.compose.ports import endpoint_spec
 from skep.specs.compose.report import Report
@@ -47,7 +48,7 @@ _BUILT_IN_NETWORK = re.compile(r"default|bridge|host|none|container:.*")
 
 
 def stack_service(
-    name: str, namespace: Namespace, depends_on: tuple[Dependency, ...], *, must_complete: bool
+    name: str, namespace: Namespace, files: Files, depends_on: tuple[Dependency, ...], *, must_complete: bool
 ) -> StackService:
     """Build a service of the project. With `must_complete`, another service waits for it to exit."""
     service, report = namespace.project.section("services", name), namespace.report
@@ -77,7 +78,7 @@ def stack_service(
         EndpointSpec=endpoint_spec(service, report),
     )
     extras = engine_only(service if restart_policy is None else service.without("restart"), gpus, report)
-    return StackService(name, body, depends_on, extras, service_options(service, namespace))
+    return StackService(name, body, depends_on, extras, service_options(service, namespace, files))
 
 
 def _container_spec(service: Section, namespace: Namespace) -> JsonObject:

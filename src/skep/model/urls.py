@@ -1,0 +1,103 @@
+"""The URL at which a service must answer, and what its probes have found."""
+
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from skep.model.stack import ServiceOptions
+
+PROBE_S = 10.0
+"""The time for one probe, with its redirects."""
+
+ANSWER_S = 120.0
+"""A URL may fail this long before it fails a wait or is a problem. That leaves time for a first certificate."""
+
+
+def without_query(url: str) -> str:
+    """The URL as it is shown. A query may hold a token."""
+    return url.partition("?")[0]
+
+
+@dataclass(frozen=True, slots=True)
+class UrlCheck:
+    """The settings of a probe.
+
+    connect_to: HOST or HOST:PORT to connect to. The request and the certificate keep the URL's host.
+    ca: certificates in PEM form, which are trusted instead of the system's.
+    expect_status: the only status that counts as an answer, or 0 for any from 200 to 299.
+    """
+
+    url: str = field(repr=False)
+    connect_to: str = ""
+    ca: str = field(default="", repr=False)
+    expect_status: int = 0
+
+    @classmethod
+    def of(cls, options: ServiceOptions) -> "UrlCheck":
+        return cls(options.url, options.connect_to, options.ca, options.expect_status)
+
+    def accepts(self, status: int) -> bool:
+        return status == self.expect_status if self.expect_status else 200 <= status < 300
+
+
+class UrlFault(StrEnum):
+    """The stage at which a probe got no response."""
+
+    NAME = "name"
+    CONNECTION = "connection"
+    CERTIFICATE = "certificate"
+    RESPONSE = "response"
+
+
+@dataclass(frozen=True, slots=True)
+class UrlReply:
+    """An HTTP `status`, or else a `fault`. `valid_s` has the wall times between which the certificate is valid."""
+
+    detail: str
+    status: int = 0
+    fault: UrlFault | None = None
+    valid_s: tuple[float, float] | None = None
+
+
+class UrlState(StrEnum):
+    """`stopped`: a user has stopped the service, or one that it may need. `halted`: a backup, restore or move has."""
+
+    UNKNOWN = "unknown"
+    ANSWERING = "answering"
+    FAILING = "failing"
+    STOPPED = "stopped"
+    HALTED = "halted"
+
+
+@dataclass(frozen=True, slots=True)
+class UrlView:
+    """The URL of the workload `service`, without its query. `detail` describes the last reply, such as HTTP 502.
+
+    `advice` says what to check if that reply was no answer. `confirmed`: the URL has answered after a proxy had the
+    time to read the service's present labels, and is no problem now.
+    """
+
+    service: str
+    url: str
+    state: UrlState = UrlState.UNKNOWN
+    detail: str = ""
+    advice: str = ""
+    confirmed: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class UrlRecord:
+    """What the next leader must know of a service's URL. It changes rarely. Times are wall times, or 0.
+
+    check: a digest of the settings to which the record applies.
+    labels: a digest of the service's labels with which the URL was last confirmed.
+    harmless: the IDs of the present disruptions during which it has answered.
+    failure: the reply that is reported as a problem. The failures began at `failed_s`.
+    expiring_s: the end of the certificate, if that is near.
+    """
+
+    check: str = ""
+    labels: str = ""
+    harmless: tuple[str, ...] = ()
+    failure: UrlReply | None = None
+    failed_s: float = 0.0
+    expiring_s: float = 0.0
