@@ -19,14 +19,14 @@ def draft_of(path: Path) -> Path:
     return path.with_name(f".{path.name}.new")
 
 
-def write_atomically(path: Path, data: bytes, *, sync: bool = False) -> os.stat_result:
-    """Replaces a file in one step, with mode 0600, and returns its status. Allows one writer at a time.
+def write_atomically(path: Path, data: bytes, *, sync: bool = False, mode: int = 0o600) -> os.stat_result:
+    """Replaces a file in one step, and returns its status. Allows one writer at a time.
 
     Without `sync`, a power failure can leave the file empty.
     """
     draft = draft_of(path)
     draft.unlink(missing_ok=True)
-    descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
     try:
         with os.fdopen(descriptor, "wb") as file:
             file.write(data)

@@ -1,12 +1,7 @@
-"""The properties of `instance-ssh`, and its two calls to a host: examine it, and install Docker."""
+"""The two calls of `instance-ssh` to a host: examine it, and install Docker."""
 
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from ipaddress import ip_address
-from typing import Annotated, Literal
-
-import msgspec
 
 from skep.model.errors import Fault, InvalidError, RejectedError, SkepError, shortened
 from skep.model.host_networks import own_addresses, routed
@@ -16,9 +11,9 @@ from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.text_cache import recent
 from skep.plugins.ssh.scripts import EXAMINE, install_script
 from skep.ports import Clock, Engines
-from skep.specs.endpoints import SshTarget, ssh_endpoint, ssh_target
-from skep.specs.schema import Properties
-from skep.specs.validation import read, validated_by
+from skep.specs.endpoints import ssh_endpoint, ssh_target
+from skep.specs.ssh_hosts import SshProperties, address_fault
+from skep.specs.validation import read
 from skep.system.ssh.connections import Ssh
 
 EXAMINE_S = 30.0
@@ -30,56 +25,6 @@ OUTPUT_MAX = 600
 """Characters of a failed script's output in an error."""
 
 _NOT_OWNED = "instance-ssh neither creates nor destroys machines"
-
-
-def _user_fault(user: str) -> str:
-    is_plain = user.isprintable() and not user.startswith("-") and not set(user) & set(" '\"`$\\;&|<>(){}")
-    return "" if is_plain else "must be a user name"
-
-
-def _name_fault(name: str) -> str:
-    try:
-        target = _target(name)
-    except ValueError:
-        return "must be [USER@]HOST[:PORT], where HOST may be a name from the SSH config"
-    is_plain = all(one.isalnum() or one in "._-:" for one in target.host) and not target.path and "?" not in name
-    return _user_fault(target.user) if is_plain else "must be [USER@]HOST[:PORT], without spaces or a path"
-
-
-def _target(name: str) -> SshTarget:
-    with suppress(ValueError):
-        return SshTarget(str(ip_address(name)))
-    return ssh_target(f"ssh://{name}")
-
-
-class SshProperties(Properties):
-    """Properties of the instance plugin `ssh`.
-
-    user: root, or a user with sudo and no password. Empty leaves the choice to the SSH config.
-    hosts: the names for SSH, by address, where they differ from it.
-    """
-
-    user: Annotated[str, validated_by(_user_fault)] = ""
-    hosts: dict[str, Annotated[str, validated_by(_name_fault)]] = msgspec.field(default_factory=dict)
-    install: Literal["distribution", "docker", "none"] = "distribution"
-
-    @classmethod
-    def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
-        names = given.get("Hosts")
-        for address in names if isinstance(names, Mapping) else ():
-            if why := _address_fault(str(address)):
-                yield Fault(why, f"Hosts.{address}")
-
-
-def _address_fault(text: str) -> str:
-    try:
-        address = ip_address(text)
-    except ValueError:
-        advice = f". A name for SSH goes into Hosts: {{ADDRESS: {text}}}" if text[:1].isalpha() else ""
-        return f"{text} must be the IP address that the Swarm uses{advice}"
-    if address.is_loopback or address.is_unspecified or address.is_multicast:
-        return f"{text} must be an address at which the other hosts reach this one"
-    return "" if str(address) == text else f"write {text} as {address}"
 
 
 @recent
@@ -97,7 +42,7 @@ class SshInstances:
         _read(properties)
 
     async def check_ids(self, properties: RawJson, logical_ids: Sequence[str]) -> None:
-        found = enumerate(map(_address_fault, logical_ids))
+        found = enumerate(map(address_fault, logical_ids))
         if faults := [Fault(why, f"Allocation.LogicalIDs[{index}]") for index, why in found if why]:
             raise InvalidError(faults)
 
@@ -113,8 +58,7 @@ class SshInstances:
 
     def host(self, properties: RawJson, address: str) -> HostSpec:
         wanted = _read(properties)
-        target = _target(wanted.hosts.get(address, address))
-        endpoint = ssh_endpoint(replace(target, user=target.user or wanted.user), sudo=True)
+        endpoint = ssh_endpoint(wanted.target(address), sudo=True)
         return HostSpec(address, endpoint, Install(wanted.install))
 
     async def examine(self, endpoint: str) -> HostFacts:

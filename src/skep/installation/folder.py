@@ -1,0 +1,89 @@
+"""An installation's folder: its marker, its hosts, and the places of its other files."""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from skep.installation.machines import FolderHost, read_hosts
+from skep.installation.marker import MACHINES_FILE, MARKER_FILE, Marker, find_marker, read_marker
+from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError
+from skep.model.state import Role
+from skep.model.user_text import decode
+from skep.specs.endpoints import SshTarget
+from skep.specs.parse import SourceFile
+from skep.system.files import unreadable, write_atomically
+from skep.system.server_socket import CONFIG_NAME
+
+PUBLIC_MODE = 0o644
+"""The folder holds nothing secret in the clear, and a team may share it."""
+
+
+class Folder:
+    """`path` is absolute. The folders `secrets_path` and `stacks_path` may be missing, since git drops empty ones."""
+
+    def __init__(self, path: Path, marker: Marker) -> None:
+        self.path, self.marker = path, marker
+        self.machines_path, self.settings_path = path / MACHINES_FILE, path / CONFIG_NAME
+        self.secrets_path, self.stacks_path = path / "secrets", path / "stacks"
+
+    @classmethod
+    def find(cls, start: Path) -> "Folder | None":
+        """The installation at or above `start`. Raises a SkepError for a damaged or newer marker."""
+        found = find_marker(start)
+        return cls(*found) if found else None
+
+    @classmethod
+    def open(cls, path: Path | str | None) -> "Folder":
+        """The installation at `path`, or for None the one around the working directory. Raises NotFoundError."""
+        if path is None and (folder := cls.find(Path())):
+            return folder
+        if path is not None and (marker := read_marker(Path(path))):
+            return cls(Path(path).resolve(), marker)
+        where = "this folder or above it" if path is None else path
+        raise NotFoundError(
+            f"there is no {MARKER_FILE} of skep in {where}: name an installation's folder, "
+            "or create one with `skep init`"
+        )
+
+    def save_marker(self, marker: Marker) -> None:
+        """Replace the marker in one step. Raises RejectedError."""
+        with writing(self.path / MARKER_FILE):
+            write_atomically(self.path / MARKER_FILE, marker.encode(), sync=True, mode=PUBLIC_MODE)
+        self.marker = marker
+
+    def machines(self) -> SourceFile:
+        """The text of machines.yaml. Raises InvalidError."""
+        name = shown(self.machines_path)
+        try:
+            return SourceFile(name, decode(self.machines_path.read_bytes()))
+        except OSError as error:
+            raise InvalidError([Fault(unreadable("file", name, error))]) from error
+        except UnicodeDecodeError as error:
+            raise InvalidError([Fault("the file is not UTF-8 text", file=name)]) from error
+
+    def hosts(self) -> tuple[FolderHost, ...]:
+        """At least one manager, and then the workers. InvalidError lists all faults of machines.yaml."""
+        return read_hosts(self.machines(), self.marker.name, strict=True)
+
+    def manager_logins(self) -> list[SshTarget]:
+        """The way to the servers. Checks and loads less than `hosts`."""
+        hosts = read_hosts(self.machines(), self.marker.name, strict=False)
+        return [host.target for host in hosts if host.role is Role.MANAGER]
+
+
+def shown(path: Path) -> str:
+    """A path for messages: relative if it is below the working directory."""
+    try:
+        return str(path.relative_to(Path.cwd()))
+    except (OSError, ValueError):
+        return os.fspath(path)
+
+
+@contextmanager
+def writing(path: Path) -> Iterator[None]:
+    """Turn the block's OSError into a RejectedError about `path`."""
+    try:
+        yield
+    except OSError as error:
+        raise RejectedError(f"can't write {shown(path)}: {error.strerror or error}") from error

@@ -1,0 +1,106 @@
+"""Reads the hosts of an installation from its machines.yaml, without a server."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Literal, TypeVar
+
+from skep.model.errors import Fault, InvalidError
+from skep.model.hosts import Install
+from skep.model.spec import GroupSpec, Kind, PluginRef
+from skep.model.state import Role
+from skep.specs import parse, validation
+from skep.specs.endpoints import SshTarget
+from skep.specs.parse import ParsedSpec, SourceFile
+from skep.specs.schema import Properties
+from skep.specs.ssh_hosts import SshProperties, address_fault
+
+HOSTS_PLUGIN, SWARM_FLAVOR = "instance-ssh", "flavor-swarm"
+_FLAVOR = "Properties.Flavor"
+
+P = TypeVar("P", bound=Properties)
+
+
+@dataclass(frozen=True, slots=True)
+class FolderHost:
+    """A host in machines.yaml. The Swarm uses its `address`, and this computer logs in at `target`."""
+
+    address: str
+    role: Role
+    group: str
+    install: Install
+    target: SshTarget
+
+
+class _Membership(Properties):
+    type: Literal["manager", "worker"]
+    cluster: str = ""
+
+
+def read_hosts(file: SourceFile, name: str, *, strict: bool) -> tuple[FolderHost, ...]:
+    """The hosts of the installation `name`, managers first. InvalidError lists all faults.
+
+    `strict` also checks the flavor's other properties, which loads its plugin. Groups of other plugins have no hosts.
+    """
+    groups, unread = parse.read([file], Kind.GROUP)
+    faults, hosts = list(unread), list[FolderHost]()
+    for parsed in groups:
+        if isinstance(parsed.spec, GroupSpec) and parsed.spec.instance.plugin == HOSTS_PLUGIN:
+            found = list(_address_faults(parsed.spec, hosts))
+            hosts += _hosts(parsed.spec, name, found)
+            found += _flavor_faults(parsed.spec.flavor) if strict else ()
+            faults += [_placed(fault, parsed) for fault in dict.fromkeys(found)]
+    if not faults and not any(host.role is Role.MANAGER for host in hosts):
+        faults.append(Fault(f"needs the group {name}, with {HOSTS_PLUGIN} and at least one manager", file=file.name))
+    if faults:
+        raise InvalidError(sorted(faults, key=lambda fault: fault.line))
+    return tuple(sorted(hosts, key=lambda host: host.role is not Role.MANAGER))
+
+
+def _hosts(group: GroupSpec, name: str, faults: list[Fault]) -> list[FolderHost]:
+    logins = _properties(group.instance, SshProperties, "Properties.Instance", faults)
+    if group.flavor.plugin != SWARM_FLAVOR:
+        faults.append(Fault(f"{HOSTS_PLUGIN} works only with {SWARM_FLAVOR}", f"{_FLAVOR}.Plugin"))
+        return []
+    membership = _properties(group.flavor, _Membership, _FLAVOR, faults, lenient=True)
+    if membership is None:
+        return []
+    role = Role(membership.type)
+    if role is Role.MANAGER and group.id != name:
+        faults.append(Fault(f"the managers are one group, with the installation's name: {name}", "ID"))
+    if membership.cluster not in ("", name):
+        faults.append(Fault(f"must be the installation's name: {name}", f"{_FLAVOR}.Properties.Cluster"))
+    return [
+        FolderHost(address, role, group.id, Install(logins.install), logins.target(address))
+        for address in group.allocation.logical_ids
+        if logins is not None and not address_fault(address)
+    ]
+
+
+def _address_faults(group: GroupSpec, earlier: Sequence[FolderHost]) -> Iterator[Fault]:
+    if group.allocation.size:
+        yield Fault("skep cannot create hosts: list their addresses in LogicalIDs", "Properties.Allocation.Size")
+    taken = {host.address: f"{host.address} is in the group {host.group} too" for host in earlier}
+    for index, address in enumerate(group.allocation.logical_ids):
+        if why := address_fault(address) or taken.get(address):
+            yield Fault(why, f"Properties.Allocation.LogicalIDs[{index}]")
+
+
+def _flavor_faults(flavor: PluginRef) -> list[Fault]:
+    from skep.plugins.flavors.swarm_script import SwarmProperties  # noqa: PLC0415 - ordinary commands load no plugin
+
+    faults: list[Fault] = []
+    if flavor.plugin == SWARM_FLAVOR and (swarm := _properties(flavor, SwarmProperties, _FLAVOR, faults)):
+        faults += [Fault("does not apply to hosts", f"{_FLAVOR}.Properties.{field}") for field in swarm.init_fields]
+    return faults
+
+
+def _properties(plugin: PluginRef, model: type[P], path: str, faults: list[Fault], lenient: bool = False) -> P | None:
+    try:
+        return validation.read(plugin.properties, model, lenient=lenient)
+    except InvalidError as error:
+        faults += [Fault(fault.message, f"{path}.Properties.{fault.path}".rstrip(".")) for fault in error.faults]
+        return None
+
+
+def _placed(fault: Fault, parsed: ParsedSpec) -> Fault:
+    return Fault(fault.message, fault.path, parsed.file, parsed.line_of(fault.path))

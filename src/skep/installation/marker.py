@@ -1,0 +1,99 @@
+"""`installation.json`, the file that makes a folder an installation. Every command looks for it, so it loads little."""
+
+import json
+import os
+import re
+import stat
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from skep.model.errors import Fault, InvalidError, RefusedError
+from skep.model.user_text import decode
+from skep.system.files import unreadable
+
+MARKER_FILE = "installation.json"
+MACHINES_FILE = "machines.yaml"
+
+KIND = "skep-installation"
+"""Tells the marker from another program's file of that name."""
+
+FORMAT = 1
+"""Of the whole folder. Raise it if an older skep would misread the folder, or drop a new field of the marker."""
+
+_PATTERNS = {"id": r"[\w-]+", "name": r"\w[\w.-]*", "recipient": r"age1\w+", "swarm_id": r"[\w-]*"}
+_RESTORE = "skep writes this file: restore it from version control. In a merge, take the side with the higher serial"
+
+
+@dataclass(frozen=True, slots=True)
+class Marker:
+    """The identity of an installation. The field names are the stored format.
+
+    id: random. name: also that of the cluster and of the managers' group. recipient: the public half of the key.
+    swarm_id: empty until the Swarm is known. serial: rises with each change that `skep install` makes.
+    """
+
+    id: str
+    name: str
+    recipient: str
+    swarm_id: str = ""
+    serial: int = 0
+
+    def encode(self) -> bytes:
+        return json.dumps({"kind": KIND, "format": FORMAT, **asdict(self)}, indent=2).encode() + b"\n"
+
+
+def find_marker(start: Path) -> tuple[Path, Marker] | None:
+    """The nearest folder with a marker, from `start` upwards. Raises as `read_marker` does."""
+    try:
+        start = start.resolve()
+    except OSError:  # the working directory has been removed
+        return None
+    for folder in (start, *start.parents):
+        if not _is_planted(folder) and (marker := read_marker(folder)):
+            return folder, marker
+    return None
+
+
+def _is_planted(folder: Path) -> bool:
+    """Another user's marker in a place such as /tmp would send this user's stacks and secrets to that user's hosts."""
+    try:
+        owner, status = (folder / MARKER_FILE).lstat().st_uid, folder.stat()
+    except OSError:
+        return False
+    return bool(status.st_mode & stat.S_IWOTH) and owner not in (os.geteuid(), status.st_uid)
+
+
+def read_marker(folder: Path) -> Marker | None:
+    """None if the folder has no marker. Raises InvalidError for a damaged one, and RefusedError for a newer format."""
+    path = folder / MARKER_FILE
+    # pathlib raises for a folder that may not be entered.
+    has_marker, has_machines = map(os.path.isfile, (path, folder / MACHINES_FILE))
+    if not has_marker:
+        return None
+    try:
+        text = decode(path.read_bytes(), "replace")
+        fields = json.loads(text)
+    except OSError as error:
+        if has_machines:
+            raise InvalidError([Fault(unreadable("file", str(path), error))]) from error
+        return None
+    except (ValueError, RecursionError) as error:
+        if has_machines or KIND in text:
+            raise InvalidError([Fault(f"is not JSON ({error}). {_RESTORE}", file=str(path))]) from error
+        return None
+    return _marker(fields, path) if isinstance(fields, dict) and fields.get("kind") == KIND else None
+
+
+def _marker(fields: dict[str, object], path: Path) -> Marker:
+    numbers = {name: value for name, value in fields.items() if type(value) is int and value >= 0}
+    if numbers.get("format", 0) > FORMAT:
+        raise RefusedError(f"{path} has format {numbers['format']}, and this skep reads up to {FORMAT}: upgrade skep")
+    texts = {
+        name: value
+        for name, pattern in _PATTERNS.items()
+        if isinstance(value := fields.get(name), str) and re.fullmatch(pattern, value, re.ASCII)
+    }
+    wrong = [*(_PATTERNS.keys() - texts.keys()), *({"format", "serial"} - numbers.keys())]
+    if wrong:
+        raise InvalidError([Fault(f"missing or invalid. {_RESTORE}", ", ".join(sorted(wrong)), str(path))])
+    return Marker(**texts, serial=numbers["serial"])

@@ -1,0 +1,183 @@
+"""An installation's secrets, which are age files in its folder, and their key, which is outside it."""
+
+import hmac
+import os
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pyrage
+
+from skep.installation.folder import PUBLIC_MODE, Folder, shown, writing
+from skep.installation.marker import Marker
+from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, did_you_mean
+from skep.model.user_text import decode
+from skep.system.files import lock_folder, unreadable, write_atomically
+
+STORE_KEY = "skep-store-key"
+"""The secret that encrypts the servers' store. Only `skep init` makes it."""
+
+KEY_VARIABLE, KEY_FILE_VARIABLE = "SKEP_AGE_KEY", "SKEP_AGE_KEY_FILE"
+SUFFIX = ".age"
+
+_KEY = re.compile(r"AGE-SECRET-KEY-1[0-9A-Z]+")
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+
+
+def key_path(marker: Marker, environ: Mapping[str, str]) -> Path:
+    """The file of the installation's key: SKEP_AGE_KEY_FILE, or else one in ~/.config/skep/keys."""
+    named = environ.get(KEY_FILE_VARIABLE, "")
+    if _KEY.search(named):
+        raise RefusedError(f"{KEY_FILE_VARIABLE} must name a file: the key itself goes into {KEY_VARIABLE}")
+    config = environ.get("XDG_CONFIG_HOME") or f"{environ.get('HOME') or '~'}/.config"
+    usual = f"{config}/skep/keys/{marker.name}-{marker.id}.key"
+    return Path(os.path.expanduser(named or usual))  # noqa: PTH111 - pathlib raises for an unknown user
+
+
+def secret_names(folder: Folder) -> list[str]:
+    """The sorted names, which need no key."""
+    return sorted(filter(_NAME.fullmatch, _stems(folder.secrets_path)))
+
+
+def previous_files(folder: Folder, name: str) -> list[Path]:
+    """The files that a secret had before, oldest first."""
+    place = _previous_path(folder, name)
+    numbers = [stem for stem in _stems(place) if stem.isdecimal()]
+    return [place / f"{number}{SUFFIX}" for number in sorted(numbers, key=int)]
+
+
+def _previous_path(folder: Folder, name: str) -> Path:
+    return folder.secrets_path / "previous" / _checked(name)
+
+
+def _stems(place: Path) -> list[str]:
+    try:
+        return [path.stem for path in place.iterdir() if path.suffix == SUFFIX]
+    except FileNotFoundError:
+        return []
+    except OSError as error:
+        raise RefusedError(unreadable("folder", shown(place), error)) from error
+
+
+def _checked(name: str) -> str:
+    if not _NAME.fullmatch(name):  # The message omits the name, which may be `NAME=VALUE`.
+        rule = "a secret's name has up to 64 letters, digits and - _ . and starts with a letter or digit"
+        raise InvalidError([Fault(rule)])
+    return name
+
+
+class Secrets:
+    """The secrets of a folder, with their key. All errors are SkepErrors, and none contains a value."""
+
+    def __init__(self, folder: Folder, identity: pyrage.x25519.Identity) -> None:
+        self.folder, self._identity = folder, identity
+
+    @classmethod
+    def unlock(cls, folder: Folder, environ: Mapping[str, str] = os.environ) -> "Secrets":
+        """Raises RefusedError if the key is missing or wrong. A file may hold several keys, as for `age`."""
+        marker = folder.marker
+        source, text = _key_text(marker, environ)
+        for key in _KEY.findall(text):
+            with suppress(pyrage.IdentityError):
+                identity = pyrage.x25519.Identity.from_str(key)
+                if str(identity.to_public()) == marker.recipient:
+                    return cls(folder, identity)
+        raise RefusedError(
+            f"{source} does not hold the key of {marker.name}, whose public key is {marker.recipient}: "
+            "use your copy of the file that `skep init` made"
+        )
+
+    def names(self) -> list[str]:
+        return secret_names(self.folder)
+
+    def path(self, name: str) -> Path:
+        """The secret's file, which may be missing. Raises InvalidError for an invalid name."""
+        return self.folder.secrets_path / f"{_checked(name)}{SUFFIX}"
+
+    def get(self, name: str) -> bytes:
+        """The exact value. Raises NotFoundError, or RefusedError for a file that the key does not open."""
+        return self.decrypt(self._existing(name))
+
+    def decrypt(self, path: Path) -> bytes:
+        """The content of any age file, also an armored one. Raises RefusedError."""
+        try:
+            return bytes(pyrage.decrypt(path.read_bytes(), [self._identity]))
+        except OSError as error:
+            if error.errno:
+                raise RefusedError(unreadable("secret", shown(path), error)) from error
+        except pyrage.DecryptError:
+            pass
+        raise RefusedError(
+            f"{shown(path)} is damaged, or is not encrypted for the key of {self.folder.marker.name}: "
+            "restore it from version control"
+        )
+
+    def digest(self, content: bytes) -> str:
+        """A hash in hex that may be stored in the open: without the key, nobody can test a guess of the content."""
+        key = hmac.digest(str(self._identity).encode(), b"skep digest", "sha256")
+        return hmac.digest(key, content, "sha256").hex()
+
+    def check_name(self, name: str, *, replace: bool) -> None:
+        """Raise the error that `put` would raise for this name."""
+        _checked(name)
+        for other in self.names():
+            if other == name and not replace:
+                raise RefusedError(f"the secret {name} exists: pass --replace, which keeps the previous file")
+            if other != name and other.lower() == name.lower():
+                raise RefusedError(f"the secret {other} exists, and on macOS {name} would be the same file")
+
+    def put(self, name: str, value: bytes, *, replace: bool = False) -> Path | None:
+        """Store the exact value. Returns the new place of the previous file, if there was one."""
+        with self._changing(name) as path:
+            self.check_name(name, replace=replace)
+            kept = self._keep(name) if path.exists() else None
+            write_atomically(path, pyrage.encrypt(value, [self._identity.to_public()]), sync=True, mode=PUBLIC_MODE)
+        return kept
+
+    def remove(self, name: str) -> Path:
+        """Returns the new place of the file."""
+        with self._changing(name) as path:
+            kept = self._keep(name)
+            path.unlink()
+        return kept
+
+    @contextmanager
+    def _changing(self, name: str) -> Iterator[Path]:
+        path = self.path(name)
+        with writing(path):
+            path.parent.mkdir(exist_ok=True)
+            with lock_folder(path.parent):
+                yield path
+
+    def _keep(self, name: str) -> Path:
+        content, earlier = self._existing(name).read_bytes(), previous_files(self.folder, name)
+        kept = _previous_path(self.folder, name) / f"{int(earlier[-1].stem) + 1 if earlier else 1}{SUFFIX}"
+        kept.parent.mkdir(parents=True, exist_ok=True)
+        write_atomically(kept, content, sync=True, mode=PUBLIC_MODE)
+        return kept
+
+    def _existing(self, name: str) -> Path:
+        path, names = self.path(name), self.names()
+        if name in names:
+            return path
+        if name == STORE_KEY:
+            raise NotFoundError(
+                f"{shown(path)} is missing, and no new key opens the store: restore it from version control"
+            )
+        advice = did_you_mean(name, names) or f": create it with `skep secret set {name}`"
+        raise NotFoundError(f"{self.folder.marker.name} has no secret {name}{advice}")
+
+
+def _key_text(marker: Marker, environ: Mapping[str, str]) -> tuple[str, str]:
+    """The source of the key, for messages, and its text."""
+    if text := environ.get(KEY_VARIABLE):
+        return KEY_VARIABLE, text
+    path = key_path(marker, environ)
+    try:
+        return str(path), decode(path.read_bytes(), "replace")
+    except OSError as error:
+        raise RefusedError(
+            f"{unreadable('key', str(path), error)}. Put your copy of the key of {marker.name} there, "
+            f"or set {KEY_FILE_VARIABLE} to its file, or {KEY_VARIABLE} to its text"
+        ) from error
