@@ -104,6 +104,10 @@ class Client:
         """Whether the next connection may ask the user a question on the terminal."""
         return False
 
+    def allow_prompts(self) -> bool:
+        """Let a login that has failed without questions ask them. False if that would not help."""
+        return False
+
     def stop_prompts(self) -> None:
         """From now on, a login that needs the user fails."""
 

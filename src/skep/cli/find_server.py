@@ -1,7 +1,8 @@
-"""Chooses the client for a command's options: a socket on this host, TLS, ssh, or several servers."""
+"""Chooses the client for a command's options: a socket on this host, TLS, ssh, or an installation's servers."""
 
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from pathlib import Path
 from typing import Any
 
 from skep.cli.client import Client
@@ -9,9 +10,14 @@ from skep.cli.errors import Failure
 from skep.cli.server_list import ServerList
 from skep.cli.ssh_client import SshClient
 from skep.cli.tls_client import TlsClient
+from skep.installation.marker import find_marker
+from skep.model.errors import SkepError
+from skep.specs.endpoints import SshTarget, ssh_endpoint
 from skep.system import server_socket
 
 FORMS = "ssh://USER@HOST, https://HOST:PORT or unix://PATH"
+
+LOCAL_VARIABLES = ("SKEP_SOCKET", "SKEP_STATE_DIR", "SKEP_CONFIG")
 
 
 def named_servers(text: str, cert_path: str) -> Client:
@@ -21,6 +27,11 @@ def named_servers(text: str, cert_path: str) -> Client:
         raise Failure(f"--server names no server: use {FORMS}, separated by commas")
     servers = [_server(name, cert_path) for name in names]
     return servers[0] if len(servers) == 1 and servers[0].is_local else ServerList(servers, cert_path)
+
+
+def installed_servers(targets: Iterable[SshTarget], advice: str = "") -> Client:
+    """The client for root's servers on these hosts, of which there must be one. It logs in at its first request."""
+    return ServerList([SshClient(ssh_endpoint(target), is_installed=True) for target in targets], advice=advice)
 
 
 def _server(name: str, cert_path: str) -> Client:
@@ -35,15 +46,33 @@ def _server(name: str, cert_path: str) -> Client:
 
 
 def find_client(options: Mapping[str, Any], environ: Mapping[str, str] = os.environ) -> Client:
-    """The client for a command's connection options. Any flag overrides SKEP_SERVER, which overrides SKEP_SOCKET."""
+    """The client for a command's connection options. Any flag overrides SKEP_SERVER, which overrides SKEP_SOCKET.
+
+    If no flag or variable names a target, an installation around the working directory does.
+    """
     servers, socket, folder = (options.get(name) for name in ("server", "socket", "state_dir"))
     if servers is not None and (socket or folder):
         raise Failure(f"--server and {'--socket' if socket else '--state-dir'} cannot be combined")
     if servers is None and not socket and not folder:
         servers = environ.get("SKEP_SERVER") or None
     if servers is None:
-        return Client(socket_path(socket, folder, environ))
+        is_named = socket is not None or folder is not None or any(map(environ.get, LOCAL_VARIABLES))
+        return (None if is_named else _servers_of_folder()) or Client(socket_path(socket, folder, environ))
     return named_servers(servers, options.get("cert_path") or environ.get("SKEP_CERT_PATH", ""))
+
+
+def _servers_of_folder() -> Client | None:
+    try:
+        if (found := find_marker(Path())) is None:
+            return None
+        from skep.installation.folder import Folder  # noqa: PLC0415 - the readers of specs
+
+        logins = Folder(*found).manager_logins()
+    except SkepError as error:
+        raise Failure(f"{error}\nUntil this is mended, name a manager with --server ssh://USER@HOST") from error
+    return installed_servers(
+        logins, f"The managers come from {found[0]}. `skep install` starts or repairs their servers."
+    )
 
 
 def socket_path(socket: str | None, folder: str | None, environ: Mapping[str, str] = os.environ) -> str:

@@ -11,6 +11,7 @@ import json
 import os
 import socket
 import struct
+import subprocess
 import sys
 import threading
 from collections.abc import Callable
@@ -18,10 +19,22 @@ from contextlib import suppress
 from queue import SimpleQueue
 from typing import IO
 
-from skep.system.server_socket import SettingsError, find_socket, socket_fault
+from skep.system.server_socket import (
+    SOCKET_NAME,
+    SUDO_NAME,
+    SYSTEM_STATE_DIR,
+    SettingsError,
+    find_socket,
+    is_closed,
+    socket_fault,
+)
 
 GREETING = b"skep-relay "
-"""Begins the relay's first line, which ends with its user ID. Earlier lines are from the login shell."""
+"""Begins the relay's first line, which ends with the login's user ID. Earlier lines are from the login shell."""
+
+LOADER = "import sys; exec(eval(sys.stdin.buffer.readline()))"
+AGAIN = b"skep-relay-again\n"
+"""Asks for the program once more, for a loader under sudo. As an argument, it would fill sudo's log."""
 
 OPEN, DATA, TAKEN, CLOSE, REFUSED = range(5)
 _HEAD = struct.Struct("!BII")  # kind, channel, length
@@ -124,29 +137,69 @@ class _Channel:
 # --- The end on the server's host
 
 
-def serve(named: str) -> None:
-    """Connect each channel to the socket `named`, or to the one that `skep` would use here. Ends with its input."""
+def serve(named: str, as_root: bool) -> None:
+    """Connect each channel to the socket `named`, or to the one that `skep` would use here. Ends with its input.
+
+    With `as_root`, or if the user may not open the socket, the relay starts again under sudo.
+    """
+    uid, sudo_fault = os.getuid(), ""
+    if sys.argv[1:]:
+        uid, named = int(sys.argv[1]), sys.argv[2]
+    elif uid and (for_root := named if as_root else _closed_socket(named)) is not None:
+        sudo_fault = _restart_as_root(for_root)
     relay = Relay(sys.stdin.buffer, sys.stdout.buffer)
-    os.write(1, b"\n%s%d\n" % (GREETING, os.getuid()))
-    relay.run(lambda _kind, number, _data: _open(relay, number, named))
+
+    def open_channel(_kind: int, number: int, _data: bytes) -> None:
+        opened = ("the server runs as root", True) if as_root and sudo_fault else _open(named, uid, as_root)
+        if isinstance(opened, socket.socket):
+            relay.attach(number, opened)
+        else:
+            relay.send(REFUSED, number, json.dumps((opened[0] + sudo_fault, opened[1])).encode())
+
+    os.write(1, b"\n%s%d\n" % (GREETING, uid))
+    relay.run(open_channel)
     os._exit(0)  # the threads may still hold the streams
 
 
-def _open(relay: Relay, number: int, named: str) -> None:
+def _closed_socket(named: str) -> str | None:
+    """None if the user needs no sudo. Empty for the system's server, whose settings only root can read."""
+    with suppress(SettingsError):
+        if is_closed(path := find_socket(named, None, os.environ)):
+            return named if path == f"{SYSTEM_STATE_DIR}/{SOCKET_NAME}" else path
+    return None
+
+
+def _restart_as_root(named: str) -> str:
+    """Returns only if sudo refuses, with the end of a message."""
+    python = ["sudo", "-n", sys.executable, "-ISc"]
+    try:
+        trial = subprocess.run([*python, "pass"], stdin=subprocess.DEVNULL, capture_output=True, check=False)
+        if trial.returncode == 0:
+            os.write(1, b"\n" + AGAIN)
+            os.execvp("sudo", [*python, LOADER, str(os.getuid()), named])
+        words = trial.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+    except OSError as error:
+        words = f"sudo: {error.strerror}"
+    return f". This login cannot use sudo without a password ({words})"
+
+
+def _open(named: str, uid: int, as_root: bool) -> socket.socket | tuple[str, bool]:
     """A refusal has a text, and says whether waiting is useless."""
     connection = socket.socket(socket.AF_UNIX)
     connection.settimeout(CONNECT_S)
     try:
         path = find_socket(named, None, os.environ)
+        if uid != os.getuid():
+            connection.bind(SUDO_NAME + f"{uid}/{os.urandom(8).hex()}".encode())
         connection.connect(path)
     except SettingsError as error:
         refusal = f"{error}; add the socket's path to the address", True
     except OSError as error:
-        usual = f"no server listens on {path} ({error.strerror or error}): start it there, or add its socket's path"
-        refusal = socket_fault(path, error, os.environ) or f"{usual} to the address", error.errno == errno.EACCES
+        fact = f"no server listens on {path} ({error.strerror or error})"
+        usual = f"{fact}: start it there, or add its socket's path to the address"
+        refusal = fact if as_root else socket_fault(path, error, os.environ) or usual, error.errno == errno.EACCES
     else:
         connection.settimeout(None)
-        relay.attach(number, connection)
-        return
+        return connection
     connection.close()
-    relay.send(REFUSED, number, json.dumps(refusal).encode())
+    return refusal

@@ -32,11 +32,14 @@ rejected certificate only after the handshake. A change that was sent to such a 
 
 
 class ServerList(Client):
-    """Stays with the server that responded last. `path` is that server's address."""
+    """Stays with the server that responded last. `path` is that server's address.
 
-    def __init__(self, servers: Sequence[Client], cert_path: str = "") -> None:
+    `advice` ends the error if no server can be reached.
+    """
+
+    def __init__(self, servers: Sequence[Client], cert_path: str = "", advice: str = "") -> None:
         super().__init__(servers[0].path)
-        self._servers, self._cert_path = list(servers), cert_path
+        self._servers, self._cert_path, self._advice = list(servers), cert_path, advice
         self._frozen: Client | None = None
         self._use(servers[0])
 
@@ -119,8 +122,11 @@ class ServerList(Client):
         self, servers: Sequence[Client], limit_s: float, errors: dict[Client, Exception], timeout_s: float
     ) -> tuple[Client, socket]:
         found = _first_to_respond(servers, limit_s, errors)
+        if found is None and (asking := [server for server in servers if server.allow_prompts()]):
+            found = _first_to_respond(asking, limit_s, errors)
         if found is None:
             raise self._unreachable(errors)
+        errors.pop(found[0], None)
         self._use(found[0])
         found[1].settimeout(timeout_s)
         return found
@@ -152,8 +158,10 @@ class ServerList(Client):
         is_final = all(isinstance(error, UnusableError) for error in errors.values())
         kind = Failure if is_final else NoServer
         if len(self._servers) == 1:
-            return kind(unreachable(*reasons[0]))
-        return kind("\n".join(["cannot reach any server:", *(f"  {path}: {reason}" for path, reason in reasons)]))
+            lines = [unreachable(*reasons[0])]
+        else:
+            lines = ["cannot reach any server:", *(f"  {path}: {reason}" for path, reason in reasons)]
+        return kind("\n".join(filter(None, [*lines, self._advice])))
 
 
 def _age_s(response: Response) -> float:

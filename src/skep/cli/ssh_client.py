@@ -6,9 +6,11 @@ import os
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import threading
 import time
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import IO
@@ -17,7 +19,7 @@ from skep.cli import client, relay
 from skep.cli.client import Client, UnusableError
 from skep.cli.errors import Failure, unreachable
 from skep.model import user_text
-from skep.specs.endpoints import WANTED, SshTarget, ssh_target, without_password
+from skep.specs.endpoints import WANTED, SshTarget, needs_sudo, ssh_target, without_password
 from skep.system import server_socket
 
 LOGIN_S = 120.0
@@ -41,7 +43,7 @@ WORDS_BYTES = 4096
 
 SSH_FAILED, NOT_FOUND = 255, 127
 
-REMOTE_COMMAND = "python3 -ISc 'import sys; exec(eval(sys.stdin.buffer.readline()))'"
+REMOTE_COMMAND = f"python3 -ISc '{relay.LOADER}'"
 """Means the same in every shell. The program follows on stdin, so no value of the user reaches the shell."""
 
 _PROGRAM = """
@@ -50,18 +52,22 @@ if sys.version_info < (3, 8):
 for name, source in {modules!a}:
     module = sys.modules[name] = type(sys)(name)
     exec(compile(source, name, "exec"), vars(module))
-module.serve({path!a})
+module.serve({path!a}, {as_root})
 """
 
 
 class SshClient(Client):
-    """`path` is the server's URL. Raises Failure if it is invalid."""
+    """`path` is the server's URL. Raises Failure if it is invalid.
+
+    `is_installed`: the server is root's. The login asks nothing until `allow_prompts`, so several can run at once.
+    """
 
     is_local = False
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, *, is_installed: bool = False) -> None:
         super().__init__(url.removesuffix("/"))
         self._target = _target(url)
+        self._as_root, self._defers_prompts = is_installed or needs_sudo(url), is_installed
         self._lock, self._cleanup = threading.Lock(), ExitStack()
         self._session: _Session | None = None
         self._is_quiet = self._is_closed = self._has_worked = False
@@ -75,7 +81,15 @@ class SshClient(Client):
 
     @property
     def may_prompt(self) -> bool:
-        return bool(self.login_s) and not self._is_quiet and _has_terminal()
+        return bool(self.login_s) and not (self._is_quiet or self._defers_prompts) and _has_terminal()
+
+    def allow_prompts(self) -> bool:
+        with self._lock:
+            last = self._session
+            if self._is_quiet or not self._defers_prompts or not (last and needs_answer(last.end_reason)):
+                return False
+            self._defers_prompts, self._session = False, None
+        return True
 
     def stop_prompts(self) -> None:
         self._is_quiet = True
@@ -102,7 +116,7 @@ class SshClient(Client):
                 listener.listen()
             except OSError as error:
                 raise Failure(f"cannot share the login to {self.path}: {error}; set TMPDIR") from error
-            self._cleanup.callback(listener.shutdown, socket.SHUT_RDWR)  # wakes `accept`
+            self._cleanup.callback(_wake, listener)
             threading.Thread(target=self._share, args=(listener,), daemon=True).start()
             self._shared_path = path
         return f"unix://{self._shared_path}"
@@ -153,12 +167,19 @@ class SshClient(Client):
                     return last
                 self._pause_s = min(2 * self._pause_s, RETRY_S_MAX)
             try:
-                self._session = _Session(self._target, is_quiet=self._is_quiet)
+                is_quiet = self._is_quiet or self._defers_prompts
+                self._session = _Session(self._target, is_quiet=is_quiet, as_root=self._as_root)
             except FileNotFoundError as error:
                 raise UnusableError(f"cannot run ssh ({error.strerror}): install OpenSSH's client") from error
             except subprocess.TimeoutExpired as error:
                 raise UnusableError("ssh hangs in its configuration: check its `Match exec` lines") from error
             return self._session
+
+
+def _wake(listener: socket.socket) -> None:
+    """End a waiting `accept`. macOS refuses this, and ends it when the socket is closed."""
+    with suppress(OSError):
+        listener.shutdown(socket.SHUT_RDWR)
 
 
 def _target(url: str) -> SshTarget:
@@ -170,6 +191,11 @@ def _target(url: str) -> SshTarget:
         advice = "use ssh://[USER@]HOST[:PORT][/SOCKET] in --server" if str(error) == WANTED else error
         raise Failure(f"{without_password(url)!r} is not a server's address: {advice}") from error
     return target
+
+
+def needs_answer(words: str) -> bool:
+    """Whether ssh has failed at a step where it could have asked: for trust in a host key, or for a passphrase."""
+    return "Host key verification failed" in words or "Permission denied" in words
 
 
 def _has_terminal() -> bool:
@@ -186,7 +212,7 @@ def _destination(target: SshTarget) -> list[str]:
     return [*port, f"{target.user}@{target.host}" if target.user else target.host]
 
 
-def _command(target: SshTarget, *, is_quiet: bool) -> list[str]:
+def login_command(target: SshTarget, remote: str, *, is_quiet: bool) -> list[str]:
     """The user's configuration decides, except where it is meant for a shell, or leaves a wait without a limit."""
     query = ["ssh", "-G", *_destination(target)]
     shown = subprocess.run(query, stdin=subprocess.DEVNULL, capture_output=True, timeout=PROXY_CONNECT_S, check=False)
@@ -199,13 +225,13 @@ def _command(target: SshTarget, *, is_quiet: bool) -> list[str]:
         options.append(f"ServerAliveInterval={ALIVE_S}")
     if configured.get("controlpersist") == "no":
         options.append("ControlMaster=no")  # other sessions would join this one, and end with the command
-    return ["ssh", "-T", *(f"-o{option}" for option in options), *_destination(target), REMOTE_COMMAND]
+    return ["ssh", "-T", *(f"-o{option}" for option in options), *_destination(target), remote]
 
 
-def _program(path: str) -> bytes:
+def _program(path: str, as_root: bool) -> bytes:
     """One line that runs the relay."""
     modules = [(one.__name__, Path(str(one.__file__)).read_text("utf-8")) for one in (user_text, server_socket, relay)]
-    return f"{_PROGRAM.format(modules=modules, path=path)!a}\n".encode()
+    return f"{_PROGRAM.format(modules=modules, path=path, as_root=as_root)!a}\n".encode()
 
 
 class _Session:
@@ -215,12 +241,12 @@ class _Session:
     `end_reason` is empty while ssh runs.
     """
 
-    def __init__(self, target: SshTarget, *, is_quiet: bool) -> None:
+    def __init__(self, target: SshTarget, *, is_quiet: bool, as_root: bool) -> None:
         self.settled, self.uid, self.end_reason = threading.Event(), -1, ""
         self.began_s = self.ended_s = time.monotonic()
         self._numbers = itertools.count()
         self._refusal: OSError | None = None
-        command = _command(target, is_quiet=is_quiet)
+        command = login_command(target, REMOTE_COMMAND, is_quiet=is_quiet)
         # A file, because a proxy command or a master that outlives ssh would keep a pipe open.
         self._errors = tempfile.TemporaryFile()  # noqa: SIM115 - `_run` closes it
         # BatchMode does not reach jump hosts. Without a terminal they cannot prompt either.
@@ -235,7 +261,7 @@ class _Session:
         assert self._process.stdin and self._process.stdout
         streams = self._process.stdout, self._process.stdin
         self._relay = relay.Relay(*streams)
-        threading.Thread(target=self._run, args=(*streams, _program(target.path)), daemon=True).start()
+        threading.Thread(target=self._run, args=(*streams, _program(target.path, as_root)), daemon=True).start()
 
     @property
     def is_up(self) -> bool:
@@ -271,10 +297,13 @@ class _Session:
             return self._process.wait()
 
     def _run(self, source: IO[bytes], sink: IO[bytes], program: bytes) -> None:
-        with suppress(OSError):  # ssh has ended, and its output says why
-            sink.write(program)
-            sink.flush()
-        printed = self._await_greeting(source)
+        def send_program() -> None:
+            with suppress(OSError):  # ssh has ended, and its output says why
+                sink.write(program)
+                sink.flush()
+
+        send_program()
+        printed = self._await_greeting(source, send_program)
         try:
             self._relay.run(self._note_refusal)
         except ValueError as error:
@@ -287,7 +316,7 @@ class _Session:
             with suppress(OSError):
                 stream.close()
 
-    def _await_greeting(self, source: IO[bytes]) -> str:
+    def _await_greeting(self, source: IO[bytes], send_program: Callable[[], None]) -> str:
         """Skip the output of the login shell. If the relay never starts, return the end of that output."""
         printed = b""
         while line := source.readline(WORDS_BYTES):
@@ -295,7 +324,10 @@ class _Session:
                 self.uid = int(uid)
                 self.settled.set()
                 return ""
-            printed = (printed + line)[-WORDS_BYTES:]
+            if line == relay.AGAIN:
+                send_program()
+            else:
+                printed = (printed + line)[-WORDS_BYTES:]
         return _text(printed)
 
     def _note_refusal(self, kind: int, number: int, data: bytes) -> None:
@@ -320,6 +352,12 @@ def _text(output: bytes) -> str:
 def _terminate_below(pid: int) -> None:
     """During a login, ssh would leave its jump hosts' clients and proxy commands running."""
     with suppress(OSError):
-        for child in map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split()):
+        for child in map(int, _children(pid).split()):
             _terminate_below(child)
             os.kill(child, signal.SIGTERM)
+
+
+def _children(pid: int) -> bytes:
+    if sys.platform == "linux":  # where pgrep is optional
+        return Path(f"/proc/{pid}/task/{pid}/children").read_bytes()
+    return subprocess.run(["pgrep", "-P", str(pid)], capture_output=True, check=False).stdout

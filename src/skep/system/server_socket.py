@@ -17,6 +17,9 @@ SYSTEM_STATE_DIR = "/var/lib/skep"
 SOCKET_NAME = "skep.sock"
 CONFIG_NAME = "skep.toml"
 
+SUDO_NAME = b"\0skep-sudo/"
+"""Begins the abstract name of a client's socket that root opens for another user. `UID/RANDOM` follows."""
+
 
 class SettingsError(Exception):
     """skep.toml is invalid or unreadable. The message is for the user."""
@@ -56,9 +59,15 @@ def socket_fault(path: str, error: OSError, environ: Mapping[str, str]) -> str:
     if path != os.path.join(own, SOCKET_NAME) or not other or not _may_have_server(other):
         return ""
     socket = os.path.join(other, SOCKET_NAME)
-    is_closed = _closed_folder(socket) or (os.path.exists(socket) and not _may(socket, os.W_OK))
-    advice = _denied(socket) if is_closed else f"To use it, name its state directory or its socket, such as {socket}"
+    advice = (
+        _denied(socket) if is_closed(socket) else f"To use it, name its state directory or its socket, such as {socket}"
+    )
     return f"no server listens on {path}, but this host has the state of another one in {other}:\n{advice}"
+
+
+def is_closed(socket: str) -> bool:
+    """Whether this user may not open the socket, or may not look for it."""
+    return bool(_closed_folder(socket)) or (os.path.exists(socket) and not _may(socket, os.W_OK))
 
 
 def _state_before_sudo(environ: Mapping[str, str]) -> str:

@@ -18,7 +18,7 @@ from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
 from skep.api.error_body import Problem, problem_json, problem_response
 from skep.api.listeners.transports import cut_off
-from skep.api.listeners.unix_sockets import BACKLOG, enlarge_send_buffer, listen_unix, peer_of, removed_at_exit, user
+from skep.api.listeners.unix_sockets import BACKLOG, caller_uid, enlarge_send_buffer, listen_unix, removed_at_exit, user
 from skep.api.listeners.websocket import WebSocketProtocol
 from skep.model.errors import UnavailableError
 
@@ -234,7 +234,7 @@ class PeerProtocol(LimitedProtocol):
         super().connection_made(transport)
         connection = transport.get_extra_info("socket")
         enlarge_send_buffer(connection)
-        _, uid = peer_of(connection)
+        uid = caller_uid(connection)
         self.app_state = {**self.app_state, "peer": user(uid), "may_change": True, "on_unix_socket": True}
 
 

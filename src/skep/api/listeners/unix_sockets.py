@@ -3,6 +3,7 @@
 import fcntl
 import os
 import pwd
+import re
 import socket
 import stat
 import struct
@@ -12,6 +13,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from skep.model.errors import RefusedError, UnavailableError
+from skep.system.server_socket import SUDO_NAME
 
 PATH_BYTES_MAX = 107
 """sockaddr_un of Linux, without its closing NUL."""
@@ -26,6 +28,13 @@ def peer_of(connection: socket.socket) -> tuple[int, int]:
     """The PID and user ID of the peer process, from the kernel."""
     pid, uid, _ = _PEER.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER.size))
     return pid, uid
+
+
+def caller_uid(connection: socket.socket) -> int:
+    """The peer's user, or the user for whom root's relay connects under sudo. Only root may name another user."""
+    _, uid = peer_of(connection)
+    named = re.match(SUDO_NAME + rb"(\d{1,10})/", os.fsencode(connection.getpeername()))
+    return int(named[1]) if named and uid == 0 else uid
 
 
 def listen_unix(path: Path, flag: str = "--socket") -> socket.socket:
