@@ -14,6 +14,7 @@ from tests.e2e.waiting import WITHIN_S
 from tests.engines.host import HostEngine
 from tests.engines.host_systems import WITH_SYSTEMD, System
 from tests.engines.ssh_hosts import SshHost, SshHosts, ssh_hosts
+from tests.installation.builds import wheels
 
 NAME = "prod"
 COMMAND_S = 4 * WITHIN_S
@@ -100,7 +101,7 @@ class Laptop:
 def laptop(engine: HostEngine) -> Iterator[Laptop]:
     """A laptop in a network without hosts yet. The servers' logs are printed at the end."""
     with ssh_hosts(engine, disk_size="4g") as network:
-        computer = Laptop(network)
+        computer = Laptop(network, {"SKEP_WHEELS": str(wheels())})
         try:
             yield computer
         finally:

@@ -51,5 +51,5 @@ def test_a_missing_apprise_is_an_error_at_the_start(tmp_path: Path, command: str
     )
     assert (done.returncode, done.stderr.split("skep.toml: ")[-1]) == (
         1,
-        "notify.ops: this URL needs Apprise: install skep with the extra `notify`, or use an https:// webhook\n",
+        "notify.ops: this URL needs Apprise: install skep-swarm with the extra `notify`, or use an https:// webhook\n",
     )

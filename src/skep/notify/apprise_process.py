@@ -58,9 +58,13 @@ def check(receivers: Sequence[Receiver], file: str) -> None:
 
 def _faults(urls: Sequence[str]) -> list[str]:
     if find_spec("apprise") is None:
-        return ["this URL needs Apprise: install skep with the extra `notify`, or use an https:// webhook"] * len(urls)
+        return ["this URL needs Apprise: install skep-swarm with the extra `notify`, or use an https:// webhook"] * len(
+            urls
+        )
     done = subprocess.run(COMMAND, input=json.dumps({"check": urls}).encode(), capture_output=True, check=False)
     if done.returncode:
-        return [f"Apprise exited with code {done.returncode}: install skep again with the extra `notify`"] * len(urls)
+        return [f"Apprise exited with code {done.returncode}: install skep-swarm again with the extra `notify`"] * len(
+            urls
+        )
     wrong = "Apprise does not accept this URL: check its scheme and its parts in Apprise's list of services"
     return ["" if is_valid else wrong for is_valid in json.loads(done.stdout)]
