@@ -444,7 +444,44 @@ def _run_commands() -> tuple[Command, ...]:
     )
 
 
+SECRET = argument("name", metavar="NAME", completes="secret")
+SECRETS_FOLDER = option(
+    "path", "-C", "--folder", metavar="FOLDER", completes="file", help="The installation. [default: here or above]"
+)
+
 COMMANDS = (
+    Command(
+        "init",
+        "init:init",
+        [
+            argument("path", metavar="FOLDER", completes="file"),
+            argument("logins", metavar="USER@HOST[=ADDRESS]…", many=True),
+            option("email", "--https", metavar="EMAIL", help="Add a Traefik stack, with this Let's Encrypt account."),
+            option("name", "--name", metavar="NAME", help="Name of the cluster. [default: the folder's name]"),
+            option("managers", "--managers", metavar="N", convert=count, help="Make the first N hosts managers."),
+        ],
+        client=False,
+    ),
+    Command(
+        "secret set",
+        "secrets:set_secret",
+        [
+            SECRET,
+            argument("extra", metavar="", many=True, required=False),  # Click's own error would print a value
+            switch("replace", "--replace", help="Overwrite the secret, and keep its previous file."),
+            switch("raw", "--raw", help="Keep the line end of a single line."),
+            SECRETS_FOLDER,
+        ],
+        client=False,
+    ),
+    Command(
+        "secret get",
+        "secrets:get",
+        [SECRET, switch("previous", "--previous", help="Print the last replaced or removed value."), SECRETS_FOLDER],
+        client=False,
+    ),
+    Command("secret ls", "secrets:ls", [SECRETS_FOLDER, OUTPUT], client=False),
+    Command("secret rm", "secrets:rm", [SECRET, SECRETS_FOLDER], client=False),
     Command(
         "apply", "apply:apply", [FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, IF_GENERATION, WHY, *WAITS, OUTPUT]
     ),
@@ -638,6 +675,7 @@ SECTIONS = {
     "volume": "List, pin, back up, restore, move and remove local volumes.",
     "cluster": "Show and clean the clusters that workloads run on.",
     "plugin": "Manage external plugins, and find their leftovers.",
+    "secret": "Set, print, list and remove the secrets of an installation.",
     "certs": "Create, renew, revoke and list TLS certificates.",
     "notify": "Test the receivers of alerts.",
     "config": "Validate settings and specs.",

@@ -1,4 +1,4 @@
-"""The names that a shell offers: of objects, replicas, nodes, volumes, snapshots, repositories and clusters."""
+"""The names that a shell offers: of objects, replicas, nodes, volumes, secrets, repositories and more."""
 
 import re
 from collections.abc import Mapping
@@ -7,11 +7,11 @@ from typing import Any
 
 from skep.cli.api_requests import quoted, volume_path
 from skep.cli.client import Client
-from skep.cli.errors import Failure
 from skep.cli.find_server import find_client
 from skep.cli.output import plain
 from skep.cli.tables import objects
 from skep.cli.volume_tables import short_id
+from skep.model.errors import SkepError
 
 ASK_S = 0.5
 """Timeout for completing names. It is short because the user is waiting at the prompt."""
@@ -23,6 +23,8 @@ REPLICAS_ASK_S = 2.0
 def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
     """Names of this kind (group, workload, key, cluster) with the prefix `begun`. Empty if no server responds."""
     try:
+        if kind == "secret":
+            return _secret_names(values.get("path"), begun)
         with closing(find_client(values)) as client:
             client.on_stale = lambda _: None
             client.stop_prompts()
@@ -34,8 +36,14 @@ def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
             else:
                 names = _replica_names(client, begun) if kind == "replica" else _names(client, kind)
         return sorted(name for name in names if name.startswith(begun))
-    except Failure:
+    except SkepError:
         return []
+
+
+def _secret_names(path: str | None, begun: str) -> list[str]:
+    from skep.installation import folder, secrets  # noqa: PLC0415 - every command loads this module
+
+    return [name for name in secrets.secret_names(folder.Folder.open(path)) if name.startswith(begun)]
 
 
 def _names(client: Client, kind: str) -> list[str]:

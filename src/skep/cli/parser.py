@@ -29,6 +29,7 @@ COMMAND_HINTS = {
     "node drain": _DRAIN,
     "node activate": _ACTIVATE,
     "node update": "To change a node's availability, run `skep drain NODE` or `skep activate NODE`.",
+    "secret create": "To create a secret in an installation, run `skep secret set NAME`.",
     "stack config": "Run `skep stack render -c FILE NAME`. Its output includes the values of secrets.",
     "workload exec": "To run a command in a replica, run `skep exec NAME`.",
     "workload ps": _REPLICAS,

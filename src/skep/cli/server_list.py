@@ -30,6 +30,9 @@ PROBE = api_request("GET", "/healthz", headers={"Connection": "keep-alive"})
 """Precedes each request on its connection. The kernel accepts connections for a frozen process, and TLS 1.3 reports a
 rejected certificate only after the handshake. A change that was sent to such a server could not be sent again."""
 
+_ASKING = threading.Lock()
+"""Keeps the questions of logins apart, when a command calls each server on a thread."""
+
 
 class ServerList(Client):
     """Stays with the server that responded last. `path` is that server's address.
@@ -123,7 +126,8 @@ class ServerList(Client):
     ) -> tuple[Client, socket]:
         found = _first_to_respond(servers, limit_s, errors)
         if found is None and (asking := [server for server in servers if server.allow_prompts()]):
-            found = _first_to_respond(asking, limit_s, errors)
+            with _ASKING:
+                found = _first_to_respond(asking, limit_s, errors)
         if found is None:
             raise self._unreachable(errors)
         errors.pop(found[0], None)

@@ -1,0 +1,181 @@
+"""`skep init`: logs in to each host once, and writes an installation's folder."""
+
+import os
+import shlex
+import subprocess
+import tempfile
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from ipaddress import ip_address
+from pathlib import Path
+
+from skep.cli.errors import Failure
+from skep.cli.output import Table, say, show_whole
+from skep.cli.ssh_client import LOGIN_S, login_command, needs_answer
+from skep.installation.folder import Folder, shown
+from skep.installation.proxy_stack import DNS_ADVICE
+from skep.installation.scaffold import NewHost, Scaffold, login_text
+from skep.installation.secrets import key_path
+from skep.model.errors import Fault, InvalidError
+from skep.model.host_networks import own_addresses
+from skep.specs.endpoints import SshTarget, is_address, without_password
+from skep.specs.ssh_hosts import address_fault, login_fault, login_target
+
+USUAL_MANAGERS = 3
+"""With fewer hosts there is one manager: two would stop the Swarm if either failed."""
+
+LOGINS_AT_ONCE = 8
+"""A jump host's sshd begins to drop logins at ten."""
+
+_LOOK = b"""
+PATH=$PATH:/usr/sbin:/sbin
+set -- $SSH_CONNECTION
+echo
+echo "skep-reached $3"
+echo skep-addresses $(if command -v ip >/dev/null; then ip -o address show | awk '{print $4}'; else hostname -I; fi)
+if [ "$(id -u)" = 0 ] || sudo -n true </dev/null; then echo skep-root; fi
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class _Visit:
+    """The result of a login. `reached` is the host's own end of the connection. `warning` would stop an install."""
+
+    warning: str = ""
+    reached: str = ""
+    addresses: tuple[str, ...] = ()
+
+
+def init(path: str, logins: tuple[str, ...], name: str | None, managers: int | None, email: str | None) -> None:
+    """Write the folder of a new installation, and create its key.
+
+    Changes no host, and overwrites no file. Logs in to each host, so ssh may ask you to trust its key. The user must
+    be root, or have sudo without a password. The first three hosts become managers, or the first of fewer hosts.
+
+    A host is [USER@]HOST[:PORT][=ADDRESS]. HOST may be a name from your SSH config. ADDRESS is the IP address that
+    the Swarm uses, such as one in a private network. By default it is the address that the login reaches.
+
+    \b
+    Examples:
+      skep init prod admin@192.0.2.11 admin@192.0.2.12 admin@192.0.2.13
+      skep init prod root@a.example.org=10.0.0.2 --https ops@example.org
+    """
+    if not path or (name is None and ("@" in Path(path).name or is_address(path))):
+        raise Failure("name the folder before the hosts, as in `skep init prod admin@192.0.2.11`")
+    scaffold = Scaffold(Path(path), Path(os.path.realpath(path)).name if name is None else name, email, os.environ)
+    if managers is None:
+        managers = USUAL_MANAGERS if len(logins) >= USUAL_MANAGERS else 1
+    faults = list(scaffold.faults())
+    if not 1 <= managers <= len(logins):
+        faults.append(Fault(f"must be between 1 and the number of hosts, {len(logins)}", "--managers"))
+    faults += [Fault(why, without_password(f"//{text}")[2:]) for text in logins if (why := _syntax_fault(text))]
+    hosts = [_host(text) for text in logins if not _syntax_fault(text)]
+    if faults := [*faults, *_repeated(hosts)]:
+        raise InvalidError(faults)
+    hosts = _visited(hosts)
+    say(*_summary(scaffold.write(hosts[:managers], hosts[managers:]), has_proxy=bool(email)))
+
+
+def _syntax_fault(text: str) -> str:
+    login, equals, address = text.partition("=")
+    if equals and not is_address(address):
+        return "the IP address that the Swarm uses must follow the ="
+    return login_fault(_bracketed(login)) or (address_fault(address) if equals else "")
+
+
+def _bracketed(login: str) -> str:
+    """ssh takes `admin@2001:db8::1`, and a URL does not."""
+    user, at, host = login.rpartition("@")
+    return f"{user}{at}[{host}]" if ":" in host and is_address(host) else login
+
+
+def _host(text: str) -> NewHost:
+    login, _, address = text.partition("=")
+    return NewHost(login_target(_bracketed(login)), address)
+
+
+def _repeated(hosts: Sequence[NewHost]) -> Iterator[Fault]:
+    logins = Counter(login_text(replace(host.target, user="")) for host in hosts)
+    counts = logins | Counter(host.address for host in hosts if host.address)
+    return (Fault(f"{count} hosts have the address {name}") for name, count in counts.items() if count > 1)
+
+
+def _visited(hosts: Sequence[NewHost]) -> list[NewHost]:
+    """The hosts with their addresses. A failed login is only a warning, if the address is known without it."""
+    with ThreadPoolExecutor(LOGINS_AT_ONCE) as threads:
+        visits = list(threads.map(_visit, (host.target for host in hosts)))
+    found, faults = [], []
+    for host, first in zip(hosts, visits, strict=True):
+        visit = _visit_with_prompts(host.target) if needs_answer(first.warning) else first
+        login, named = login_text(host.target), host.target.host
+        address = host.address or (str(ip_address(named)) if is_address(named) else visit.reached)
+        if why := _address_doubt(address, visit):
+            if host.address:
+                Failure(f"warning: {login}: {why}").show()
+            else:
+                faults.append(Fault(f"{why}. Name the Swarm's address: {login}=ADDRESS", login))
+        if visit.warning:
+            Failure(f"warning: {login}: {visit.warning}").show()
+        found.append(replace(host, address=address))
+    if faults := faults or list(_repeated(found)):
+        raise InvalidError(faults)
+    return found
+
+
+def _address_doubt(address: str, visit: _Visit) -> str:
+    if not address:
+        return "its IP address is unknown"
+    if visit.addresses and address not in visit.addresses:
+        return f"the Swarm cannot use {address}, because the host's own addresses are {', '.join(visit.addresses)}"
+    return address_fault(address)
+
+
+def _visit_with_prompts(target: SshTarget) -> _Visit:
+    visit = _visit(target, is_quiet=False)
+    if not visit.warning and needs_answer(_visit(target).warning):
+        return replace(visit, warning="`skep install` needs a login without questions: use ssh-copy-id or ssh-add")
+    return visit
+
+
+def _visit(target: SshTarget, *, is_quiet: bool = True) -> _Visit:
+    # A file, because a proxy command or a master that outlives ssh would keep a pipe open.
+    with tempfile.TemporaryFile("w+", errors="replace") as output:
+        try:
+            subprocess.run(
+                login_command(target, "sh", is_quiet=is_quiet),
+                input=_LOOK,
+                stdout=output,
+                stderr=output,
+                timeout=LOGIN_S,
+                start_new_session=is_quiet,
+                env={**os.environ, "SSH_ASKPASS_REQUIRE": "never"} if is_quiet else None,
+                check=False,
+            )
+        except OSError as error:
+            return _Visit(f"cannot run ssh ({error.strerror}): install OpenSSH's client")
+        except subprocess.TimeoutExpired as error:
+            return _Visit(f"the login took longer than {error.timeout:g} s")
+        output.seek(0)
+        text = output.read().strip()
+    told = dict(line.partition(" ")[::2] for line in text.splitlines())
+    if "skep-reached" not in told:
+        return _Visit(f"the login failed: {text or 'no output'}")
+    warning = "" if "skep-root" in told else "`skep install` needs root, or sudo without a password"
+    return _Visit(warning, told["skep-reached"], own_addresses(told.get("skep-addresses", "").split()))
+
+
+def _summary(folder: Folder, *, has_proxy: bool) -> list[str]:
+    rows = tuple((host.address, host.role, login_text(host.target)) for host in folder.hosts())
+    return [
+        f"Wrote the installation {folder.marker.name} to {folder.path}. You can commit this folder.",
+        "",
+        *show_whole(Table(("ADDRESS", "ROLE", "LOGIN"), rows)),
+        "",
+        f"Its key is {key_path(folder.marker, os.environ)}",
+        "Keep a copy of the key, such as in a password manager. Without it, nobody can read the folder's secrets.",
+        "",
+        f"Next: skep install {shlex.quote(shown(folder.path))}",
+        *([DNS_ADVICE] if has_proxy else []),
+    ]

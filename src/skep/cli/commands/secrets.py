@@ -1,0 +1,118 @@
+"""`skep secret`: the encrypted files of an installation. These commands call no server."""
+
+import getpass
+import sys
+
+from skep.cli.errors import Failure
+from skep.cli.output import Table, emit, printing, say, show
+from skep.installation.folder import Folder, shown
+from skep.installation.secrets import STORE_KEY, Secrets, previous_files, secret_names
+
+VALUE_BYTES_MAX = 500 * 1024 - 1
+"""The largest secret that a Swarm accepts."""
+
+PROMPT_BYTES_MAX = 1023
+"""A terminal silently cuts longer lines: at this length on macOS, and at 4095 bytes on Linux."""
+
+
+def set_secret(name: str, extra: tuple[str, ...], path: str | None, replace: bool, raw: bool) -> None:
+    """Encrypt a value from standard input or a prompt.
+
+    A single line of text loses its line end, so `echo` adds nothing to a password. Other values are stored exactly.
+    The hosts get the value with the next `skep install`.
+
+    \b
+    Examples:
+      skep secret set db-password
+      skep secret set tls-key < key.pem
+      openssl rand -hex 24 | skep secret set db-password --replace
+    """
+    if extra:
+        raise Failure(
+            "other users can read arguments: pass only the name, and the value on standard input or at the prompt"
+        )
+    secrets = _unlocked_for_change(name, path)
+    secrets.check_name(name, replace=replace)
+    value = _read_value(name, raw=raw)
+    kept = secrets.put(name, value, replace=replace)
+    say(f"Wrote {shown(secrets.path(name))}.", *([f"The previous file is {shown(kept)}."] if kept else []))
+
+
+def get(name: str, path: str | None, previous: bool) -> None:
+    """Print a secret's value. A line end is added only on a terminal.
+
+    \b
+    Examples:
+      skep secret get db-password
+      skep secret get db-password --previous
+    """
+    secrets = Secrets.unlock(Folder.open(path))
+    files = previous_files(secrets.folder, name)
+    if previous and not files:
+        raise Failure(f"the secret {name} has no previous file")
+    value = secrets.decrypt(files[-1]) if previous else secrets.get(name)
+    end = b"\n" if sys.stdout.isatty() and not value.endswith(b"\n") else b""
+    printing(lambda: sys.stdout.buffer.write(value + end))
+
+
+def ls(path: str | None, form: str) -> None:
+    """List the secrets, and count their previous files. Needs no key.
+
+    \b
+    Examples:
+      skep secret ls
+      skep secret ls -C prod -o json
+    """
+    folder = Folder.open(path)
+    counts = {name: len(previous_files(folder, name)) for name in secret_names(folder)}
+    table = Table(("NAME", "PREVIOUS"), tuple((name, str(count)) for name, count in counts.items()))
+    emit(
+        [{"name": name, "previous": count} for name, count in counts.items()], form, lambda: show(table, "No secrets.")
+    )
+
+
+def rm(name: str, path: str | None) -> None:
+    """Remove a secret from the folder. Its file moves to secrets/previous.
+
+    \b
+    Examples:
+      skep secret rm old-token
+    """
+    kept = _unlocked_for_change(name, path).remove(name)
+    say(f"Removed the secret {name}. Its file is now {shown(kept)}.")
+
+
+def _unlocked_for_change(name: str, path: str | None) -> Secrets:
+    if name == STORE_KEY:
+        raise Failure(f"{STORE_KEY} cannot be changed or removed: no other key opens the servers' store")
+    return Secrets.unlock(Folder.open(path))
+
+
+def _read_value(name: str, *, raw: bool) -> bytes:
+    if sys.stdin is None:
+        raise Failure("standard input is closed")
+    try:
+        value = _prompted(name) if sys.stdin.isatty() else sys.stdin.buffer.read(VALUE_BYTES_MAX + 1)
+    except (OSError, EOFError, UnicodeError) as error:
+        raise Failure("cannot read the value; nothing was changed") from error
+    if len(value) > VALUE_BYTES_MAX:
+        raise Failure(f"a secret may have at most {VALUE_BYTES_MAX} bytes, as in a Swarm")
+    value = value if raw else _without_line_end(value)
+    if not value:  # usually from a failed command before the pipe
+        raise Failure("the value is empty; nothing was changed")
+    return value
+
+
+def _prompted(name: str) -> bytes:
+    value = getpass.getpass(f"Value of {name} (one line): ")
+    if value != getpass.getpass("Repeat it: "):
+        raise Failure("the values differ; nothing was changed")
+    if len(value.encode()) >= PROMPT_BYTES_MAX or value.startswith("-----BEGIN"):
+        raise Failure(f"the prompt takes one short line: run `skep secret set {name} < FILE`")
+    return value.encode()
+
+
+def _without_line_end(value: bytes) -> bytes:
+    """Files such as SSH keys need their last line end, and a binary key may end with that byte by chance."""
+    line = value.removesuffix(b"\r\n" if value.endswith(b"\r\n") else b"\n")
+    return line if "".join(line.decode(errors="surrogateescape").split()).isprintable() and b"\n" not in line else value

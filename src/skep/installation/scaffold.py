@@ -1,0 +1,172 @@
+"""Writes a new installation: its folder, and its key."""
+
+import json
+import os
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pyrage
+
+from skep.installation.folder import PUBLIC_MODE, Folder, shown, writing
+from skep.installation.machines import HOSTS_PLUGIN, SWARM_FLAVOR
+from skep.installation.marker import MACHINES_FILE, MARKER_FILE, Marker
+from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
+from skep.installation.secrets import KEY_FILE_VARIABLE, KEY_VARIABLE, STORE_KEY, SUFFIX, key_path
+from skep.model.errors import Fault
+from skep.model.state import Role
+from skep.specs.endpoints import SshTarget, ssh_endpoint
+from skep.specs.short_forms import name_fault
+from skep.system.server_socket import CONFIG_NAME
+
+WORKERS = "workers"
+
+_STORE_KEY_FILE = f"secrets/{STORE_KEY}{SUFFIX}"
+_ATTRIBUTES_FILE = "secrets/.gitattributes"
+_ATTRIBUTES = f"# git must not convert line ends in encrypted files.\n*{SUFFIX} binary\n"
+
+_MACHINES = """\
+# The hosts, by the addresses that the Swarm uses. After a change, run `skep install`.
+# Managers run containers too. Three of them survive the loss of one.
+"""
+
+_SETTINGS = """\
+# The settings of skep's servers. After a change, run `skep install`.
+
+[clusters.{name}]
+doctor = "@daily"    # tests the hosts and the network between them
+clean_images = true  # removes unused images when a disk is nearly full
+
+# Alerts. `skep secret set alerts` asks for a URL, such as ntfys://ntfy.sh/TOPIC.
+# [notify.ops]
+# url_file = "secrets/alerts.age"
+
+# Backups of volumes. Create both secrets with `skep secret set NAME`.
+# [repositories.offsite]
+# url = "s3:https://s3.example.org/backups"
+# secrets = {{RESTIC_PASSWORD_FILE = "backup-password", AWS_SHARED_CREDENTIALS_FILE = "backup-s3"}}
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class NewHost:
+    """A login, and the address that the Swarm uses, which is empty while it is unknown."""
+
+    target: SshTarget
+    address: str
+
+
+@dataclass(frozen=True, slots=True)
+class Scaffold:
+    """An installation that is still to be written. `email` is the proxy's account, or None for no proxy."""
+
+    path: Path
+    name: str
+    email: str | None
+    environ: Mapping[str, str]
+
+    def faults(self) -> Iterator[Fault]:
+        """The reasons against `write`, apart from the hosts."""
+        if why := "is taken by the workers' group" if self.name == WORKERS else name_fault(self.name):
+            yield Fault(f"the name {self.name!r} {why}: choose another one with --name")
+        if self.email is not None and not re.fullmatch(r"[!-?A-~]+@[\w-]+(\.[\w-]+)+", self.email):
+            yield Fault(f"must be an email address for Let's Encrypt, not {self.email!r}", "--https")
+        names = [MARKER_FILE, MACHINES_FILE, CONFIG_NAME, _STORE_KEY_FILE, *([PROXY_FILE] if self.email else [])]
+        if taken := [name for name in names if os.path.lexists(self.path / name)]:
+            yield Fault(f"already has {', '.join(taken)}, and `skep init` overwrites nothing", file=shown(self.path))
+        key = key_path(Marker("ID", self.name, ""), self.environ)
+        if Path(os.path.realpath(key)).is_relative_to(os.path.realpath(self.path)):
+            yield Fault(f"the key in {key.parent} would be committed with the folder: choose another folder")
+        if self.environ.get(KEY_VARIABLE) or os.path.lexists(key):
+            variable = KEY_VARIABLE if self.environ.get(KEY_VARIABLE) else KEY_FILE_VARIABLE
+            yield Fault(f"{variable} names an existing key, and each installation gets a new one: unset it")
+
+    def write(self, managers: Sequence[NewHost], workers: Sequence[NewHost]) -> Folder:
+        """Create the key, the files, and last the marker. Raises RejectedError, and then removes what it created."""
+        identity = pyrage.x25519.Identity.generate()
+        marker = Marker(os.urandom(8).hex(), self.name, str(identity.to_public()))
+        key = f"# The key of the skep installation {self.name}\n# public key: {marker.recipient}\n{identity}\n"
+        files = {name: text.encode() for name, text in self._texts(managers, workers).items()}
+        files[_STORE_KEY_FILE] = pyrage.encrypt(os.urandom(32).hex().encode(), [identity.to_public()])
+        folder = Folder(Path(os.path.realpath(self.path)), marker)
+        with ExitStack() as undo:
+            _create(key_path(marker, self.environ), key.encode(), undo, is_private=True)
+            _create_folder(folder.stacks_path, undo)
+            for name, content in {**files, MARKER_FILE: marker.encode()}.items():
+                _create(folder.path / name, content, undo)
+            undo.pop_all()
+        return folder
+
+    def _texts(self, managers: Sequence[NewHost], workers: Sequence[NewHost]) -> dict[str, str]:
+        groups = [(self.name, Role.MANAGER, managers), (WORKERS, Role.WORKER, workers)]
+        texts = {
+            MACHINES_FILE: _MACHINES + "---\n".join(_group(name, role, hosts) for name, role, hosts in groups if hosts),
+            CONFIG_NAME: _SETTINGS.format(name=json.dumps(self.name) if "." in self.name else self.name),
+        }
+        if not os.path.lexists(self.path / _ATTRIBUTES_FILE):
+            texts[_ATTRIBUTES_FILE] = _ATTRIBUTES
+        return {**texts, PROXY_FILE: proxy_stack(self.email)} if self.email else texts
+
+
+def login_text(target: SshTarget) -> str:
+    """`[USER@]HOST[:PORT]`."""
+    return ssh_endpoint(target).removeprefix("ssh://")
+
+
+def _group(name: str, role: Role, hosts: Sequence[NewHost]) -> str:
+    user = hosts[0].target.user if len({host.target.user for host in hosts}) == 1 else ""
+    targets = {host.address: replace(host.target, user="") if user else host.target for host in hosts}
+    logins = [
+        f"        {_scalar(address)}: {_scalar(login_text(target))}"
+        for address, target in targets.items()
+        if target != SshTarget(address)
+    ]
+    lines = [
+        f"ID: {_scalar(name)}",
+        "Properties:",
+        "  Allocation:",
+        f"    LogicalIDs: [{', '.join(map(_scalar, targets))}]",
+        "  Instance:",
+        f"    Plugin: {HOSTS_PLUGIN}",
+        "    Properties:",
+        *([f"      User: {_scalar(user)}"] if user else []),
+        "      Install: distribution  # the source of Docker where it is missing; or docker, or none",
+        *(["      Hosts:  # your own logins; the servers use the addresses", *logins] if logins else []),
+        "  Flavor:",
+        f"    Plugin: {SWARM_FLAVOR}",
+        f"    Properties: {{Type: {role}}}",
+    ]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _scalar(text: str) -> str:
+    """The text in YAML, with quotes unless it is plainly a string."""
+    is_plain = re.fullmatch(r"[A-Za-z][\w.@-]*|\d+(\.\d+){3}", text, re.ASCII)
+    is_keyword = text.lower() in ("null", "true", "false", "yes", "no", "on", "off", "y", "n")
+    return text if is_plain and not is_keyword else json.dumps(text)
+
+
+def _create(path: Path, content: bytes, undo: ExitStack, *, is_private: bool = False) -> None:
+    _create_folder(path.parent, undo, 0o700 if is_private else 0o777)
+    with writing(path):
+        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600 if is_private else PUBLIC_MODE)
+        undo.callback(_attempt, path.unlink)
+        with os.fdopen(descriptor, "wb") as file:
+            file.write(content)
+            file.flush()
+            os.fsync(descriptor)
+
+
+def _create_folder(path: Path, undo: ExitStack, mode: int = 0o777) -> None:
+    for folder in (*reversed(path.parents), path):
+        with writing(folder):
+            if not folder.is_dir():
+                folder.mkdir(mode)
+                undo.callback(_attempt, folder.rmdir)
+
+
+def _attempt(remove: Callable[[], None]) -> None:
+    with suppress(OSError):
+        remove()

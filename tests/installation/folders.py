@@ -1,0 +1,16 @@
+"""Installations as `skep init` writes them, without a login."""
+
+from pathlib import Path
+
+from skep.installation.scaffold import NewHost, Scaffold
+from skep.installation.secrets import Secrets
+from skep.specs.endpoints import SshTarget
+
+
+def make_folder(home: Path, managers: int = 3, workers: int = 0, email: str | None = None) -> Secrets:
+    """`home/prod`, with hosts from admin@192.0.2.11 on. A command finds its key if HOME is `home`."""
+    addresses = [f"192.0.2.{11 + index}" for index in range(managers + workers)]
+    hosts = [NewHost(SshTarget(address, "admin"), address) for address in addresses]
+    environ = {"HOME": str(home)}
+    folder = Scaffold(home / "prod", "prod", email, environ).write(hosts[:managers], hosts[managers:])
+    return Secrets.unlock(folder, environ)
