@@ -36,6 +36,7 @@ class Stamp:
     installation: str
     serial: int
     version: str = ""
+    swarm_id: str = ""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -54,6 +55,15 @@ class ManagerKey:
 
     address: str
     key: str
+
+
+class Database(StrEnum):
+    """A host's SQLite store. The servers of a store in the Swarm keep a CLOSED one."""
+
+    ABSENT = "absent"
+    OPEN = "open"
+    CLOSED = "closed"
+    UNREADABLE = "unreadable"
 
 
 class Membership(StrEnum):
@@ -113,7 +123,6 @@ class HostState:
     setup: the one that its unit starts. `is_running`: a process of that setup runs, and the unit starts at boot.
     last_up: the last setup that came up.
     view: the response of its server, also of a foreign one. None without a response.
-    has_database: the state directory has a SQLite file. Servers of a store in the Swarm keep a closed one.
     is_moving: a move of the store has begun here. The store in the Swarm may be incomplete until it is repeated.
     key, logins: a manager's public key, and the hosts that its server knows. `authorized`: the keys that open `login`.
     """
@@ -136,7 +145,7 @@ class HostState:
     last_up: Setup | None = None
     is_running: bool = False
     view: LeaderView | None = None
-    has_database: bool = False
+    database: Database = Database.ABSENT
     is_moving: bool = False
     foreign: ForeignSkep | None = None
     key: str = ""
@@ -146,6 +155,10 @@ class HostState:
     @property
     def address(self) -> str:
         return self.login.address
+
+    @property
+    def has_database(self) -> bool:
+        return self.database is not Database.ABSENT
 
     @property
     def is_up(self) -> bool:

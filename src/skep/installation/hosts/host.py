@@ -62,7 +62,6 @@ class Host(Protocol):
         """Write the settings for an uploaded build, and have it check them. The running server is not affected.
 
         `files` has `skep.toml`, and the files that it names by relative paths. Only root can read them.
-        `docker/config.json` holds the server's registry logins.
         """
 
     async def switch(self, setup: Setup) -> None:
@@ -95,11 +94,11 @@ class Host(Protocol):
         `wait_until_up` tells the result. If the copy fails, the server starts again as it was.
         """
 
-    async def remove_server(self, *, with_store: bool = False) -> None:
-        """Remove the server, with its builds, secrets, key, state and backups. The host stays in the installation.
+    async def remove_server(self) -> None:
+        """Remove the server, with its builds, secrets and key. The host stays in the installation.
 
-        Raises RefusedError if the store is this host's SQLite file, unless `with_store`. A foreign skep is left alone.
+        Its state and backups go too, unless the store is this host's SQLite file. A foreign skep is left alone.
         """
 
-    async def remove(self, *, with_store: bool = False) -> None:
+    async def remove(self) -> None:
         """Remove the server, the managers' keys and the stamp. Docker and the Swarm stay as they are."""
