@@ -111,6 +111,8 @@ def _read(path: Path) -> configparser.RawConfigParser:
     parser = configparser.RawConfigParser()
     try:
         parser.read(path, encoding="utf-8-sig")
+        if any("\0" in value for section in parser.values() for value in section.values()):
+            raise configparser.Error
     except (configparser.Error, UnicodeError):  # their texts quote the line, which may hold a login
         raise InvalidError([Fault("pip's settings are invalid; `pip config list` says why", file=str(path))]) from None
     return parser
