@@ -37,7 +37,7 @@ from skep.api.routes.revocations import revocations_router
 from skep.api.routes.runs import jobs_router, runs_router
 from skep.api.routes.service_changes import service_changes_router
 from skep.api.routes.session import session_router
-from skep.api.routes.stacks import deploy_router, services_router, unmanaged_router
+from skep.api.routes.stacks import deliveries_router, deploy_router, services_router, unmanaged_router
 from skep.api.routes.state_manager import reference_status_router, submit_router
 from skep.api.routes.status import images_router, status_router
 from skep.api.routes.transfers import transfers_router
@@ -106,6 +106,7 @@ def _routers(
     yield "/v1/stacks", deploy_router(commands, dry_runs, parser.turn)
     yield "/v1/stacks", services_router(plane.stacks, status, plane.logs, plane.previous_logs)
     yield "/v1/stacks", service_changes_router(plane.service_changes, commands, dry_runs)
+    yield "/v1/deliveries", deliveries_router(plane.deliveries)
     yield "/v1/unmanaged-stacks", unmanaged_router(status)
     yield "/v1/clusters", clusters_router(plane.clusters, status)
     yield "/v1/clusters", doctor_router(plane.doctor)

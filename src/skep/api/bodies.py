@@ -33,6 +33,7 @@ class FileBody(Body):
 
 
 Why = Annotated[str, Field(max_length=WHY_MAX)]
+Mark = Annotated[str, Field(min_length=1, max_length=128)]
 # fail_fast: a million invalid files must not produce a million faults.
 Files = Annotated[list[FileBody], Field(min_length=1, max_length=FILES_MAX, fail_fast=True)]
 KindName = Literal["group", "workload", "stack"]
@@ -60,7 +61,8 @@ class ApplyBody(Body):
     """Files to apply, all or none. adopt: take over existing members that lack skep's labels. resolve: resolve image
     tags again. kind: accept only this kind. why: a reason, stored with each revision. ifGeneration: the required
     generation of the single object in the files, or 0 if it must not exist. registryAuth: values of Docker's
-    X-Registry-Auth header, by stack and image. ifGenerations: like ifGeneration, for several objects."""
+    X-Registry-Auth header, by stack and image. ifGenerations: like ifGeneration, for several objects. marks: by
+    stack, a name for its content, which /v1/deliveries returns."""
 
     files: Files
     registry_auth: dict[str, dict[str, str]] = Field(default_factory=dict)
@@ -70,6 +72,7 @@ class ApplyBody(Body):
     why: Why = ""
     if_generation: IfGeneration = None
     if_generations: list[GenerationBody] = Field(default_factory=list, max_length=FILES_MAX, fail_fast=True)
+    marks: dict[str, Mark] = Field(default_factory=dict)
 
 
 class PlanBody(Body):

@@ -47,7 +47,7 @@ def load_stack(
 
     try:
         files = [file for path in paths for file in _stack_files(path, compose)]
-        host = Host(read, dict(os.environ), _working_directory(), os.path.exists)
+        host = Host(read, dict(os.environ), _working_directory(), os.path.exists, lambda path: _secret(files[0], path))
         stack = read_stack(files, name, host, env_files=env_files, profiles=profiles, compose=compose)
     except OSError as error:
         raise Failure(f"can't read {error.filename or 'the working directory'}: {error.strerror}") from error
@@ -57,6 +57,14 @@ def load_stack(
     for warning in filter(stack.is_general, stack.warnings):
         _warn(str(warning))
     return stack
+
+
+def _secret(stack_file: str, path: str) -> bytes | None:
+    if not path.endswith(".age"):
+        return None
+    from skep.installation.stack_files import secret_for  # noqa: PLC0415 - the age library
+
+    return secret_for(stack_file, path)
 
 
 def rendered(stack: Stack) -> Mapping[str, Any]:
@@ -99,9 +107,15 @@ def warn_about_plans(files: Sequence[dict[str, str]], results: Sequence[View]) -
 def with_lines(refusal: Refusal, files: Sequence[dict[str, str]]) -> Refusal:
     """Add positions to the server's errors about stacks. The server never sees the stack files themselves."""
     stacks = {file["name"]: file.stack for file in files if isinstance(file, StackRequestFile)}
-    faults = [Fault(one["message"], one["path"], one["file"], one["line"]) for one in refusal.body["faults"]]
-    located = [stacks[one.file].locate(one) if one.file in stacks else one for one in faults]
-    return Refusal(refusal.status, {**refusal.body, "error": "\n".join(plain(str(one)) for one in located)})
+    return Refusal(refusal.status, {**refusal.body, "error": located(refusal, stacks)})
+
+
+def located(refusal: Refusal, stacks: Mapping[str, Stack]) -> str:
+    """A line for each fault. `stacks` are those of the request, by the names of their files in it."""
+    faults = [Fault(item["message"], item["path"], item["file"], item["line"]) for item in refusal.body["faults"]]
+    return "\n".join(
+        plain(str(stacks[fault.file].locate(fault) if fault.file in stacks else fault)) for fault in faults
+    )
 
 
 def _warn(message: str) -> None:

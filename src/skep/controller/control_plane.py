@@ -56,6 +56,7 @@ class ControlPlane:
         self.maintenance, self.alerts = maintenance.rounds, alerts.alerts
         self.commands, self.dry_runs, self.lifecycle = objects.commands, objects.dry_runs, objects.lifecycle
         self.stacks, self.service_changes, self.clusters = objects.stacks, objects.service_changes, objects.clusters
+        self.deliveries = objects.deliveries
 
     async def _node_id(self, name: str, cluster: str) -> str:
         return (await self.nodes.find_alive(name, cluster)).id

@@ -485,6 +485,8 @@ class ApplyOptions:
     """A stack's plan may reuse the registry responses of recent plans."""
     is_from_store: bool = False
     """The server has made the files from a stored spec, so they do not show that this is up to date."""
+    marks: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """By stack: the mark to store as its `Delivery`."""
 
 
 PLAIN = ApplyOptions()

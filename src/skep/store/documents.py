@@ -13,6 +13,7 @@ from typing import Any, TypeVar, get_type_hints
 import msgspec
 
 from skep.model.alerts import Outbox
+from skep.model.delivery import Delivery
 from skep.model.doctor import CheckupRecord
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.hosts import HostRecord
@@ -93,6 +94,7 @@ class SpecDocument:
     `spec_ms`: the time of the last user's request that led to this generation (model/spec_time.py).
     `stopped`: set while a workload is stopped, or a stack as a whole.
     `restarted`: a workload's newest restart, if it has had one.
+    `delivery`: the version of a stack that an installation's folder last sent.
     """
 
     key: Key
@@ -111,9 +113,10 @@ class SpecDocument:
     spec_ms: int = 0
     stopped: Stop | None = None
     restarted: Restarted | None = None
+    delivery: Delivery | None = None
 
 
-_STORED_IF_SET = ("stopped", "restarted")
+_STORED_IF_SET = ("stopped", "restarted", "delivery")
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,7 +34,9 @@ def files_router(commands: Commands, dry_runs: DryRuns, reading: FileParser) -> 
     async def apply(body: ApplyBody, request: Request, large: Large = False) -> tuple[ChangeView, ...]:
         files = await reading.read(_texts(body.files))
         generations = {one.key: one.generation for one in body.if_generations}
-        options = ApplyOptions(_kind(body.kind), body.adopt, body.resolve, body.registry_auth, generations)
+        options = ApplyOptions(
+            _kind(body.kind), body.adopt, body.resolve, body.registry_auth, generations, marks=body.marks
+        )
         return await commands.apply(files, Caller(who(request), body.why, body.if_generation), options)
 
     @router.post("/plan", response_model=answers(PlanView), operation_id="plan")

@@ -14,7 +14,7 @@ from fastapi import APIRouter, Header, Query, Request
 from fastapi.responses import StreamingResponse
 from pydantic import Field
 
-from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, FileBody, IfGeneration, StrictRoute, Why
+from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, FileBody, IfGeneration, Mark, StrictRoute, Why
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
 from skep.api.routes.logs import LOG_STREAM, Since, Tail, log_options, log_response
@@ -23,8 +23,10 @@ from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
 from skep.controller.operations.logs.previous import PreviousLogs
 from skep.controller.operations.logs.stream import WorkloadLogs
+from skep.controller.stacks.deliveries import Deliveries
 from skep.controller.stacks.requests import StackRequests
 from skep.controller.status.status import Status
+from skep.model.delivery import DeliveryView
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.stack import ResolveImage
@@ -86,6 +88,12 @@ class StackDeployBody(StackPlanBody):
     registry_auth: dict[str, str] | None = None
     why: Why = ""
     if_generation: IfGeneration = None
+
+
+class ConfirmBody(Body):
+    """mark: the one that the stack was applied with."""
+
+    mark: Mark
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +170,28 @@ def unmanaged_router(status: Status) -> APIRouter:
     async def unmanaged_stacks() -> tuple[UnmanagedStackView, ...]:
         """List the stacks that run on a Swarm and that skep does not manage. Unreachable Swarms are skipped."""
         return await status.unmanaged()
+
+    return router
+
+
+def deliveries_router(deliveries: Deliveries) -> APIRouter:
+    """GET /v1/deliveries, and POST /v1/deliveries/{name}/confirm."""
+    router = APIRouter(tags=["stacks"], route_class=StrictRoute, responses=COMMON_ERRORS)
+
+    @router.get("", response_model=answers(DeliveryView), operation_id="list_deliveries")
+    async def list_deliveries() -> tuple[DeliveryView, ...]:
+        """List the version of each stack that an installation's folder last sent."""
+        return await deliveries.views()
+
+    @router.post(
+        "/{name}/confirm",
+        response_model=answer(DeliveryView),
+        operation_id="confirm_delivery",
+        responses=problems(404, 409, 415),
+    )
+    async def confirm(name: str, body: ConfirmBody) -> DeliveryView:
+        """Record that the sender has seen the stack's deploy succeed."""
+        return await deliveries.confirm(name, body.mark)
 
     return router
 

@@ -66,6 +66,7 @@ class SpecWriter:
                     deploy=update.deploy,
                     outside=update.outside,
                     restart=update.restart,
+                    delivery=update.delivery,
                 )
             except OtherGenerationError:
                 raise

@@ -9,6 +9,7 @@ from skep.controller.admission.volume_checks import DataRequest
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler
 from skep.controller.repository.records import RecordRepository
+from skep.model.delivery import Delivery
 from skep.model.errors import Fault
 from skep.model.spec import Key, Spec
 from skep.model.state import Deploy, Record, Revision
@@ -40,6 +41,7 @@ class Update:
     plan: PlanView | None = None
     notes: tuple[str, ...] = ()
     restart: bool = False
+    delivery: Delivery | None = None
 
 
 Write = Callable[[Update], Awaitable[ChangeView]]

@@ -20,6 +20,7 @@ from skep.controller.stacks.reconciler import StackReconciler, WorkloadAccess
 from skep.controller.stacks.requests import StackRequests, data_request
 from skep.controller.stacks.survey import Survey, Surveyor
 from skep.controller.status.status import Status
+from skep.model.delivery import Delivery
 from skep.model.errors import Fault, RefusedError, SkepError, UnavailableError
 from skep.model.spec import Key, Kind, Spec, StackSpec
 from skep.model.state import Deploy, Record, Revision
@@ -61,8 +62,9 @@ class _Candidate:
         return await self.requests.plan(self.survey, self.options)
 
     async def store(self, write: Write, if_generation: int | None) -> ChangeView:
-        async def store(spec: StackSpec, deploy: Deploy, outside: Revision | None) -> ChangeView:
-            return await write(Update(spec, again=True, resolve=self.options.resolve, deploy=deploy, outside=outside))
+        async def store(spec: StackSpec, deploy: Deploy, outside: Revision | None, sent: Delivery | None) -> ChangeView:
+            resolve = self.options.resolve
+            return await write(Update(spec, again=True, resolve=resolve, deploy=deploy, outside=outside, delivery=sent))
 
         return await self.requests.deploy(self.spec, self.request, self.options, if_generation, store)
 

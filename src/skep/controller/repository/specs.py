@@ -10,6 +10,7 @@ from skep.controller.off_loop import LARGE_BYTES, aside
 from skep.controller.repository.outside_texts import hidden_in
 from skep.controller.repository.revisions import attribution, kept
 from skep.controller.repository.workload_index import WorkloadIndex, deleted_terms
+from skep.model.delivery import Delivery
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, did_you_mean
 from skep.model.lifecycle import Restarted, Stop
 from skep.model.spec import Key, Kind, WorkloadSpec
@@ -192,6 +193,7 @@ class SpecCatalog:
         outside: Revision | None = None,
         restart: bool = False,
         stopped: Stop | None = None,
+        delivery: Delivery | None = None,
         term: int | None = None,
     ) -> SpecDocument:
         """Store a spec as the next generation. A new object gets `uid`; a freed one keeps its UID and members.
@@ -201,6 +203,7 @@ class SpecCatalog:
         A workload keeps its `owner` until it is freed. Users' requests have no `term`.
         `outside` is another tool's deploy of a stack. It enters the history first, unless its generation is taken.
         `restart` makes the generation replace all replicas. `stopped` applies unless the object is stopped already.
+        A stack keeps its last `delivery` until it is deleted or freed.
         """
         _parsed = await _parse([spec])
         async with self._lock(key):
@@ -220,6 +223,8 @@ class SpecCatalog:
             document = replace(document, history=history, owner=owner, spec_ms=self._next_ms(before, author))
             restarted = Restarted(document.generation, document.spec_ms) if restart else document.restarted
             document = replace(document, restarted=restarted, stopped=document.stopped or stopped)
+            last_delivery = current.delivery if current and not current.removed else None
+            document = replace(document, delivery=delivery or last_delivery)
             await self._drop_home(key)  # a crash may have left it
             value = encode(document)
             self._index.add(document)  # a write without a response may still succeed
@@ -335,6 +340,13 @@ class SpecCatalog:
             if after.stopped != before.stopped:
                 await self._replace(before, after, term)
             return after
+
+    async def change_delivery(self, key: Key, step: Callable[[SpecDocument], Delivery]) -> None:
+        """Replace a stack's delivery with the result of `step`, without a new generation. Raises like `undo`."""
+        async with self._lock(key):
+            before = await self.sound(key)
+            if (delivery := step(before)) != before.delivery:
+                await self._replace(before, replace(before, delivery=delivery), None)
 
     async def set_deploy(self, before: SpecDocument, deploy: Deploy, term: int) -> SpecDocument:
         """Update the deploy of the newest revision. Raises like `undo`."""

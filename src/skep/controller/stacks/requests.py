@@ -12,6 +12,7 @@ from skep.controller.repository.stack_history import current_deploy, rollback_ta
 from skep.controller.repository.stack_workloads import OwnedWorkloads, workloads_of
 from skep.controller.stacks.admission import stack_faults
 from skep.controller.stacks.changed_volumes import earlier_settings
+from skep.controller.stacks.deliveries import contents_hash
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.outside_deploys import outside_revision
@@ -20,6 +21,7 @@ from skep.controller.stacks.rollbacks import displaced, joining, restored
 from skep.controller.stacks.survey import Survey, Surveyor
 from skep.controller.workloads.backend import CONTAINERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
+from skep.model.delivery import Delivery
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
 from skep.model.spec import Key, Kind, Spec, StackSpec
 from skep.model.state import Deploy, Revision
@@ -169,7 +171,7 @@ class StackRequests:
         request: Sequence[Spec],
         options: ApplyOptions,
         if_generation: int | None,
-        store: Callable[[StackSpec, Deploy, Revision | None], Awaitable[ChangeView]],
+        store: Callable[[StackSpec, Deploy, Revision | None, Delivery | None], Awaitable[ChangeView]],
     ) -> ChangeView:
         """Create the stack's objects and `store` a new generation, unless the stack is unchanged.
 
@@ -190,12 +192,18 @@ class StackRequests:
             ]
             changes = tuple(summary(spec.name, plan.stack or StackPlanView()))
             deploy = Deploy(changes=changes, displaced=tuple(filter(None, found)))
+            mark = options.marks.get(spec.name)
+            delivery = (
+                Delivery(mark, await aside([spec], lambda: contents_hash(to_json(survey.spec)))) if mark else None
+            )
             async with self.objects.staged(survey.spec, cluster, None if survey.unreachable else survey.inventory):
                 stored = await (
                     self.catalog.require(spec.key)
                     if plan.change == "unchanged"
-                    else store(survey.spec, deploy, outside)
+                    else store(survey.spec, deploy, outside, delivery)
                 )
+            if delivery and plan.change == "unchanged":
+                await self.catalog.change_delivery(spec.key, lambda _: delivery)
         return ChangeView(plan.key, plan.change, stored.generation, plan.changed, plan.fields, stack=plan.stack)
 
     async def _remember_logins(self, spec: StackSpec, options: ApplyOptions) -> None:

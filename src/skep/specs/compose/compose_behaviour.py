@@ -57,7 +57,7 @@ def warn_about_restarts(project: Section, awaited: Collection[str], report: Repo
         if name not in awaited and service.keys().isdisjoint({"restart", "deploy"})
         if has_restart
         or service.keys() & {"command", "entrypoint"}
-        or "compose" in posixpath.basename(service.place.file)
+        or ("compose" in posixpath.basename(service.place.file) and not report.is_folder)
     ]
     if names:
         listed = shortened(", ".join(names), QUOTED_MAX)

@@ -25,6 +25,7 @@ _COMMENT = re.compile(r"[ \t\xa0]#")
 _ESCAPE = re.compile(r'\\([nrt"\\$])')
 _COMPOSE_ESCAPE = re.compile(r'\\([abfnrtv"\\$]|0[0-3][0-7]{2})')
 _ESCAPED = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True)) | {"$": "$$"}
+_SECRET_NAME = re.compile(r"[\w.\-\[\]]+")
 _QUOTED = re.compile(r"""(["']).*\1""")
 
 
@@ -65,7 +66,7 @@ def _unescaped(escape: re.Match[str]) -> str:
     return chr(int(escape[1], 8)) if escape[1][0] == "0" else _ESCAPED.get(escape[1], escape[1])
 
 
-def parse_literal(text: str, file: str, report: Report) -> Iterator[Entry]:
+def parse_literal(text: str, file: str, report: Report, *, is_secret: bool = False) -> Iterator[Entry]:
     """The entries of a file in Docker's format, which Compose calls `raw`."""
     report.count(CHARACTERS, len(text), Place(file))
     report.count(VALUES, text.count("\n") + 1, Place(file))
@@ -75,13 +76,28 @@ def parse_literal(text: str, file: str, report: Report) -> Iterator[Entry]:
             continue
         place = Place(file, number)
         if not name or name.split() != [name]:
-            hint = "" if report.as_compose else "; for Compose's syntax, use --compose"
+            hint = "" if report.as_compose or report.is_folder or is_secret else "; for Compose's syntax, use --compose"
             report.error(place, f"expected NAME=VALUE, without export and without spaces before the ={hint}")
             continue
         value = value.removesuffix("\r")
         if "\r" in value:
             report.warn(place, "a carriage return does not end a line; save the file with LF or CRLF line endings")
         yield name, value if equals else None, place
+
+
+def parse_secret(text: str, file: str, report: Report, *, is_raw: bool) -> Iterator[Entry]:
+    """The entries of a decrypted file. It is always literal, so that no message names a part of a value as a variable.
+
+    Plans show names. So a bare password, or base64 with its padding, must not pass for one.
+    """
+    for name, value, place in parse_literal(text, file, report, is_secret=True):
+        is_padding = set(value) == {"="} if value else not name.isupper()
+        if value is None or is_padding or not _SECRET_NAME.fullmatch(name):
+            report.error(place, "expected NAME=VALUE in each line of a secret that is an env_file")
+            continue
+        if _QUOTED.fullmatch(value) and not is_raw:
+            report.warn(place, "the quotes are part of the value; remove them, or give the file `format: raw`")
+        yield name, value, place
 
 
 def differences(ours: Iterable[Entry], compose: Iterable[Entry]) -> Iterator[tuple[str, str, Place]]:

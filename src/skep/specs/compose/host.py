@@ -1,6 +1,7 @@
 """Access to files and environment variables. The caller supplies both, so the reader itself does no I/O."""
 
 import posixpath
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
@@ -9,6 +10,12 @@ from skep.specs.compose.report import DATA_BYTES, FILES, Place, Report
 
 STDIN = "-"
 FILE_BYTES_MAX = 1024 * 1024
+
+_AGE = re.compile(rb"(?:\xef\xbb\xbf)?\s*+(?:age-encryption\.org/v1|-----BEGIN AGE ENCRYPTED FILE-----)")
+_ENCRYPTED = (
+    "it is encrypted by age. skep decrypts only secrets/NAME.age of the installation that it runs in, for a secret or "
+    "an env_file. To pass ciphertext on, give a secret or config `x-skep: {encrypted: true}`"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,12 +26,17 @@ class Host:
         than FILE_BYTES_MAX.
     directory: the absolute path of the working directory.
     exists: whether an absolute path exists. The default suits a caller that cannot tell.
+    secret: returns the decrypted value if the path is that of an installation's secret, and otherwise None. Raises
+        like `read`.
+    is_folder: the files are an installation's folder, which must give the same stack on every machine.
     """
 
     read: Callable[[str], bytes]
     environment: Mapping[str, str] = field(repr=False)
     directory: str
     exists: Callable[[str], bool] = lambda path: True
+    secret: Callable[[str], bytes | None] = lambda path: None
+    is_folder: bool = False
 
 
 def absolute(directory: str, path: str) -> str:
@@ -38,33 +50,48 @@ class Files:
     def __init__(self, host: Host, report: Report) -> None:
         self._host = host
         self._report = report
-        self._contents: dict[str, bytes] = {}
+        self._contents: dict[tuple[str, bool], bytes] = {}
+        self.decrypted: set[str] = set()
 
     def name(self, path: str) -> str:
         """The name of a file in messages."""
         return "standard input" if path == STDIN else path.removeprefix(self._host.directory.rstrip("/") + "/")
 
-    def content(self, path: str, place: Place, *, required: bool = True) -> bytes | None:
-        """The bytes of a file, or None if it can't be read."""
+    def content(
+        self, path: str, place: Place, *, required: bool = True, decrypt: bool = False, encrypted: bool = False
+    ) -> bytes | None:
+        """The bytes of a file, or None if it can't be read.
+
+        decrypt: it may be an installation's secret. encrypted: it may be ciphertext, which is returned as it is.
+        """
         failed = f"can't read {place.quote(self.name(path))}"
-        if path not in self._contents:
+        if (path, decrypt) not in self._contents:
             self._report.count(FILES, 1, place)
             try:
-                self._contents[path] = self._host.read(path)
+                self._contents[path, decrypt] = self._read(path, decrypt)
             except OSError as error:
                 if required or not isinstance(error, FileNotFoundError | IsADirectoryError):
                     self._report.error(place, f"{failed}: {error.strerror or 'no such file'}")
                 return None
-        content = self._contents[path]
+        content = self._contents[path, decrypt]
         self._report.count(DATA_BYTES, len(content), place)
         if len(content) > FILE_BYTES_MAX:
             self._report.error(place, f"{failed}: it is larger than 1 MiB")
             return None
+        if _AGE.match(content) and not encrypted:
+            self._report.error(place, f"{failed}: {_ENCRYPTED}")
+            return None
         return content
 
-    def text(self, path: str, place: Place, *, required: bool = True) -> str | None:
+    def _read(self, path: str, decrypt: bool) -> bytes:
+        if decrypt and (value := self._host.secret(path)) is not None:
+            self.decrypted.add(path)
+            return value
+        return self._host.read(path)
+
+    def text(self, path: str, place: Place, *, required: bool = True, decrypt: bool = False) -> str | None:
         """The text of a file, with LF as its line ending."""
-        content = self.content(path, place, required=required)
+        content = self.content(path, place, required=required, decrypt=decrypt)
         if content is None:
             return None
         try:

@@ -85,7 +85,8 @@ class Loader:
         found: dict[str, str] = {}
         encrypted: dict[str, str] = {}
         # Docker does not read .env, so a broken one must not stop a stack that Docker deploys.
-        with nullcontext() if sources or self._report.as_compose else self._report.errors_as_warnings():
+        is_strict = sources or self._report.as_compose or self._report.is_folder
+        with nullcontext() if is_strict else self._report.errors_as_warnings():
             for source in sources or [Section(Place(), path=absolute(directory, ".env"))]:
                 text = self._files.text(source["path"], source.place, required=bool(sources)) or ""
                 file = self._files.name(source["path"])
@@ -220,8 +221,9 @@ class Loader:
         for profile in sorted(self._profiles - known - {"*"}):
             self._report.warn(Place(), f"no service has the profile {profile}{self._report.suggest(profile, known)}")
         disabled = {name: service for name, service in services.items() if not self._is_enabled(service)}
+        switch = "COMPOSE_PROFILES in .env" if self._report.is_folder else "--profile"
         for service in disabled.values():
-            self._report.warn(service.at("profiles"), "the service is left out; enable it with --profile")
+            self._report.warn(service.at("profiles"), f"the service is left out; enable it with {switch}")
         project.update(services=services.without(*disabled), disabled=Section(services.place, **disabled))
 
 

@@ -69,6 +69,11 @@ def read_mount(node: Node, place: Place, context: Context) -> Section | None:
     if kind not in ("tmpfs", "volume") and not source:
         raise ValueError(f"a {kind} mount needs a source")
     if kind == "bind" and not _WINDOWS_PATH.match(source):
+        if context.report.is_folder and not source.startswith("/"):
+            raise ValueError(
+                "the hosts do not have the installation's folder; use `configs` for files, a named volume for data, "
+                "or an absolute path on the hosts"
+            )
         mount["source"] = context.path(source, place)
         _note_creation(
             mount, is_short=isinstance(node.value, str), is_local=not source.startswith("/"), context=context

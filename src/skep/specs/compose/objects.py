@@ -106,9 +106,12 @@ def _content(kind: str, definition: Section, files: Files, report: Report) -> by
     if source == "driver" or source not in definition:
         return None
     if source == "file":
-        content = files.content(definition["file"], place)
+        encrypted = bool(definition.section(EXTENSION).get("encrypted"))
+        content = files.content(
+            definition["file"], place, decrypt=kind == "secrets" and not encrypted, encrypted=encrypted
+        )
         kind_of_file = sops.encrypted_type((content or b"").decode(errors="replace"))
-        if kind_of_file and not definition.section(EXTENSION).get("encrypted"):
+        if kind_of_file and not encrypted:
             advice = sops.file_advice(place.quote(files.name(definition["file"])), kind_of_file, "file")
             way_past = "To pass ciphertext on, add `x-skep: {encrypted: true}`"
             report.error(place, f"is encrypted by SOPS; {advice}. {way_past}")

@@ -102,7 +102,7 @@ def read_stack(
 
     `name` overrides the files' top-level name. `compose` selects the rules of Compose over those of `docker stack`.
     """
-    report = Report(as_compose=compose)
+    report = Report(as_compose=compose, is_folder=host.is_folder)
     if not files:
         report.abort(Place(), "no stack file was given")
     sources = Files(host, report)

@@ -58,12 +58,13 @@ class Report:
     """The errors and warnings about one stack.
 
     as_compose: the files are read by the rules of Docker Compose, instead of those of `docker stack deploy`.
+    is_folder: as in `Host`. Such a reading has no flags and no environment.
     occasional: the warnings that a deploy repeats only if it changes the value at this path. An empty path stands for
         the deploy that creates or adopts the stack.
     """
 
-    def __init__(self, *, as_compose: bool = False) -> None:
-        self.as_compose = as_compose
+    def __init__(self, *, as_compose: bool = False, is_folder: bool = False) -> None:
+        self.as_compose, self.is_folder = as_compose, is_folder
         self.occasional: dict[Fault, str] = {}
         self._other_reading: Report | None = None
         self._errors: dict[Fault, None] = {}
@@ -97,14 +98,14 @@ class Report:
 
     def differs(self, place: Place, skep_does: str, docker_does: str) -> None:
         """Warn that Docker reads the same text differently."""
-        if not self.as_compose:
+        if not (self.as_compose or self.is_folder):
             message = f"{skep_does}; docker stack deploy {docker_does}, so switching between them can restart tasks"
             self.warn_occasionally(place, message, "")
 
     def unlike_compose(self, place: Place, skep_does: str, subject: str = "") -> None:
         """Warn that Compose reads the same text differently. `subject` is the affected path, if not that of `place`."""
         if not self.as_compose:
-            message = f"{skep_does}; use --compose to read the file as Compose does"
+            message = skep_does if self.is_folder else f"{skep_does}; use --compose to read the file as Compose does"
             self.warn_occasionally(place, message, subject or place.path)
 
     def warn_occasionally(self, place: Place, message: str, subject: str) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from skep.specs.compose import sops
-from skep.specs.compose.env_files import Entry, differences, parse_dotenv, parse_literal
+from skep.specs.compose.env_files import Entry, differences, parse_dotenv, parse_literal, parse_secret
 from skep.specs.compose.host import Files
 from skep.specs.compose.merge import FILE_BACKED
 from skep.specs.compose.report import Report
@@ -34,6 +34,8 @@ class ServiceFiles:
                 environment[name] = variables.get(name, place)
                 if environment[name] is None and name not in service.section("environment"):
                     del environment[name]
+                elif environment[name] is None and self.report.is_folder:
+                    self.report.warn(place, "has no value, because the stack's .env does not set it")
             elif not value and self.shell.get(name):
                 self.report.differs(place, "the empty value stays empty", "takes the value from your environment")
         labels = self._with_defaults(service, "labels", {}, is_enabled)
@@ -50,9 +52,12 @@ class ServiceFiles:
         known = {**own, **variables} if sources else {}
         for source in sources:
             file, place = self.files.name(source["path"]), source.at("path")
-            text = self.files.text(source["path"], place, required=source.get("required", True) and is_enabled) or ""
+            required, is_raw = source.get("required", True) and is_enabled, source.get("format") == "raw"
+            text = self.files.text(source["path"], place, required=required, decrypt=key == "environment") or ""
             entries: Iterable[Entry] = ()
-            if source.get("format") == "raw":
+            if source["path"] in self.files.decrypted and not sops.encrypted_type(text):
+                entries = parse_secret(text, file, self.report, is_raw=is_raw)
+            elif is_raw:
                 entries = list(parse_literal(text, file, self.report))
                 found |= {name: value for name, value, _ in entries if value is not None}
             elif is_enabled and (kind := sops.encrypted_type(text)):
@@ -65,7 +70,8 @@ class ServiceFiles:
                 theirs = self.report.in_compose(place, parse_dotenv, text, file, known, found)
                 for name, reason, line in differences(entries, theirs):
                     if name not in written and is_enabled:
-                        self.report.warn(line, f"{reason}, as in docker stack deploy; {_CHOICES[key]}")
+                        choice = "" if self.report.is_folder else f"; {_CHOICES[key]}"
+                        self.report.warn(line, f"{reason}, as in docker stack deploy{choice}")
             for name, value, line in entries:
                 if name not in written:
                     result.put(name, value, line)

@@ -114,7 +114,9 @@ class Variables:
                 self.report.differs(place, f"${{{name}{operator}…}} is read as in Compose", "computes another value")
             yield value
         if stray:
-            self.report.error(place, _INVALID + ("" if self.report.as_compose else ", or use --compose"))
+            self.report.error(
+                place, _INVALID + ("" if self.report.as_compose or self.report.is_folder else ", or use --compose")
+            )
         yield None if stray else text[position:]
 
     def _closing_brace(self, text: str, start: int, place: Place) -> int:
@@ -148,7 +150,12 @@ class Variables:
             self._reported_unset.add(name)
             # Other spellings are usually the rest of a password or hash that contains a $.
             subject = f"variable {name}" if name.isupper() else "a variable in this value"
-            self.report.warn(place, f"{subject} is not set, so it is empty; set it, or write $$ for a literal $")
+            if self.report.is_folder:  # the user's shell may have it, and an unattended install would drop its value
+                self.report.error(
+                    place, f"{subject} is not set in the stack's .env; set it, or write $$ for a literal $"
+                )
+            else:
+                self.report.warn(place, f"{subject} is not set, so it is empty; set it, or write $$ for a literal $")
         return value or ""
 
     def _docker_value(self, name: str, operator: str, argument: str) -> str | None:

@@ -29,6 +29,7 @@ export interface ApplyBody {
   why?: string;
   ifGeneration?: number | null;
   ifGenerations?: Array<GenerationBody>;
+  marks?: Record<string, string>;
 }
 
 export type Attention = "needs-you" | "under-way" | "on-purpose";
@@ -119,6 +120,10 @@ export interface Condition {
 
 export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "ImageMissing" | "ImageUnresolved" | "LoginFailed" | "RolledBack" | "Unreachable" | "HoldsData" | "Unowned" | "Complete" | "WaitingForVolume" | "Unpinned" | "Drifted" | "Unstable" | "BackupsUnread";
 
+export interface ConfirmBody {
+  mark: string;
+}
+
 export interface DeleteBody {
   files: Array<FileBody>;
   cascade?: boolean;
@@ -126,6 +131,13 @@ export interface DeleteBody {
   orphan?: boolean;
   why?: string;
   ifGeneration?: number | null;
+}
+
+export interface DeliveryView {
+  stack: string;
+  mark: string;
+  confirmed: boolean;
+  replaced: string;
 }
 
 export interface DescriptionView {

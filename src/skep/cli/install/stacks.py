@@ -1,0 +1,242 @@
+"""Plans and deploys the stacks of an installation's folder. `planner/stacks/delivery.py` has the rule."""
+
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from skep.cli.api_requests import quoted
+from skep.cli.client import Client
+from skep.cli.errors import Failure, Refusal
+from skep.cli.output import INDENT, plain
+from skep.cli.polling import poll
+from skep.cli.spec_files import FILES_TIMEOUT_S
+from skep.cli.stack_reader import located
+from skep.cli.stack_tables import plan_lines
+from skep.cli.tables import View, objects, shown_state
+from skep.cli.wait import Goal, PlainProgress, goals, wait_for
+from skep.model.delivery import DeliveryView
+from skep.planner.stacks.delivery import Verdict, awaited_first, judge, needs_of, waves
+from skep.specs.compose.folder import FolderStack
+from skep.specs.stack import request_text
+
+T = TypeVar("T")
+
+WHY = "skep install"
+
+_ACTIONS = {
+    Verdict.CHANGED: "deploy",
+    Verdict.UNCONFIRMED: "deploy again, because no install has seen its deploy succeed",
+    Verdict.INCOMPLETE: "deploy again, because parts of it are missing from the Swarm",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class StacksPlan:
+    """Without `has_work`, the lines only name what an install leaves as it is."""
+
+    lines: Sequence[str]
+    has_work: bool
+
+
+class _Comparison:
+    """The folder's stacks beside the server's. `due` are those to deploy."""
+
+    def __init__(self, client: Client, stacks: Sequence[FolderStack]) -> None:
+        self._stacks = {stack.spec.name: stack for stack in stacks}
+        self._last = {
+            view["stack"]: DeliveryView(view["stack"], view["mark"], view["confirmed"], view["replaced"])
+            for view in client.get("/v1/deliveries")
+        }
+        self._views = {view["key"]: view for view in objects(client.get("/v1/status")) if not view["removed"]}
+        self._unmanaged = [view["name"] for view in client.get("/v1/unmanaged-stacks")]
+        self.verdicts = {name: self._verdict(name) for name in self._stacks}
+        self.due = {name: stack for name, stack in self._stacks.items() if self.verdicts[name].deploys}
+        self.specs = [stack.spec for stack in self.due.values()]
+
+    def _verdict(self, name: str) -> Verdict:
+        if (view := self._views.get(f"stack/{name}")) is None:
+            return Verdict.CHANGED
+        reasons = {condition["reason"] for condition in view["conditions"]}
+        return judge(self._stacks[name].mark, self._last.get(name), reasons)
+
+    def by_hand(self, name: str) -> str:
+        """The change that someone has made since the last delivery, if any."""
+        return plain(self._last[name].replaced) if name in self._last else ""
+
+    def notes(self) -> Iterator[str]:
+        """Name all that differs from the folder and stays."""
+        for view in self._views.values():
+            if view["kind"] == "stack" and view["name"] in self._stacks:
+                yield from (f"{view['key']}: {plain(note)}" for note in self._stack_notes(view["name"], view))
+            elif view["kind"] == "stack":
+                yield f"{view['key']}: not in the folder, and stays. To remove it: `skep stack rm {view['name']}`"
+            elif view["kind"] == "workload" and not view["stack"]:
+                yield f"{view['key']}: not in the folder, and stays"
+        for name in self._unmanaged:
+            if name not in self._stacks:
+                yield f"stack/{plain(name)}: not in the folder, and stays. skep does not manage it"
+
+    def _stack_notes(self, name: str, view: View) -> Iterator[str]:
+        if self.verdicts[name] is Verdict.REPLACED:
+            yield f"{self._kept(name)}. To return to the folder's version: `{self._command(name)}`"
+        if name not in self.due and (state := shown_state(view)).word != "Ready":
+            yield ": ".join(filter(None, (f"unchanged in the folder, but {state.word}", state.detail)))
+        declared = {service.name for service in self._stacks[name].spec.contents.services}
+        extra = [row["id"] for row in view["members"] if row["slot"] not in declared and row["life"] != "removing"]
+        if extra:
+            advice = f"To remove them: `{self._command(name)} --prune`"
+            yield f"these services are not in the folder, and stay: {', '.join(extra)}. {advice}"
+
+    def abandoned(self) -> list[str]:
+        """A rollback by hand stays, but does not turn the failed deploy into a success."""
+        return [
+            f"stack/{name}: no install has seen the folder's version succeed. It was {self._kept(name)}. "
+            f"Correct its files, or try them again: `{self._command(name)}`"
+            for name, verdict in self.verdicts.items()
+            if verdict is Verdict.ABANDONED
+        ]
+
+    def _kept(self, name: str) -> str:
+        change = self.by_hand(name) or "deployed with another tool"
+        return f"changed by hand ({change}), which stays until the folder changes this stack"
+
+    def _command(self, name: str) -> str:
+        return f"skep stack deploy -c {self._stacks[name].file} {name} --resolve-image changed"
+
+
+def _send(client: Client, route: str, stacks: Sequence[FolderStack], **body: Any) -> Any:
+    files = [{"name": stack.file, "text": request_text(stack.spec)} for stack in stacks]
+    try:
+        return client.post(f"{route}?large=true", {"files": files, **body}, FILES_TIMEOUT_S)
+    except Refusal as refusal:
+        if not refusal.faults:
+            raise
+        raise Failure(located(refusal, {stack.file: stack.stack for stack in stacks})) from refusal
+
+
+# --- The plan
+
+
+def plan_stacks(client: Client | None, stacks: Sequence[FolderStack], *, adopt: bool = False) -> StacksPlan:
+    """Describe the work of `deliver_stacks`. No error of the server ends it, since the install may mend that first."""
+    if client is None:
+        return _uncompared(stacks, adopt, "")
+    try:
+        found = _Comparison(client, stacks)
+    except Failure as error:
+        return _uncompared(stacks, adopt, str(error))
+    needs, lines = needs_of(found.specs), []
+    for name in _in_order(needs):
+        undone = f", which replaces a change by hand ({found.by_hand(name)})" if found.by_hand(name) else ""
+        lines.append(f"stack/{name}: {_ACTIONS[found.verdicts[name]]}{undone}")
+        lines += _changes(client, name, [found.due[other] for other in sorted(needs[name])], adopt)
+        lines += _warnings(found.due[name])
+    return StacksPlan([*lines, *found.abandoned(), *found.notes()], bool(found.due))
+
+
+def _uncompared(stacks: Sequence[FolderStack], adopt: bool, cause: str) -> StacksPlan:
+    by_name, lines = {stack.spec.name: stack for stack in stacks}, []
+    for name in _in_order(needs_of([stack.spec for stack in stacks])):
+        services = ", ".join(service.name for service in by_name[name].spec.contents.services) or "no services"
+        lines += [f"stack/{name}: deploy, if it is new or changed ({services})", *_warnings(by_name[name])]
+    if stacks and cause:
+        lines.append(f"The stacks could not be compared with the server's: {plain(cause)}")
+    if stacks and adopt:
+        lines.append("Running services of these stacks are adopted. Those that differ from the files restart.")
+    return StacksPlan(lines, bool(stacks))
+
+
+def _in_order(needs: Mapping[str, set[str]]) -> list[str]:
+    return [name for wave in waves(needs) for request in wave for name in request]
+
+
+def _changes(client: Client, name: str, needed: Sequence[FolderStack], adopt: bool) -> list[str]:
+    """The request has the needed stacks too, because their networks may not exist yet."""
+    try:
+        plans = _send(client, "/v1/plan", needed, adopt=adopt, cachedImages=True)
+    except Failure as error:
+        return [f"{INDENT}The deploy would fail now:", *(INDENT * 2 + plain(line) for line in str(error).splitlines())]
+    return _effects(next(plan for plan in plans if plan["key"] == f"stack/{name}"))
+
+
+def _effects(result: View) -> list[str]:
+    """The rows of orphans are left out: they name --prune, which an install lacks."""
+    services = [service for service in result["stack"]["services"] if service["change"] != "orphaned"]
+    notes = (f"{INDENT}Note: {plain(note)}" for note in result["notes"])
+    return [*plan_lines({**result["stack"], "services": services}), *notes]
+
+
+def _warnings(stack: FolderStack) -> list[str]:
+    return [f"{INDENT}Warning: {plain(str(warning))}" for warning in stack.stack.warnings]
+
+
+# --- The deploys
+
+
+def deliver_stacks(
+    client: Client, stacks: Sequence[FolderStack], *, timeout_s: float, adopt: bool = False, told: Collection[str] = ()
+) -> None:
+    """Deploy the due stacks, and wait up to `timeout_s` for each. `told` are the plan's lines, which are not repeated.
+
+    A stack that fails holds back no other. Raises one Failure for all that were not seen to succeed.
+    """
+    deploys = _Deploys(client, timeout_s, adopt, told)
+    found = deploys.patiently(lambda: _Comparison(client, stacks))
+    first, started = awaited_first(found.specs), dict[str, Goal]()
+    for wave in waves(needs_of(found.specs)):
+        for request in wave:
+            started |= deploys.start([found.due[name] for name in request])
+        for name in sorted(first & started.keys()):
+            deploys.finish(found.due[name], started.pop(name))
+    for name, goal in started.items():
+        deploys.finish(found.due[name], goal)
+    with deploys.noting_failure("the stacks could not be listed: "):
+        after = deploys.patiently(lambda: _Comparison(client, stacks)) if found.due else found
+        _print(note for note in after.notes() if note not in told)
+    if failures := [*deploys.failures, *found.abandoned()]:
+        raise Failure("\n".join(failures))
+
+
+class _Deploys:
+    """Starts deploys, which the server runs in parallel, and collects their failures."""
+
+    def __init__(self, client: Client, timeout_s: float, adopt: bool, told: Collection[str]) -> None:
+        self._client, self._timeout_s, self._adopt, self._told = client, timeout_s, adopt, set(told)
+        self.failures: list[str] = []
+
+    def patiently(self, call: Callable[[], T]) -> T:
+        """Repeat a call through a change of leader, which the install itself may have caused."""
+        return next(poll(self._client, call, PlainProgress().say, deadline_s=time.monotonic() + self._timeout_s))
+
+    @contextmanager
+    def noting_failure(self, heading: str) -> Iterator[None]:
+        try:
+            yield
+        except Failure as error:
+            self.failures.append(f"{heading}{error}")
+
+    def start(self, stacks: Sequence[FolderStack]) -> dict[str, Goal]:
+        """Send one request. Returns the goal of each stack, or nothing after a failure."""
+        marks, changes = {stack.spec.name: stack.mark for stack in stacks}, []
+        with self.noting_failure(f"could not deploy {', '.join(str(stack.spec.key) for stack in stacks)}: "):
+            body = {"adopt": self._adopt, "why": WHY, "marks": marks}
+            changes = self.patiently(lambda: _send(self._client, "/v1/apply", stacks, **body))
+        for change in changes:
+            effects = _effects(change)
+            is_news = not self._told.issuperset(effects)
+            _print([f"{change['key']}: deploying generation {change['generation']}", *(effects if is_news else ())])
+        return {goal.key.removeprefix("stack/"): goal for goal in goals(changes)}
+
+    def finish(self, stack: FolderStack, goal: Goal) -> None:
+        """Wait for a deploy. Until its success is recorded, every install deploys and waits again."""
+        with self.noting_failure(""):
+            wait_for(self._client, [goal], self._timeout_s)
+            route = f"/v1/deliveries/{quoted(stack.spec.name)}/confirm"
+            self.patiently(lambda: self._client.post(route, {"mark": stack.mark}))
+
+
+def _print(lines: Iterable[str]) -> None:
+    for line in lines:
+        print(line, flush=True)

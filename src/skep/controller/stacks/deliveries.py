@@ -1,0 +1,52 @@
+"""Keeps the mark of the content that an installation's folder last sent for each stack."""
+
+import hashlib
+import json
+from dataclasses import dataclass, replace
+
+from skep.controller.repository.revisions import attribution
+from skep.controller.repository.specs import SpecCatalog
+from skep.model.delivery import Delivery, DeliveryView
+from skep.model.errors import ConflictError
+from skep.model.spec import Key, Kind
+from skep.model.text_cache import while_kept
+from skep.store.documents import SpecDocument
+
+
+@while_kept
+def contents_hash(text: bytes) -> str:
+    """Identifies a stored stack, apart from the options of its deploy."""
+    stack = json.loads(text)
+    parts = [stack.get(part) for part in ("Services", "Networks", "Configs", "Secrets")]
+    return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()
+
+
+@dataclass(frozen=True, slots=True)
+class Deliveries:
+    """An apply stores a mark together with its spec. The sender confirms it after its wait."""
+
+    catalog: SpecCatalog
+
+    async def views(self) -> tuple[DeliveryView, ...]:
+        """The deliveries of the stacks that have one."""
+        return tuple(filter(None, map(_view, await self.catalog.list(Kind.STACK))))
+
+    async def confirm(self, stack: str, mark: str) -> DeliveryView:
+        """Note a success. Raises ConflictError unless the stack still has the content with this mark."""
+
+        def confirmed(document: SpecDocument) -> Delivery:
+            view = _view(document)
+            if document.delivery is None or view is None or view.mark != mark or view.replaced:
+                raise ConflictError(f"{document.key} was changed by another request")
+            return replace(document.delivery, confirmed=True)
+
+        await self.catalog.change_delivery(Key(Kind.STACK, stack), confirmed)
+        return DeliveryView(stack, mark, True, "")
+
+
+def _view(document: SpecDocument) -> DeliveryView | None:
+    if (delivery := document.delivery) is None or document.removed or document.fault:
+        return None
+    newest, is_current = document.history[0], contents_hash(document.spec) == delivery.contents
+    replaced = "" if is_current else f"generation {newest.generation} {attribution(newest.who, newest.why)}"
+    return DeliveryView(document.key.name, delivery.mark, delivery.confirmed, replaced)

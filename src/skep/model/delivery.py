@@ -1,0 +1,30 @@
+"""The version of a stack that an installation's folder last sent to the server."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Delivery:
+    """Stored beside the stack's spec. It outlasts later deploys and rollbacks, and ends with the stack.
+
+    mark: the sender's keyed hash of the rendered content.
+    contents: the hash of the stored contents, which shows later changes. It has no key, so no view has it.
+    confirmed: the sender has seen the deploy succeed.
+    """
+
+    mark: str
+    contents: str
+    confirmed: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class DeliveryView:
+    """The last `mark` that a stack was applied with. `confirmed`: its sender has seen that deploy succeed.
+
+    `replaced` describes the stack's newest generation if that has other contents. Otherwise it is empty.
+    """
+
+    stack: str
+    mark: str
+    confirmed: bool
+    replaced: str

@@ -1,0 +1,74 @@
+"""Decides which stacks of an installation's folder are deployed, and in which order."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from enum import Enum, auto
+
+from skep.model.delivery import DeliveryView
+from skep.model.spec import StackSpec
+from skep.planner.explain.messages import DEPLOYED_ELSEWHERE
+from skep.planner.stacks.deploy import STACK_REMOVED
+from skep.planner.stacks.objects import declared, external
+
+
+class Verdict(Enum):
+    """The state of a folder's stack on the server."""
+
+    CHANGED = auto()
+    """The folder has not delivered this content, or the stack was deleted since."""
+    UNCONFIRMED = auto()
+    """Its deploy has failed, or nobody waited for the end."""
+    INCOMPLETE = auto()
+    """The cluster has lost its services, or an object that only a deploy can bring back."""
+    DELIVERED = auto()
+    REPLACED = auto()
+    """A user has deployed or rolled back since. That stays."""
+    ABANDONED = auto()
+    """Like REPLACED, but the folder's version was never seen to succeed."""
+
+    @property
+    def deploys(self) -> bool:
+        return self in (Verdict.CHANGED, Verdict.UNCONFIRMED, Verdict.INCOMPLETE)
+
+
+def judge(mark: str, last: DeliveryView | None, reasons: Collection[str]) -> Verdict:
+    """Compare the folder's mark with the last delivery. `reasons` are those of the stack's conditions."""
+    if last is None or last.mark != mark:
+        return Verdict.CHANGED
+    if last.replaced or DEPLOYED_ELSEWHERE in reasons:
+        return Verdict.REPLACED if last.confirmed else Verdict.ABANDONED
+    if not last.confirmed:
+        return Verdict.UNCONFIRMED
+    return Verdict.INCOMPLETE if STACK_REMOVED in reasons or "ObjectMissing" in reasons else Verdict.DELIVERED
+
+
+def needs_of(stacks: Sequence[StackSpec]) -> dict[str, set[str]]:
+    """For each stack: itself, and the stacks whose networks, configs or secrets it needs, also through others."""
+    makers = {ref: stack.name for stack in stacks for ref in declared(stack.contents)}
+    needs = {
+        stack.name: {stack.name, *(makers[ref] for ref in external(stack.contents) if ref in makers)}
+        for stack in stacks
+    }
+    for between, further in needs.items():
+        for needed in needs.values():
+            if between in needed:
+                needed.update(further)
+    return needs
+
+
+def waves(needs: Mapping[str, set[str]]) -> Iterator[list[tuple[str, ...]]]:
+    """The requests that can run in parallel, makers first. Only stacks that need each other share a request."""
+    left = set(needs)
+    while left:
+        free = {name for name in left if all(name in needs[other] for other in needs[name] & left)}
+        yield sorted({tuple(sorted(needs[name] & left)) for name in free})
+        left -= free
+
+
+def awaited_first(stacks: Sequence[StackSpec]) -> set[str]:
+    """The stacks whose deploys end before the next wave starts.
+
+    A stack with a URL is not among them: the proxy that serves it may be the stack that needs its network.
+    """
+    used = {ref for stack in stacks for ref in external(stack.contents)}
+    makers = (stack for stack in stacks if declared(stack.contents) & used)
+    return {stack.name for stack in makers if not any(service.options.url for service in stack.contents.services)}

@@ -1,0 +1,176 @@
+"""Stacks are read from a folder alone, with its secrets decrypted."""
+
+import base64
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from skep.cli.spec_files import read_specs
+from skep.cli.stack_files import StackFlags
+from skep.installation.folder import Folder
+from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
+from skep.installation.secrets import KEY_FILE_VARIABLE, Secrets
+from skep.installation.stack_files import read_stacks
+from skep.model.errors import InvalidError
+from skep.specs.compose.folder import FolderStack
+from tests.cli.shell import run_skep
+from tests.installation.folders import make_folder
+from tests.specs.compose.reading import container, web
+
+FILE = "stacks/shop/compose.yaml"
+KEY, ENV = "../../secrets/key.age", "../../secrets/env.age"
+VALUE = b"hunter2\xff\r\n"
+
+
+def with_secret(path: str, *lines: str, kind: str = "secrets") -> str:
+    return web(*lines) + f"{kind}:\n  key: {{file: {path}}}\n"
+
+
+SHOP = with_secret(KEY, f"env_file: {ENV}", "user: ${WHO:-nobody}")
+
+
+@pytest.fixture
+def secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Secrets:
+    secrets = make_folder(tmp_path)
+    monkeypatch.setenv(KEY_FILE_VARIABLE, str(next(tmp_path.rglob("*.key"))))
+    monkeypatch.chdir(secrets.folder.path)
+    secrets.put("key", VALUE)
+    secrets.put("env", b"# mail\r\nTOKEN=a$HUNTER${b?hunter} #c\r\nEMPTY=\n")
+    write(FILE, SHOP)
+    return secrets
+
+
+def write(path: str | Path, text: str) -> None:
+    Path(path).parent.mkdir(parents=True, exist_ok=True)
+    Path(path).write_text(text)
+
+
+def read(secrets: Secrets) -> FolderStack:
+    return read_stacks(secrets.folder, secrets)[0]
+
+
+def faults(secrets: Secrets) -> str:
+    with pytest.raises(InvalidError) as raised:
+        read_stacks(secrets.folder, secrets, ["offsite"])
+    return str(raised.value)
+
+
+def test_values_arrive_exactly_and_without_warnings(secrets: Secrets) -> None:
+    write("stacks/shop/.env", "WHO=ann")
+    write(PROXY_FILE, proxy_stack("ann@example.org"))
+    proxy, shop = read_stacks(secrets.folder, secrets)
+    assert shop.spec.contents.secrets[0].content == VALUE
+    assert container(shop.stack)["Env"] == ["EMPTY=", "TOKEN=a$HUNTER${b?hunter} #c"]
+    assert (container(shop.stack)["User"], shop.spec.resolve_image, shop.spec.prune) == ("ann", "changed", False)
+    assert proxy.stack.warnings == shop.stack.warnings == ()
+
+
+def test_the_mark_follows_only_the_rendered_content(
+    secrets: Secrets, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    mark = read(secrets).mark
+    monkeypatch.setenv("WHO", "root")
+    write(FILE, f"# a comment\n{SHOP}")
+    secrets.put("key", VALUE, replace=True)
+    checkout = Folder.open(shutil.copytree(secrets.folder.path, tmp_path / "other/checkout"))
+    assert read(Secrets.unlock(checkout)).mark == mark
+    secrets.put("key", b"another", replace=True)
+    assert read(secrets).mark != mark
+
+
+def test_the_mark_depends_on_the_key(secrets: Secrets, tmp_path: Path) -> None:
+    (tmp_path / "other").mkdir()
+    other = make_folder(tmp_path / "other")
+    for folder in (secrets.folder, other.folder):
+        write(folder.path / FILE, web())
+    assert read(secrets).mark != read(other).mark
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        (web("volumes: ['./site:/site']"), "use `configs` for files"),
+        (web("volumes: ['~/site:/site']"), "use `configs` for files"),
+        (web("volumes: [{type: bind, source: ../../../.., target: /site}]"), "use `configs` for files"),
+        (web("volumes: ['${PWD}/site:/site']"), "variable PWD is not set in the stack's .env"),
+        (with_secret("../../../outside"), "outside the installation's folder"),
+        (with_secret("/outside"), "outside the installation's folder"),
+        (with_secret("link"), "outside the installation's folder"),
+        (with_secret("loop"), "can't read stacks/shop/loop"),
+        (with_secret("../../secrets/mail.age"), "skep secret set mail"),
+        (with_secret("../../secrets/damaged.age"), "is damaged"),
+        (web("env_file: [{path: ../../secrets/damaged.age, required: false}]"), "is damaged"),
+        (with_secret("../../secrets/skep-store-key.age"), "only for skep's servers"),
+        (with_secret("copy"), "encrypted by age"),
+        (with_secret(KEY, f"label_file: {KEY}"), "encrypted by age"),
+        (with_secret(ENV, f"env_file: {ENV}", kind="configs"), "encrypted by age"),
+        (web("env_file: [{path: armored, format: raw}]"), "encrypted by age"),
+        (web("volumes: ['data:/d']") + "volumes: {data: {x-skep: {backup: {to: ofsite}}}}", "did you mean offsite"),
+    ],
+)
+def test_a_fault_names_its_line(secrets: Secrets, text: str, expected: str) -> None:
+    write("../outside", "text")
+    Path("stacks/shop/link").symlink_to("../../../outside")
+    Path("stacks/shop/loop").symlink_to("loop")
+    write("secrets/damaged.age", "A=text")
+    write("stacks/shop/armored", "-----BEGIN AGE ENCRYPTED FILE-----\nYWdl=\n")
+    shutil.copy("secrets/key.age", "stacks/shop/copy")
+    write(FILE, text)
+    [fault] = faults(secrets).splitlines()
+    assert expected in fault and fault.startswith((f"{FILE}:4:", f"{FILE}:5:", f"{FILE}:6:"))
+
+
+@pytest.mark.parametrize(
+    "value",
+    [b"hunter2", b"hunter2=", b"HUNTER2===", b"db://ann:hunter2@db?ssl=1", b"export A=hunter2", b"A=hunter\xff"],
+)
+def test_a_secret_that_is_no_env_file_is_refused_unquoted(secrets: Secrets, value: bytes) -> None:
+    secrets.put("env", value, replace=True)
+    message = faults(secrets)
+    assert message.startswith("secrets/env.age:1: ") and "hunter" not in message.lower()
+
+
+def test_the_faults_of_all_stacks_come_together(secrets: Secrets) -> None:
+    for path in ("a b/compose.yaml", "b/notes.txt", "c/compose.yaml", "c/stack.yml", "d.yaml", "README.md", ".old/x"):
+        write(f"stacks/{path}", web())
+    write("stacks/shop/.env", "A='")
+    places = [line.partition(":")[0] for line in faults(secrets).splitlines()]
+    assert places == ["stacks/a b", "stacks/b", "stacks/c", "stacks/d.yaml", "stacks/shop/.env"]
+    shutil.rmtree("stacks")
+    assert read_stacks(secrets.folder, secrets) == ()
+
+
+def test_likely_mistakes_get_warnings(secrets: Secrets) -> None:
+    write(FILE, web(f"env_file: {ENV}", "environment: [HOME]"))
+    write("stacks/shop/compose.override.yaml", web())
+    secrets.put("env", b'A="hunter2"', replace=True)
+    assert list(map(str, read(secrets).stack.warnings)) == [
+        "secrets/env.age:1: the quotes are part of the value; remove them, or give the file `format: raw`",
+        f"{FILE}:5: services.web.environment[0]: has no value, because the stack's .env does not set it",
+        f"stacks/shop/compose.override.yaml: is not merged into {FILE}",
+    ]
+
+
+def test_ciphertext_is_deployed_on_request(secrets: Secrets) -> None:
+    write(FILE, with_secret(f"{KEY}, x-skep: {{encrypted: true}}"))
+    assert read(secrets).spec.contents.secrets[0].content == secrets.path("key").read_bytes()
+
+
+@pytest.mark.parametrize("place", [".", "stacks/shop", ".."])
+def test_commands_decrypt_too(secrets: Secrets, place: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(place)
+    file, encoded = str(secrets.folder.path / FILE), base64.b64encode(VALUE).decode()
+    result = run_skep("stack", "render", "-c", file, "shop", "--compose")
+    assert json.loads(result.out)["secrets"][0]["Data"] == encoded and "hunter" not in result.err.lower()
+    assert encoded in read_specs([file], StackFlags("shop"))[0]["text"]
+
+
+@pytest.mark.parametrize(
+    ("lost", "expected"), [("*.key", "copy of the key"), ("installation.json", "encrypted by age")]
+)
+def test_a_command_that_cannot_decrypt_fails(secrets: Secrets, tmp_path: Path, lost: str, expected: str) -> None:
+    next(tmp_path.rglob(lost)).unlink()
+    result = run_skep("stack", "render", "-c", FILE, "shop")
+    assert (result.code, result.out) == (1, "") and expected in result.err

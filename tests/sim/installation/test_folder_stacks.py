@@ -1,0 +1,274 @@
+"""An install's step for stacks, through the real API, on a simulated Swarm."""
+
+import asyncio
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from starlette.types import Message
+
+from skep.api.app import create_api
+from skep.cli import last_output, polling, wait
+from skep.cli.client import Client
+from skep.cli.errors import ConnectionLost, Failure, NoServer
+from skep.cli.install import stacks
+from skep.cli.install.stacks import StacksPlan, deliver_stacks, plan_stacks
+from skep.installation.stack_files import read_stacks
+from skep.model.views import Caller
+from skep.specs.compose.folder import FolderStack
+from skep.system.blocking_http import Request, Response
+from tests.installation.folders import make_folder
+from tests.sim.loop import InlineThreads
+from tests.sim.stack_files import request
+from tests.sim.stack_project import Project
+
+pytestmark = pytest.mark.slow
+
+WEB = {"image": "web:1"}
+
+
+class KilledError(BaseException):
+    pass
+
+
+class Laptop(Client):
+    """Virtual time passes only in its requests and sleeps. `faults` are raised once, after the response of a path."""
+
+    def __init__(self, runner: asyncio.Runner, project: Project, path: Path) -> None:
+        super().__init__("sim")
+        self.run, self.project, self.app = runner.run, project, create_api(project.core)
+        self.secrets, self.tells_waits = make_folder(path), False
+        self.folder = self.secrets.folder
+        self.folder.marker = replace(self.folder.marker, name="managers")
+        self.steps: list[str] = []
+        self.responses = b""
+        self.faults: dict[str, BaseException] = {}
+
+    def _exchange(self, request: Request, is_read: bool, timeout_s: float) -> Response:
+        path, _, query = request.path.partition("?")
+        sent: list[Message] = []
+
+        async def receive() -> Message:
+            return {"type": "http.request", "body": request.body or b""}
+
+        async def send(message: Message) -> None:
+            sent.append(message)
+
+        scope: dict[str, Any] = {"type": "http", "method": request.method, "path": path, "query_string": query.encode()}
+        scope |= {"headers": [(b"content-type", b"application/json")], "state": {"peer": "ann", "may_change": True}}
+        self.run(self.app(scope, receive, send))
+        if path == "/v1/apply":
+            self.steps.append(f"deploy {' '.join(json.loads(request.body or b'')['marks'])}")
+        elif path.endswith("/confirm"):
+            self.steps.append(f"ready {path.split('/')[-2]}")
+        if request.path in self.faults:
+            raise self.faults.pop(request.path)
+        body = b"".join(message.get("body", b"") for message in sent)
+        self.responses += body
+        return Response(sent[0]["status"], {}, body)
+
+    def write(self, stack: str, *needs: str, top: dict[str, Any] | None = None, **services: dict[str, Any]) -> None:
+        """Each service joins the default networks of the stacks in `needs`."""
+        networks = {other: {"external": True, "name": f"{other}_default"} for other in needs}
+        services = {
+            name: {**body, "networks": ["default", *needs]} for name, body in (services or {"web": WEB}).items()
+        }
+        (self.folder.stacks_path / stack).mkdir(parents=True, exist_ok=True)
+        file = {"services": services, "networks": networks, **(top or {})}
+        (self.folder.stacks_path / stack / "compose.yaml").write_text(json.dumps(file))
+
+    def read(self) -> tuple[FolderStack, ...]:
+        return read_stacks(self.folder, self.secrets)
+
+    def plan(self, *, adopt: bool = False) -> str:
+        return "\n".join(plan_stacks(self, self.read(), adopt=adopt).lines)
+
+    def install(self, *, adopt: bool = False) -> list[str]:
+        self.steps = []
+        deliver_stacks(self, self.read(), timeout_s=300, adopt=adopt)
+        return self.steps
+
+    def release(self, tag: int) -> list[str]:
+        self.write("shop", web={"image": f"web:{tag}"})
+        return self.install()
+
+    def roll_back(self) -> None:
+        self.post("/v1/stacks/shop/rollback", {})
+        self.run(self.project.settle())
+
+    def deploy_by_hand(self) -> None:
+        spec = replace(self.read()[0].spec, cluster="", resolve_image="always")
+        self.run(self.project.core.commands.apply(request(spec), Caller("bob")))
+        self.run(self.project.settle())
+
+    def image(self) -> str:
+        spec = self.project.swarm.services.named("shop_web").spec
+        return str(spec["TaskTemplate"]["ContainerSpec"]["Image"]).partition("@")[0].rpartition("/")[2]
+
+
+@pytest.fixture
+def laptop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Laptop]:
+    async def start() -> Project:
+        project = Project(1)
+        await project.life.ready()
+        await project.form_swarm()
+        return project
+
+    with asyncio.Runner(loop_factory=InlineThreads) as runner:
+        time = SimpleNamespace(monotonic=runner.get_loop().time, sleep=lambda _: runner.run(asyncio.sleep(3)))
+        for module in (polling, wait, stacks):
+            monkeypatch.setattr(module, "time", time)
+        monkeypatch.setattr(last_output, "LAST_LINES_TIMEOUT_S", 0)
+        project = runner.run(start())
+        yield Laptop(runner, project, tmp_path)
+        runner.run(project.life.kill())
+
+
+DEPLOYED = ["deploy shop", "ready shop"]
+
+
+def test_a_stack_follows_its_network_and_a_second_run_does_nothing(laptop: Laptop) -> None:
+    laptop.write("app", "proxy")
+    laptop.write("proxy")
+    laptop.write("wiki")
+    assert laptop.plan().count("1 service created") == 3
+    assert laptop.install() == ["deploy proxy", "deploy wiki", "ready proxy", "deploy app", "ready wiki", "ready app"]
+    laptop.run(laptop.project.restart())
+    laptop.app = create_api(laptop.project.core)
+    assert laptop.install() == []
+    laptop.run(laptop.project.settle())
+    assert plan_stacks(laptop, laptop.read()) == StacksPlan([], has_work=False)
+
+
+def test_stacks_that_need_each_other_share_a_request(laptop: Laptop) -> None:
+    laptop.write("a", "b")
+    laptop.write("b", "a")
+    assert laptop.install() == ["deploy a b", "ready a", "ready b"]
+
+
+def test_a_rollback_by_hand_stays_until_the_folder_changes(laptop: Laptop) -> None:
+    assert laptop.release(1) == laptop.release(2) == DEPLOYED
+    laptop.roll_back()
+    assert "changed by hand (generation 3 by ann: rollback to generation 1), which stays" in laptop.plan()
+    assert (laptop.install(), laptop.image()) == ([], "web:1")
+    laptop.write("shop", web={"image": "web:2", "user": "1"})
+    assert "deploy, which replaces a change by hand" in laptop.plan()
+    assert (laptop.install(), laptop.image(), laptop.plan()) == (DEPLOYED, "web:2", "")
+
+
+def test_the_folders_own_files_are_no_change_by_hand(laptop: Laptop) -> None:
+    laptop.release(1)
+    laptop.deploy_by_hand()
+    assert (laptop.plan(), laptop.install()) == ("", [])
+
+
+def test_a_failed_deploy_fails_each_run_until_the_folder_is_mended(laptop: Laptop) -> None:
+    laptop.release(1)
+    laptop.project.sim.world.mark_bad("web:2")
+    for _ in range(2):
+        with pytest.raises(Failure, match="stack/shop"):
+            laptop.release(2)
+        assert laptop.steps == ["deploy shop"]
+    laptop.roll_back()
+    with pytest.raises(Failure, match="no install has seen the folder's version succeed"):
+        laptop.install()
+    assert (laptop.steps, laptop.image()) == ([], "web:1")
+    assert (laptop.release(1), laptop.install(), laptop.plan()) == (DEPLOYED, [], "")
+
+
+@pytest.mark.parametrize("next_tag", [1, 2])
+def test_a_killed_deploy_is_finished_or_reverted_by_the_next_run(laptop: Laptop, next_tag: int) -> None:
+    laptop.release(1)
+    laptop.faults["/v1/apply?large=true"] = KilledError()
+    with pytest.raises(KilledError):
+        laptop.release(2)
+    assert (laptop.release(next_tag), laptop.image()) == (DEPLOYED, f"web:{next_tag}")
+
+
+def test_a_lost_response_deploys_once(laptop: Laptop) -> None:
+    laptop.faults["/v1/apply?large=true"] = ConnectionLost("lost")
+    assert laptop.release(1) == ["deploy shop", *DEPLOYED]
+    assert laptop.get("/v1/stacks/shop")["generation"] == 1
+    with pytest.raises(Failure, match="changed by another request"):
+        laptop.post("/v1/deliveries/shop/confirm", {"mark": "another"})
+
+
+def test_a_refused_or_failing_stack_holds_back_no_other(laptop: Laptop) -> None:
+    laptop.project.sim.world.mark_bad("web:2")
+    laptop.write("lost", "nowhere")
+    laptop.write("proxy", web={"image": "web:2"})
+    laptop.write("shop", "proxy")
+    refusal = "stacks/lost/compose.yaml:1: networks: external network nowhere_default"
+    assert refusal in laptop.plan()
+    with pytest.raises(Failure, match=f"(?s){refusal}.*stack/proxy"):
+        laptop.install()
+    assert laptop.steps == ["deploy lost", "deploy proxy", *DEPLOYED]
+
+
+def test_a_stack_that_was_removed_by_hand_returns(laptop: Laptop) -> None:
+    async def docker_stack_rm() -> None:
+        for name in ("shop_web", "shop_db"):
+            laptop.project.swarm.services.remove(name)
+        await asyncio.sleep(60)
+
+    laptop.write("shop", web=WEB, db=WEB)
+    laptop.install()
+    laptop.delete("/v1/stacks/shop")
+    assert laptop.install() == DEPLOYED
+    laptop.run(docker_stack_rm())
+    assert "parts of it are missing" in laptop.plan()
+    assert (laptop.install(), laptop.image()) == (DEPLOYED, "web:1")
+
+
+def test_all_that_the_folder_lacks_stays_and_is_named(laptop: Laptop, capsys: pytest.CaptureFixture[str]) -> None:
+    laptop.project.name = "foreign"
+    laptop.run(laptop.project.deploy_with_docker())
+    laptop.write("shop", web=WEB, db=WEB)
+    laptop.write("wiki")
+    laptop.install()
+    tasks = laptop.project.tasks()
+    (laptop.folder.stacks_path / "wiki/compose.yaml").unlink()
+    laptop.write("shop")
+    capsys.readouterr()
+    plan, _, printed = laptop.plan(), laptop.install(), capsys.readouterr().out
+    for note in ("stack/wiki: not in the folder", "stack/foreign: not in the folder", "and stay: shop_db."):
+        assert note in plan and note in printed
+    assert laptop.project.tasks() == tasks
+
+
+def test_dockers_stack_needs_adopt_and_its_later_deploy_stays(laptop: Laptop) -> None:
+    laptop.project.file = {"services": {"web": WEB}}
+    laptop.run(laptop.project.deploy_with_docker())
+    tasks = laptop.project.tasks()
+    with pytest.raises(Failure, match="Use --adopt"):
+        laptop.release(1)
+    assert "1 service adopted, 0 restart" in laptop.plan(adopt=True)
+    assert (laptop.install(adopt=True), laptop.project.tasks()) == (DEPLOYED, tasks)
+    laptop.project.file = {"services": {"web": {"image": "web:2"}}}
+    laptop.run(laptop.project.deploy_with_docker())
+    assert "changed by hand (deployed with another tool)" in laptop.plan()
+    assert (laptop.install(), laptop.image()) == ([], "web:2")
+
+
+def test_secrets_rotate_and_reach_no_plan(laptop: Laptop, capsys: pytest.CaptureFixture[str]) -> None:
+    web = {**WEB, "secrets": ["key"], "env_file": "../../secrets/env.age"}
+    laptop.write("shop", web=web, top={"secrets": {"key": {"file": "../../secrets/key.age"}}})
+    for value in (b"hunter-one", b"hunter-two"):
+        laptop.secrets.put("key", value, replace=True)
+        laptop.secrets.put("env", b"TOKEN=" + value, replace=True)
+        plan = laptop.plan()
+        assert (laptop.install(), laptop.project.mounted("shop_web", "Secret")[2]) == (DEPLOYED, value)
+    assert "rotated" in plan and "environment.TOKEN" in plan
+    assert "hunter" not in laptop.responses.decode() + str(capsys.readouterr())
+
+
+def test_a_plan_needs_no_server(laptop: Laptop) -> None:
+    laptop.write("shop")
+    line = "stack/shop: deploy, if it is new or changed (web)"
+    assert plan_stacks(None, laptop.read()) == StacksPlan([line], has_work=True)
+    laptop.faults["/v1/deliveries"] = NoServer("gone")
+    assert laptop.plan() == f"{line}\nThe stacks could not be compared with the server's: gone"
