@@ -22,6 +22,7 @@ from skep.settings.store import StoreLocation, store_location, swarm_fault
 from skep.store import backup, copy
 from skep.store.documents import (
     CLOSED_PATH,
+    Closed,
     SpecDocument,
     decode,
     home_path,
@@ -122,6 +123,17 @@ def copy_store(settings: Settings, source: str, target: str, *, force: bool = Fa
     configure("error", settings.log_format)
     ends = _located(settings, source, "FROM"), _located(settings, target, "TO")
     return asyncio.run(_copy_store(*ends, _home_of(settings, ends[0].store), force))
+
+
+def move_local_store(settings: Settings) -> None:
+    """Move the state directory's SQLite store to the store of the settings, unless that move is complete."""
+    configure("error", settings.log_format)
+    source, target = settings.state_dir / backup.STORE, str(settings.store)
+    if (mark := backup.read_store(source).get(CLOSED_PATH)) and decode(Closed, mark).moved_to == target:
+        there = asyncio.run(_read(settings))
+        if there and CLOSED_PATH not in there:
+            return
+    copy_store(settings, str(source), target)
 
 
 def _located(settings: Settings, text: str, argument: str) -> Settings:

@@ -9,31 +9,7 @@ from skep.cli.settings_flags import Flag, check_store, given, settings_of
 from skep.settings import SETTINGS
 from skep.system.folders import expanded
 from skep.system.server_socket import SYSTEM_STATE_DIR
-
-UNIT = """\
-# Written by `skep systemd-unit`.
-{install}
-[Unit]
-Description=skep keeps Docker Swarms and containers as they are described
-Wants=network-online.target
-After=network-online.target docker.service
-# Never stop restarting: the engine or the network may come up late.
-StartLimitIntervalSec=0
-
-[Service]
-Type=notify
-ExecStart={command}
-ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
-Restart=always
-RestartSec=5
-UMask=0077
-# Stop the server first: it may need its ssh connections to finish.
-KillMode=mixed
-TimeoutStopSec=20
-
-[Install]
-WantedBy={target}
-"""
+from skep.system.unit_file import UNIT
 
 INSTALL_FOR_SYSTEM = """\
 # Save this file as /etc/systemd/system/skep.service, then run:
@@ -87,7 +63,8 @@ def systemd_unit(**flags: Flag) -> None:
     if is_for_user:
         sys.stderr.write("skep: this is a user's unit; to start it at boot, also run `loginctl enable-linger`\n")
     install, target = (INSTALL_FOR_USER, "default.target") if is_for_user else (INSTALL_FOR_SYSTEM, "multi-user.target")
-    say(*UNIT.format(install=install, command=" ".join(map(quoted, words)), target=target).splitlines())
+    head = f"# Written by `skep systemd-unit`.\n{install}"
+    say(*UNIT.format(head=head, command=" ".join(map(quoted, words)), target=target).splitlines())
 
 
 def _absolute(word: str, unit: str) -> str:

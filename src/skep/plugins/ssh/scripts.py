@@ -3,7 +3,7 @@
 from skep.model.host_networks import LIST_ROUTES
 from skep.model.hosts import Install
 
-_COMMON = """\
+COMMON = """\
 export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin:/snap/bin" LC_ALL=C
 state=/var/lib/skep-host
 [ ! -r /etc/os-release ] || . /etc/os-release
@@ -15,7 +15,7 @@ has_docker() {
 """
 
 EXAMINE = (
-    _COMMON
+    COMMON
     + f"routes() {{ {LIST_ROUTES} 2>/dev/null; }}\n"
     + """\
 yes_if() { if "$@"; then echo yes; else echo no; fi; }
@@ -68,8 +68,7 @@ choose_packages() {
 """,
 }
 
-_INSTALL = """\
-write() { mkdir -p "${1%/*}" && cat >"$1.skep" && mv "$1.skep" "$1"; }
+APT = """\
 available() { if apt-cache policy "$1" | grep -q 'Candidate: [^(]'; then echo "$1"; fi; }
 
 # A machine's first minutes belong to other runs of apt. DPkg::Lock::Timeout does not cover the package lists.
@@ -86,6 +85,10 @@ patiently() {
     cat $state/step.log
 }
 apt() { patiently apt-get -qy --no-install-recommends --no-remove -o Dpkg::Options::=--force-confold "$@"; }
+"""
+
+_INSTALL = """\
+write() { mkdir -p "${1%/*}" && cat >"$1.skep" && mv "$1.skep" "$1"; }
 
 start_engine() {
     ! docker version >/dev/null 2>&1 || return 0
@@ -128,4 +131,4 @@ flock 9
 
 def install_script(source: Install) -> str:
     """Installs Docker as root, unless it is there. Repeating it finishes an interrupted installation."""
-    return _COMMON + _SOURCES[source] + _INSTALL
+    return COMMON + _SOURCES[source] + APT + _INSTALL

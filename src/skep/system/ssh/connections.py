@@ -416,7 +416,7 @@ class Ssh:
             if patience_s is None or not host.is_pausing:
                 await asyncio.wait([self._login_of(target, host)], timeout=patience_s if host.failure else None)
             if host.failure is not None:
-                raise SshError(host.failure.cause, str(host.failure))
+                raise SshError(host.failure.cause, str(host.failure), host.failure.locked_key)
         raise SshError(SshCause.UNREACHABLE, "skep has closed the connection")
 
     def _login_of(self, target: SshTarget, host: _Host) -> asyncio.Task[None]:

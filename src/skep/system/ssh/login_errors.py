@@ -25,11 +25,14 @@ class SshCause(StrEnum):
 
 
 class SshError(UnavailableError):
-    """A failure of ssh itself, as opposed to the remote command. The message is one line."""
+    """A failure of ssh itself, as opposed to the remote command. The message is one line.
 
-    def __init__(self, cause: SshCause, message: str) -> None:
+    `locked_key` is the file of a key that may open the host, and that ssh could not use without a prompt.
+    """
+
+    def __init__(self, cause: SshCause, message: str, locked_key: str = "") -> None:
         super().__init__(message)
-        self.cause = cause
+        self.cause, self.locked_key = cause, locked_key
 
 
 def one_line(log: str) -> str:
@@ -56,7 +59,7 @@ def login_error(target: SshTarget, log: str) -> SshError:
         why = (
             _NO_KEY_YET if target.machine else f"Check the user's name. skep runs as {_own_user()}, {_keys_tried(log)}"
         )
-        return SshError(SshCause.LOGIN_DENIED, f"{target.host} denied the login ({denied}). {why}")
+        return SshError(SshCause.LOGIN_DENIED, f"{target.host} denied the login ({denied}). {why}", _locked_key(log))
     return SshError(SshCause.UNREACHABLE, f"cannot log in to {target.host}: {one_line(log)}")
 
 
@@ -85,6 +88,12 @@ def _host_key_error(target: SshTarget, log: str) -> SshError:
         f"the host key of {target.host} has changed: it offers {offered}. If the host was rebuilt and that is right, "
         f"run `{forget}` and `{accept}` as {_own_user()} on skep's host, and answer yes",
     )
+
+
+def _locked_key(log: str) -> str:
+    last = log.rpartition("Authenticating to ")[2]
+    keys = [*re.findall(r"Server accepts key: (.+?) \S+ SHA256:", last), *re.findall(r"Trying private key: (.+)", last)]
+    return "" if "partial success" in last else next((key for key in keys if os.access(key, os.R_OK)), "")
 
 
 def _keys_tried(log: str) -> str:

@@ -1,0 +1,206 @@
+"""Reads the output of the scripts that examine a host."""
+
+import base64
+import json
+import re
+import tomllib
+from collections import defaultdict
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import PurePosixPath
+
+import msgspec
+from cryptography import x509
+
+from skep.installation.hosts.server_access import authorized_in, bare_key
+from skep.model.errors import shortened
+from skep.model.host_networks import own_addresses
+from skep.model.installation import (
+    Database,
+    ForeignSkep,
+    HostState,
+    Login,
+    Membership,
+    Setup,
+    Stamp,
+    StoreKind,
+    SwarmState,
+)
+from skep.model.leadership import LeaderView
+from skep.system.server_socket import SOCKET_NAME, SYSTEM_STATE_DIR
+
+Facts = Mapping[str, str]
+"""Texts by name. A fact that the host has not told is empty."""
+
+_UNIT_FILE = "/etc/systemd/system/skep.service"
+
+
+def plain_facts(output: str) -> Facts:
+    """Read lines of NAME=TEXT."""
+    return defaultdict(str, (line.partition("=")[::2] for line in output.splitlines()))
+
+
+def encoded_facts(output: str) -> Facts:
+    """Read lines of NAME=BASE64."""
+    lines = plain_facts(output).items()
+    return defaultdict(str, {name: base64.b64decode(text).decode(errors="replace").strip() for name, text in lines})
+
+
+def host_state(address: str, user: Facts, root: Facts) -> HostState:
+    """Combine the facts of the login and of root. Raises ValueError if they are damaged."""
+    host_keys = tuple(sorted({bare_key(line) for line in root["host_keys"].splitlines()}))
+    swarm = swarm_state(root)
+    return HostState(
+        login=Login(address, user["user"], int(user["connection"].rpartition(" ")[2] or 22), host_keys),
+        hostname=user["hostname"],
+        machine_id=user["machine"],
+        system=user["system"],
+        addresses=own_addresses(user["addresses"].split()),
+        architecture=root["architecture"],
+        glibc=_version(root["glibc"]),
+        python=_version(root["python"] or root["offered_python"]),
+        has_python=bool(root["python"]),
+        has_systemd=bool(root["systemd"]),
+        has_docker=bool(root["engine"]),
+        swarm=swarm,
+        stamp=_stamp(root["stamp"]),
+        builds=frozenset(PurePosixPath(line).parent.name.rpartition("-")[0] for line in root["builds"].splitlines()),
+        setup=_setup(root["setup"]),
+        last_up=_setup(root["last_up"]),
+        is_running=bool(root["running"]) and root["enabled"] == "enabled",
+        view=leader_view(root["view"]),
+        database=Database(root["database"]),
+        is_moving=bool(root["moving"]),
+        foreign=foreign_skep(root, swarm),
+        key=bare_key(root["key"]),
+        logins=_logins(root["logins"]),
+        authorized=authorized_in(root["authorized"]),
+    )
+
+
+def _version(text: str) -> tuple[int, int] | None:
+    found = re.search(r"(\d+)\.(\d+)", text)
+    return (int(found[1]), int(found[2])) if found else None
+
+
+def _stamp(text: str) -> Stamp | None:
+    try:
+        return msgspec.json.decode(text, type=Stamp) if text else None
+    except msgspec.DecodeError as error:
+        raise ValueError(f"/opt/skep/stamp.json is damaged ({error}). If this folder is current, remove it") from error
+
+
+def _logins(text: str) -> frozenset[Login]:
+    with suppress(msgspec.DecodeError):
+        return msgspec.json.decode(text, type=frozenset[Login])
+    return frozenset()
+
+
+def _setup(text: str) -> Setup | None:
+    if not text:
+        return None
+    build, settings, store = text.split(",")
+    return Setup(build, settings, StoreKind(store))
+
+
+def leader_view(text: str) -> LeaderView | None:
+    """Read the response of GET /v1/leader. None for any other text."""
+    names = {"storeAgeSeconds": "store_age_s", "storeError": "store_error", "leaderError": "leader_error"}
+    with suppress(msgspec.DecodeError):
+        fields = msgspec.json.decode(text, type=dict[str, object])
+        return msgspec.convert({names.get(name, name): value for name, value in fields.items()}, LeaderView)
+    return None
+
+
+# --- The Swarm
+
+
+def swarm_state(root: Facts) -> SwarmState:
+    """A host counts as outside all Swarms only if its Engine says so, or if it has no trace of Docker."""
+    if not root["engine"] and not root["certificate"]:
+        return SwarmState()
+    lines = root["engine"].splitlines()
+    info = next((json.loads(line) for line in lines if line.startswith("{")), {})
+    node_state = info.get("LocalNodeState")
+    if node_state == "inactive":
+        return SwarmState()
+    swarm = SwarmState(
+        Membership.UNKNOWN,
+        id=(info.get("Cluster") or {}).get("ID") or _swarm_id(root["certificate"]),
+        node_id=info.get("NodeID", ""),
+        address=info.get("NodeAddr", ""),
+        managers=tuple(
+            sorted(peer["Addr"].rpartition(":")[0].strip("[]") for peer in info.get("RemoteManagers") or ())
+        ),
+    )
+    if info.get("ControlAvailable"):
+        return _with_stores(replace(swarm, membership=Membership.MANAGER), root["stores"])
+    if node_state == "active":
+        return replace(swarm, membership=Membership.WORKER)
+    if node_state:
+        return replace(swarm, error=info.get("Error") or f"its Swarm node is {node_state}")
+    told = " ".join(line for line in lines if not line.startswith("{")).strip() or "Docker does not respond"
+    return replace(swarm, error=shortened(told, 300) if lines else "it has a Swarm's data, but no Docker")
+
+
+def _with_stores(swarm: SwarmState, listing: str) -> SwarmState:
+    told, _, exit_code = listing.rpartition("\n")
+    if exit_code != "0":
+        return replace(swarm, error=shortened(told, 300) or "the Swarm does not respond")
+    return replace(swarm, has_quorum=True, stores=tuple(sorted(set(re.findall(r"^store (.+)", told, re.MULTILINE)))))
+
+
+def _swarm_id(certificate: str) -> str:
+    with suppress(ValueError, IndexError):
+        subject = x509.load_pem_x509_certificate(certificate.encode()).subject
+        return str(subject.get_attributes_for_oid(x509.NameOID.ORGANIZATION_NAME)[0].value)
+    return ""
+
+
+# --- Another skep
+
+
+def foreign_skep(root: Facts, swarm: SwarmState) -> ForeignSkep | None:
+    """The result lacks `store_key_sha256`."""
+    if others := root["other_servers"].splitlines():
+        return ForeignSkep(f"a skep server ({', '.join(others)})", "it is not root's unit skep.service")
+    if root["unit"]:
+        return _foreign_unit(root, swarm)
+    if root["setup"] or root["database"] in (Database.ABSENT, Database.CLOSED):
+        return None
+    what = f"the state in {SYSTEM_STATE_DIR}"
+    if root["database"] == Database.UNREADABLE:
+        return ForeignSkep(what, "its skep.db cannot be read")
+    return ForeignSkep(what, controller=str(tomllib.loads(root["controller"]).get("controller", "skep")))
+
+
+def unit_settings(root: Facts) -> dict[str, tuple[str, str]]:
+    """The value and source of each setting of a foreign unit. Empty if its program does not tell."""
+    with suppress(ValueError, KeyError, TypeError):
+        return {row["name"]: (row["value"], row["from"]) for row in json.loads(root["unit_settings"])["settings"]}
+    return {}
+
+
+def _foreign_unit(root: Facts, swarm: SwarmState) -> ForeignSkep:
+    unit, settings = plain_facts(root["unit"]), unit_settings(root)
+    if unit["User"] not in ("", "root", "0"):
+        return ForeignSkep("the unit skep.service", f"it runs as {unit['User']}")
+    values = defaultdict(str, {name: value for name, (value, _) in settings.items()})
+    store, is_shared = values["store"], values["store"].startswith("swarm://")
+    obstacles = (
+        (unit["MainPID"] == "0", "it does not run: start it, or remove the unit"),
+        (unit["FragmentPath"] != _UNIT_FILE, f"its file is not {_UNIT_FILE}"),
+        (not settings, "`skep config check` fails with its settings"),
+        (values["state_dir"] != SYSTEM_STATE_DIR, f"its state directory is {values['state_dir']}"),
+        (values["socket"] != f"{SYSTEM_STATE_DIR}/{SOCKET_NAME}", f"its socket is {values['socket']}"),
+        (not is_shared and store not in ("", f"{SYSTEM_STATE_DIR}/skep.db"), f"its store is {store}"),
+        (is_shared and values["controller"] not in (swarm.stores or ()), f"this host's Swarm does not show {store}"),
+    )
+    return ForeignSkep(
+        "root's unit skep.service",
+        obstacle=next((why for applies, why in obstacles if applies), ""),
+        controller=values["controller"],
+        store=StoreKind.SWARM if is_shared else StoreKind.SQLITE,
+        settings=tuple(name for name, (_, source) in settings.items() if source != "default"),
+    )

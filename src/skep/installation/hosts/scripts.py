@@ -1,0 +1,498 @@
+"""The shell scripts that examine and change a host, as root. Values reach them only as quoted variables.
+
+/opt/skep/builds/BUILD-python3.N/   A virtual environment. It counts once it has the file `complete`.
+/opt/skep/setups/NAME/              A build's launcher `skep`, its unit, and `settings/`. It never changes.
+/opt/skep/current, last-up          Links to setups. Replacing `current` switches program and settings at once.
+/opt/skep/ssh/                      The server's key, ssh config and known_hosts
+/opt/skep/adopted/                  Root's own unit, until the server that replaces it has come up
+"""
+
+import base64
+import shlex
+from collections.abc import Mapping
+
+from skep.plugins.ssh import scripts as docker_scripts
+
+REFUSED = 75
+"""The exit code of a script that has changed nothing, because that would do harm."""
+
+KEY_MARK = "skep-install-manager"
+"""The comment of skep's lines in authorized_keys."""
+
+SERVE = "/opt/skep/current/skep serve"
+BACKUPS_KEPT = 5
+
+_LIBRARY = rf"""{docker_scripts.COMMON}
+top=/opt/skep data=/var/lib/skep run=/run/skep-install unit=/etc/systemd/system/skep.service python=/usr/bin/python3
+mark={KEY_MARK} serve='{SERVE}' refused={REFUSED}
+""" + (
+    r"""
+cd /
+umask 077
+unset SKEP_CONFIG SKEP_STATE_DIR DOCKER_CONTEXT
+export DOCKER_HOST=unix:///var/run/docker.sock
+fail() { printf '%s\n' "$*" >&2; exit 1; }
+refuse() { printf '%s\n' "$*" >&2; exit $refused; }
+tell() { printf '%s=' "$1"; shift; "$@" 2>/dev/null | base64 -w0; echo; }
+yes_if() { ! "$@" >/dev/null || echo yes; }
+put() { cat >"$1.new" && chmod "${2:-600}" "$1.new" && sync "$1.new" && mv -T "$1.new" "$1" && sync "${1%/*}"; }
+link() { ln -sfn "$1" "$2.new" && mv -T "$2.new" "$2" && sync "${2%/*}"; }
+property() { systemctl show skep.service --value --property "$1"; }
+
+python_version() { $python -IS -c 'import sys; print("%d.%d" % sys.version_info[:2])'; }
+build_folder() { echo "$top/builds/$1-python$(python_version)"; }
+can_run() { [ -e "$1/program/complete" ] && [ "$(readlink "$1/program")" = "$(build_folder "$(cat "$1/build")")" ]; }
+is_unedited() { (cd "$1" && sha256sum --check --status sums); }
+store_of() { cat "$1/store" 2>/dev/null; }
+has_own_unit() { grep -qsxF "ExecStart=$serve" $unit; }
+has_other_unit() { [ -s $unit ] && ! has_own_unit; }
+is_running() {
+    has_own_unit && [ "$(property ActiveState)" = active ] &&
+        grep -qszxF "SKEP_CONFIG=$(readlink $top/current)/settings/skep.toml" "/proc/$(property MainPID)/environ"
+}
+
+database() {
+    [ -e $data/skep.db ] || { echo absent; return; }
+    $python -IS - $data/skep.db 2>/dev/null <<'END' || echo unreadable
+import sqlite3, sys
+store = sqlite3.connect("file:%s?mode=ro" % sys.argv[1], uri=True)
+print("closed" if store.execute("SELECT 1 FROM document WHERE key = 'closed'").fetchall() else "open")
+END
+}
+
+view() {
+    [ -S $data/skep.sock ] && $python -IS - $data/skep.sock <<'END'
+import socket, sys
+server = socket.socket(socket.AF_UNIX)
+server.settimeout(10)
+server.connect(sys.argv[1])
+server.sendall(b"GET /v1/leader HTTP/1.0\r\nHost: localhost\r\n\r\n")
+sys.stdout.buffer.write(server.makefile("rb").read().partition(b"\r\n\r\n")[2])
+END
+}
+"""
+)
+
+
+def script(body: str, **variables: object) -> str:
+    """A whole script, with the shared functions."""
+    return _LIBRARY + "".join(f"{name}={shlex.quote(str(value))}\n" for name, value in variables.items()) + body
+
+
+def writer_of(files: Mapping[str, bytes]) -> str:
+    """Defines `write_files FOLDER`. printf is built into the shell, so no content reaches a command line."""
+    lines = (
+        f'file="$1"/{shlex.quote(name)}; mkdir -p "${{file%/*}}"; '
+        f"printf %s '{base64.b64encode(content).decode()}' | base64 -d | put \"$file\"\n"
+        for name, content in files.items()
+    )
+    return f"write_files() {{\n{''.join(lines)}}}\n"
+
+
+# --- The lock
+
+HOLD_LOCK = (
+    "umask 077; mkdir -p /run/skep-install && cd /run/skep-install && exec 9>lock || exit; "
+    f"flock -w 5 9 || {{ cat holder >&2; exit {REFUSED}; }}; "
+    'printf %s "$1" >holder && printf %s "$2" >token && echo "$2" || exit; while read -r -t "$3"; do :; done'
+)
+"""For bash, with a holder, a token and seconds. Prints the token, and keeps the lock while lines keep arriving."""
+
+
+def locked(body: str) -> str:
+    """Runs `body` only while `$token` holds the lock, and then to its end, even if the connection breaks."""
+    return f"act() {{\n{body}\n}}\n" + (
+        r"""
+trap '' HUP
+mkdir -p $run
+exec 8>$run/step
+flock 8
+if [ "$(cat $run/token 2>/dev/null)" != "$token" ] || flock -n $run/lock true; then
+    refuse "this command has lost its lock, for example while your computer slept. Run it again"
+fi
+(set -e; act) >$run/output 2>$run/errors
+code=$?
+cat $run/output
+cat $run/errors >&2
+rm $run/output $run/errors
+exit $code
+"""
+    )
+
+
+# --- Examining
+
+AS_USER = docker_scripts.EXAMINE + 'echo "user=$(id -un)"\necho "connection=${SSH_CONNECTION-}"\n'
+"""Runs without sudo, which hides the login."""
+
+KEYS_FILE = r"""
+sshd_setting() { sshd -T -C "user=$user,host=$address,addr=$address" 2>/dev/null | sed -n "s/^$1 //p"; }
+keys_file() {
+    home=$(getent passwd "$user" | cut -d: -f6) name=$(sshd_setting authorizedkeysfile | cut -d' ' -f1)
+    [ "$name" != none ] || fail "its sshd reads no authorized_keys: set AuthorizedKeysFile"
+    rest=${name:-.ssh/authorized_keys} name=
+    while [ "${rest#*%?}" != "$rest" ]; do
+        name=$name${rest%%\%*} rest=${rest#*%}
+        case $rest in
+        h*) name=$name$home ;; u*) name=$name$user ;; U*) name=$name$(id -u "$user") ;; *) name=$name% ;;
+        esac
+        rest=${rest#?}
+    done
+    case $name$rest in /*) readlink -m "$name$rest" ;; *) readlink -m "$home/$name$rest" ;; esac
+}
+"""
+
+EXAMINE = (
+    KEYS_FILE
+    + r"""
+host_keys() {
+    { sshd_setting hostkey | grep . || ls /etc/ssh/ssh_host_*_key; } |
+        while read -r file; do ssh-keygen -y -P '' -f "$file" || cat "${file%.pub}.pub"; done
+}
+offered_python() {
+    candidate() { apt-cache "$@" policy python3 | grep 'Candidate: [0-9]'; }
+    candidate && return
+    # A new machine has no package lists yet. These temporary ones leave it as it is.
+    lists=$(mktemp -d) && chmod 755 "$lists" || return
+    set -- -o Dir::State::Lists="$lists" -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache=
+    timeout 90 apt-get -qq "$@" update >&2
+    candidate "$@"
+    rm -rf "$lists"
+}
+builds() { for file in $top/builds/*-python"$(python_version)"/complete; do ls "$file"; done; }
+setup() {
+    [ -e "$1/sums" ] && ! has_other_unit &&
+        echo "$(can_run "$1" && cat "$1/build"),$(is_unedited "$1" && cat "$1/digest"),$(store_of "$1")"
+}
+stores() { timeout 30 docker config ls --filter label=skep.store --format 'store {{.Label "skep.store"}}' 2>&1; echo $?; }
+other_servers() {
+    for file in $(grep -lszx serve /proc/[0-9]*/cmdline); do
+        process=${file%/*}
+        tr '\0' ' ' <"$file" | grep -Eq '(^|[/ ])skep(\.cli\.main)? serve ' || continue
+        # A process that has just ended has no cgroup to read.
+        grep -q 'system\.slice/skep\.service$' "$process/cgroup"
+        [ $? != 1 ] || echo "process ${process##*/} of $(stat -c %U "$process")"
+    done
+    ls /root/.config/systemd/user/*.wants/skep.service /home/*/.config/systemd/user/*.wants/skep.service
+}
+# The unit's own program knows best what its flags, variables and file amount to.
+unit_settings() {
+    timeout 60 bash -s "/proc/$(property MainPID)" <<'END'
+mapfile -d '' words <"$1/cmdline" && mapfile -d '' variables <"$1/environ" && cd "$1/cwd" || exit
+export "${variables[@]}" >/dev/null
+for i in "${!words[@]}"; do
+    [ "${words[i]}" != serve ] || exec "${words[@]:0:i}" config check -o json "${words[@]:i+1}"
+done
+END
+}
+
+tell architecture uname -m
+tell glibc getconf GNU_LIBC_VERSION
+tell python python_version
+[ -x $python ] || tell offered_python offered_python
+tell systemd yes_if test -d /run/systemd/system
+tell host_keys host_keys
+tell authorized grep -a " $mark\$" "$(keys_file)"
+tell key ssh-keygen -y -P '' -f $top/ssh/key
+[ ! -s $top/ssh/config ] || [ ! -s $top/ssh/known_hosts ] || tell logins cat $top/ssh/logins.json
+tell stamp cat $top/stamp.json
+tell builds builds
+tell setup setup $top/current
+tell last_up setup $top/last-up
+tell running yes_if is_running
+tell enabled property UnitFileState
+tell view view
+tell database database
+tell moving yes_if test -e $top/moving
+tell other_servers other_servers
+tell controller grep -E '^\s*controller\s*=' $data/skep.toml
+if ! has_own_unit && [ -s "$(property FragmentPath 2>/dev/null)" ] || has_other_unit; then
+    tell unit systemctl show skep.service --property User,MainPID,FragmentPath
+    case $(property User) in "" | root | 0) tell unit_settings unit_settings ;; esac
+fi
+root=
+if has_docker; then
+    info=$(timeout 30 docker info --format '{{println .DockerRootDir}}{{json .Swarm}}' 2>&1)
+    root=$(printf '%s\n' "$info" | grep -m1 ^/)
+    tell engine printf %s "${info:-docker info did not respond}"
+    case $info in *'"ControlAvailable":true'*) tell stores stores ;; esac
+fi
+tell certificate cat "${root:-/var/lib/docker}/swarm/certificates/swarm-node.crt"
+"""
+)
+
+LOOK_AT_SERVER = r"""
+tell restarts property NRestarts
+if is_running || has_other_unit; then tell process property MainPID; tell view view; fi
+"""
+
+LOG = "journalctl --quiet --no-pager --output cat --lines 8 _SYSTEMD_UNIT=skep.service"
+
+# --- Keys
+
+WRITE_FILES = "install -d -m 755 $top; write_files $top"
+
+MAKE_KEY = r"""
+if ! ssh-keygen -y -P '' -f $top/ssh/key 2>/dev/null; then
+    install -d -m 755 $top
+    mkdir -p $top/ssh
+    rm -f $top/ssh/draft $top/ssh/draft.pub
+    ssh-keygen -q -t ed25519 -N '' -C '' -f $top/ssh/draft
+    put $top/ssh/key <$top/ssh/draft
+    cat $top/ssh/draft.pub
+    rm $top/ssh/draft $top/ssh/draft.pub
+fi
+"""
+
+AUTHORIZE = (
+    KEYS_FILE
+    + r"""
+set_lines() {
+    [ "$(grep -as " $mark\$" "$1")" != "$2" ] || return 0
+    if [ ! -e "$1" ]; then
+        [ -d "${1%/*}" ] || install -d -m 700 -o "$user" -g "$(id -g "$user")" "${1%/*}"
+        install -m 600 -o "$user" -g "$(id -g "$user")" /dev/null "$1"
+    fi
+    [ "$(stat -c %h "$1")" = 1 ] || refuse "$1 has hard links, which an atomic change would break. Use a symbolic link"
+    before=$(sha256sum <"$1") draft=$1.skep-new
+    rm -f "$draft"
+    trap 'rm -f "$draft"' EXIT
+    (set -C; { grep -av " $mark\$" "$1" || [ $? = 1 ]; [ -z "$2" ] || printf '%s\n' "$2"; } >"$draft")
+    cp --attributes-only --preserve=all --no-preserve=timestamps "$1" "$draft"
+    [ "$(stat -c %u:%g:%a "$1")" = "$(stat -c %u:%g:%a "$draft")" ] || fail "cannot keep the owner and mode of $1"
+    sync "$draft"
+    [ "$(sha256sum <"$1")" = "$before" ] || refuse "another program is changing $1. Run the command again"
+    mv -T "$draft" "$1"
+    sync "${1%/*}"
+}
+file=$(keys_file)
+former=$(readlink -e $top/authorized_keys || true)
+set_lines "$file" "$lines"
+if [ "$former" != "$file" ]; then
+    # The folder has named another user before.
+    [ -z "$former" ] || set_lines "$former" ""
+    install -d -m 755 $top
+    link "$file" $top/authorized_keys
+fi
+"""
+)
+
+TRY_LOGINS = r"""
+try() {
+    told=$(timeout 60 ssh -n -F $top/ssh/config -o BatchMode=yes -o ConnectTimeout=20 -- "$1" true 2>&1) ||
+        printf %s "${told:-the login took too long}" | tail -n 2
+}
+for other in $addresses; do echo "$(tell "$other" try "$other")" & done
+wait
+"""
+
+# --- The program
+
+INSTALL_PYTHON = (
+    docker_scripts.APT
+    + r"""
+! $python -IS -c 'import sqlite3, ssl, venv' 2>/dev/null || exit 0
+umask 022
+export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
+state=$run
+{
+    patiently dpkg --force-confold --configure -a || apt install --fix-broken
+    apt update
+    apt install python3 $(available ca-certificates)
+} >&2 8>&-
+"""
+)
+
+BEGIN_UPLOAD = r"""
+[ -x $python ] || fail "Python is not installed"
+rm -f $top/upload-*
+install -d -m 755 $top $top/builds
+[ -e "$(build_folder "$build")/complete" ] || echo "$top/upload-$token"
+"""
+
+RECEIVE = 'umask 077; cat >"$1" || { rm -f "$1"; exit 1; }'
+
+UNPACK = r"""
+folder=$(build_folder "$build")
+trap 'rm -f "$archive"; [ -e "$folder/complete" ] || rm -rf "$folder"' EXIT
+[ "$(sha256sum <"$archive")" = "$sha256  -" ] || fail "the upload has arrived incomplete"
+umask 022
+rm -rf "$folder"
+$python -I -m venv --without-pip "$folder"
+packages=$folder/lib/python$(python_version)/site-packages
+tar -xzf "$archive" --no-same-owner --no-same-permissions -C "$packages"
+chmod -R a+rX "$packages"
+# The import compiles only the part of the libraries that a server uses.
+"$folder/bin/python" -I -m compileall -q "$packages/skep" >&2
+"$folder/bin/python" -I -c '
+try: import skep.server.daemon
+except Exception as error: raise SystemExit(f"it does not load: {error!r}")'
+sync -f "$folder"
+put "$folder/complete" 644 </dev/null
+"""
+
+# --- The server
+
+_SETUPS = r"""
+find_setup() {
+    for found in "$(readlink $top/current)" "$(readlink $top/last-up)" $top/setups/*; do
+        [ "$(cat "$found/build" "$found/digest" "$found/store" 2>/dev/null | xargs)" = "$build $digest $store" ] &&
+            can_run "$found" && is_unedited "$found" 2>/dev/null && echo "$found" && return
+    done
+    return 1
+}
+restart() {
+    systemctl daemon-reload
+    systemctl --quiet enable skep.service
+    systemctl stop skep.service
+    systemctl start --no-block skep.service
+}
+start_setup() {
+    if [ "$(readlink $top/current)" = "$1" ] && is_running; then systemctl --quiet enable skep.service; return; fi
+    link "$1" $top/current
+    put $unit 644 <"$1/skep.service"
+    [ -e /usr/local/bin/skep ] || link $top/current/skep /usr/local/bin/skep
+    restart
+}
+restore_unit() {
+    [ ! -d $top/adopted/skep.service.d ] || cp -aT $top/adopted/skep.service.d $unit.d
+    put $unit "$(stat -c %a $top/adopted/skep.service)" <$top/adopted/skep.service
+    [ "$(readlink /usr/local/bin/skep)" != $top/current/skep ] || rm /usr/local/bin/skep
+    rm -rf $top/current $top/last-up $top/adopted
+}
+"""
+
+PREPARE = (
+    _SETUPS
+    + r"""
+if ! setup=$(find_setup); then
+    program=$(build_folder "$build")
+    [ -e "$program/complete" ] || fail "the build is not uploaded"
+    install -d -m 755 $top/setups
+    setup=$(mktemp -d "$top/setups/$build-XXXXXX")
+    trap '[ -e "$setup/sums" ] || rm -rf "$setup"' EXIT
+    write_files "$setup"
+    ln -s "$program" "$setup/program"
+    put "$setup/skep" 755 <<END
+#!/bin/sh
+# Runs skep with the installed settings, unless the command is for another state directory.
+case "\$(id -u)\${SKEP_CONFIG-}\${SKEP_STATE_DIR-} \$*" in
+*" --state-dir"*) ;;
+"0 "*) export SKEP_CONFIG=$setup/settings/skep.toml ;;
+esac
+exec $program/bin/python -I -m skep.cli.main "\$@"
+END
+    chmod 755 "$setup"
+    timeout 120 "$setup/skep" config check >/dev/null
+    sums=$(cd "$setup" && find . -type f -exec sha256sum {} +)
+    printf '%s\n' "$sums" | put "$setup/sums"
+    sync $top/setups
+fi
+link "$setup" $top/prepared
+"""
+)
+
+SWITCH = (
+    _SETUPS
+    + r"""
+setup=$(find_setup) || fail "the settings are not prepared"
+if has_other_unit; then
+    mkdir -p $top/adopted
+    put $top/adopted/skep.service "$(stat -Lc %a $unit)" <$unit
+    [ ! -d $unit.d ] || { cp -aT $unit.d $top/adopted/skep.service.d; sync -f $top; }
+    rm -f $top/last-up
+    link "$setup" $top/current
+    put $unit 644 <"$setup/skep.service"
+elif [ -e $top/current ] && [ "$(store_of $top/current)" != "$store" ]; then
+    refuse "its server has another kind of store"
+fi
+[ ! -d $top/adopted/skep.service.d ] || rm -rf $unit.d
+start_setup "$setup"
+"""
+)
+
+KEEP = r"""
+has_own_unit || exit 0
+setup=$(readlink $top/current)
+[ "$(readlink $top/last-up)" != "$setup" ] || exit 0
+set_aside() { [ ! -e "$1" ] || { mkdir -p $data/before-install; mv --backup=numbered "$1" $data/before-install; }; }
+for file in $top/adopted/skep.service $top/adopted/skep.service.d $data/skep.toml; do set_aside $file; done
+rm -rf $top/adopted
+[ "$(readlink /usr/local/bin/skep)" = $top/current/skep ] || set_aside /usr/local/bin/skep
+link $top/current/skep /usr/local/bin/skep
+link "$setup" $top/last-up
+for other in $top/setups/*; do
+    # A setup for the store's move may have been prepared ahead.
+    [ "$other" != "$setup" ] && [ "$(store_of "$setup") $(store_of "$other")" != "sqlite swarm" ] || continue
+    rm -rf "$other/sums" "$other"
+done
+for folder in $top/builds/*; do
+    readlink $top/setups/*/program | grep -qxF "$folder" || rm -rf "$folder/complete" "$folder"
+done
+"""
+
+GO_BACK = (
+    _SETUPS
+    + r"""
+if [ -e $top/adopted/skep.service ]; then
+    restore_unit
+    restart
+elif can_run $top/last-up && [ "$(readlink $top/last-up)" != "$(readlink $top/current)" ]; then
+    start_setup "$(readlink $top/last-up)"
+else
+    exit 0
+fi
+echo yes
+"""
+)
+
+BACK_UP = r"""
+for setup in $top/last-up $top/current $top/prepared ""; do ! can_run "$setup" || ! is_unedited "$setup" || break; done
+[ -n "$setup" ] || { setup=$top/current; can_run $setup || fail "it has no program that runs"; }
+mkdir -p $data/backups
+file=$data/backups/install-$(date -u +%Y%m%dT%H%M%S.%3NZ).db
+timeout 600 "$setup/skep" backup "$file" >/dev/null
+ls -r $data/backups/install-*.db | grep -vxF "$file" | tail -n "+$kept" | xargs -r rm
+echo "$(stat -c %s "$file") $(sha256sum "$file")"
+"""
+
+MOVE_STORE = (
+    _SETUPS
+    + r"""
+setup=$(find_setup) || fail "the settings are not prepared"
+[ -e $top/current ] && ! has_other_unit || fail "it has no server"
+if [ "$(store_of $top/current)" = sqlite ]; then
+    put $top/moving </dev/null
+    ! has_own_unit || systemctl stop skep.service
+    SKEP_CONFIG=$setup/settings/skep.toml timeout 600 "$setup/program/bin/python" -I -m skep.server.store_move ||
+        { systemctl start --no-block skep.service; exit 1; }
+    rm -f $top/last-up $top/adopted/skep.service
+fi
+start_setup "$setup"
+rm -f $top/moving
+"""
+)
+
+REMOVE_SERVER = (
+    _SETUPS
+    + r"""
+if has_own_unit; then
+    systemctl daemon-reload
+    systemctl --quiet disable --now skep.service
+    if [ -e $top/adopted/skep.service ]; then restore_unit; else rm $unit; fi
+    systemctl daemon-reload
+fi
+if ! has_other_unit && [ "$(store_of $top/current)" = swarm ] && [ "$(database)" = closed ]; then
+    cd $data
+    rm -rf backups/install-*.db saved-logs peers.json outboxes.json web-key.json web-open.html secret.key host-id \
+        lock skep.sock skep.db skep.db-wal skep.db-shm
+    cd /
+    rmdir $data/backups $data 2>/dev/null || true
+fi
+[ "$(readlink /usr/local/bin/skep)" != $top/current/skep ] || rm /usr/local/bin/skep
+rm -rf $top/ssh $top/upload-* $top/builds/*/complete $top/builds $top/setups $top/prepared $top/last-up $top/current
+"""
+)
+
+FORGET = "rm -f $top/authorized_keys $top/moving $top/stamp.json; rmdir $top 2>/dev/null || true"
+"""The folder stays if it has other files, such as a checkout of skep."""

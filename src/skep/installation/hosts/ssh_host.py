@@ -1,0 +1,274 @@
+"""A real host, on which the laptop runs the scripts of `scripts.py` over SSH."""
+
+import asyncio
+import hashlib
+import secrets
+import shlex
+import socket
+import threading
+from collections.abc import AsyncIterator, Collection, Mapping
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+
+import msgspec
+
+from skep.installation.hosts import facts, scripts, server_access
+from skep.installation.hosts.host import UP_S, Host
+from skep.installation.hosts.passphrases import Passphrases
+from skep.model.errors import RefusedError, RejectedError, SkepError, UnavailableError, shortened
+from skep.model.installation import HostState, Login, ManagerKey, Setup, Stamp, StoreKind, why_not_up
+from skep.model.leadership import LeaderView
+from skep.specs.endpoints import SshTarget
+from skep.system.files import write_atomically
+from skep.system.ssh.connections import SSH_FAILED, Session, Ssh, as_root
+from skep.system.unit_file import UNIT
+
+LOOK_S = 300.0
+"""Above the sum of the limits within a script that examines."""
+CHANGE_S = 1800.0
+"""Enough to wait ten minutes for apt's lock, and then to install Python over a slow line."""
+SILENCE_S = 120.0
+"""A lock or a transfer ends after this silence. On a slow line, a lock's heartbeats queue behind an upload."""
+POLL_S = 0.5
+EXITS_MAX = 2
+"""A server that exits this often will not come up. A single exit may be due to an Engine that was starting."""
+CHUNK_BYTES = 256 * 1024
+
+
+@asynccontextmanager
+async def connected(targets: Mapping[str, SshTarget]) -> AsyncIterator[dict[str, Host]]:
+    """The hosts by their addresses in the Swarm. Each logs in at its first use."""
+    ssh, passphrases = Ssh(), Passphrases()
+    try:
+        yield {address: SshHost(ssh, address, target, passphrases) for address, target in targets.items()}
+    finally:
+        await ssh.close()
+
+
+class SshHost:
+    """Implements Host."""
+
+    def __init__(
+        self, ssh: Ssh, address: str, target: SshTarget, passphrases: Passphrases, silence_s: float = SILENCE_S
+    ) -> None:
+        self._ssh, self.address, self._target = ssh, address, target
+        self._passphrases, self._silence_s = passphrases, silence_s
+        self._token = secrets.token_hex(8)
+        self._user_facts: facts.Facts | None = None
+
+    # --- Scripts
+
+    async def _log_in(self) -> facts.Facts:
+        if self._user_facts is None:
+            done = await self._passphrases.retry(lambda: self._ssh.run(self._target, scripts.AS_USER, timeout_s=LOOK_S))
+            told = facts.plain_facts(done.stdout)
+            if done.code or not told["user"]:
+                raise self._error("run a shell script", done.code, done.stdout + done.stderr)
+            if fault := told["sudo"].strip():
+                raise RejectedError(f"{self.address}: log in as root, or allow sudo without a password ({fault})")
+            self._user_facts = told
+        return self._user_facts
+
+    async def _run(self, what: str, body: str, timeout_s: float = LOOK_S, /, **variables: object) -> str:
+        user = (await self._log_in())["user"]
+        text = scripts.script(body, user=user, address=self.address, token=self._token, **variables)
+        done = await self._ssh.run(self._target, text, sudo=True, timeout_s=timeout_s)
+        if done.code:
+            raise self._error(what, done.code, done.stderr)
+        return done.stdout.strip()
+
+    async def _change(self, what: str, body: str, /, **variables: object) -> str:
+        return await self._run(what, scripts.locked(body), CHANGE_S, **variables)
+
+    def _error(self, what: str, code: int | None, told: str) -> SkepError:
+        kind = {scripts.REFUSED: RefusedError, SSH_FAILED: UnavailableError}.get(code or 0, RejectedError)
+        return kind(f"{self.address}: cannot {what}: {shortened(told.strip(), 1500) or f'exit code {code}'}")
+
+    def _command(self, line: str, *arguments: str) -> str:
+        return as_root(self._target, shlex.join(["bash", "-c", line, "skep-install", *arguments]))
+
+    @asynccontextmanager
+    async def _unless_silent(self) -> AsyncIterator[None]:
+        """A broken connection is left to the session's exit code."""
+        try:
+            async with asyncio.timeout(SILENCE_S):
+                with suppress(OSError):
+                    yield
+        except TimeoutError:
+            raise UnavailableError(f"{self.address} has not responded for {SILENCE_S:g} s") from None
+
+    async def _receive(self, channel: socket.socket, session: Session) -> bytes:
+        """More output. Empty once the session has ended."""
+        part = b""
+        async with self._unless_silent():
+            part = await asyncio.get_running_loop().sock_recv(channel, CHUNK_BYTES)
+        if not part:
+            async with self._unless_silent():
+                await asyncio.shield(session.ended)
+        return part
+
+    async def _transfer(self, what: str, command: str, content: bytes = b"") -> bytes:
+        """Run a command with a large input or output."""
+
+        async def converse(channel: socket.socket, session: Session) -> bytes:
+            with channel:
+                for start in range(0, len(content), CHUNK_BYTES):
+                    async with self._unless_silent():
+                        await asyncio.get_running_loop().sock_sendall(channel, content[start : start + CHUNK_BYTES])
+                with suppress(OSError):
+                    channel.shutdown(socket.SHUT_WR)
+                output = bytearray()
+                while part := await self._receive(channel, session):
+                    output += part
+            if session.code:
+                raise self._error(what, session.code, session.stderr)
+            return bytes(output)
+
+        return await self._ssh.open(self._target, command, converse)
+
+    # --- The lock and the state
+
+    @asynccontextmanager
+    async def lock(self, holder: str) -> AsyncIterator[None]:
+        await self._log_in()
+        command = self._command(scripts.HOLD_LOCK, holder, self._token, f"{self._silence_s:g}")
+        channel, released = await self._ssh.open(self._target, command, self._await_lock), threading.Event()
+
+        def beat() -> None:
+            while not released.wait(self._silence_s / 20):
+                with suppress(OSError):  # the next change finds out whether the lock is lost
+                    channel.send(b"\n")
+
+        # A thread goes on while the event loop waits for the user's answer.
+        heart = threading.Thread(target=beat, name=f"lock of {self.address}", daemon=True)
+        with channel:
+            heart.start()
+            try:
+                await self._change("wait for the last install", ":")
+                yield
+            finally:
+                released.set()
+                heart.join()
+
+    async def _await_lock(self, channel: socket.socket, session: Session) -> socket.socket:
+        output = b""
+        while part := await self._receive(channel, session):
+            output += part
+            if self._token.encode() in output:
+                return channel
+        if session.code != scripts.REFUSED:
+            raise self._error("take the lock", session.code, session.stderr)
+        holder = session.stderr.strip().rpartition("\n")[2]
+        raise RefusedError(
+            f"{self.address} is locked by {holder}. The lock ends with that command, or {self._silence_s:g} s after "
+            "its computer falls silent"
+        )
+
+    async def examine(self) -> HostState:
+        output = await self._run("examine it", scripts.EXAMINE)
+        try:
+            told = facts.encoded_facts(output)
+            state = facts.host_state(self.address, await self._log_in(), told)
+        except ValueError as error:
+            raise self._error("examine it", 1, str(error)) from error
+        if (foreign := state.foreign) and foreign.store is StoreKind.SWARM and not foreign.obstacle:
+            key_file = facts.unit_settings(told)["store_key"][0]
+            checksum = await self._run("read the store's key", 'sha256sum <"$file"', file=key_file)
+            return replace(state, foreign=replace(foreign, store_key_sha256=checksum.split()[0]))
+        return state
+
+    async def stamp(self, stamp: Stamp) -> None:
+        files = {"stamp.json": msgspec.json.encode(stamp)}
+        await self._change("record the serial", scripts.writer_of(files) + scripts.WRITE_FILES)
+
+    # --- Keys
+
+    async def make_key(self) -> str:
+        return server_access.bare_key(await self._change("make its SSH key", scripts.MAKE_KEY))
+
+    async def authorize(self, keys: Collection[ManagerKey]) -> None:
+        await self._change("change authorized_keys", scripts.AUTHORIZE, lines=server_access.authorized_lines(keys))
+
+    async def set_logins(self, logins: Collection[Login]) -> None:
+        files = server_access.ssh_files(self.address, logins)
+        await self._change("write its SSH config", scripts.writer_of(files) + scripts.WRITE_FILES)
+
+    async def try_logins(self, addresses: Collection[str]) -> Mapping[str, str]:
+        output = await self._run("try its logins", scripts.TRY_LOGINS, addresses=" ".join(addresses))
+        return {address: " ".join(error.split()) for address, error in facts.encoded_facts(output).items() if error}
+
+    # --- The server
+
+    async def install_python(self) -> None:
+        await self._change("install Python", scripts.INSTALL_PYTHON)
+
+    async def upload(self, build: str, archive: Path) -> None:
+        if path := await self._change("upload the program", scripts.BEGIN_UPLOAD, build=build):
+            content = await asyncio.to_thread(archive.read_bytes)
+            await self._transfer("upload the program", self._command(scripts.RECEIVE, path), content)
+            checksum = hashlib.sha256(content).hexdigest()
+            await self._change("unpack the program", scripts.UNPACK, build=build, archive=path, sha256=checksum)
+
+    async def prepare(self, setup: Setup, files: Mapping[str, bytes]) -> None:
+        unit = UNIT.format(head="# Written by `skep install`.", command=scripts.SERVE, target="multi-user.target")
+        contents = {name: f"{value}\n".encode() for name, value in _variables(setup).items()}
+        contents |= {"skep.service": unit.encode()} | {f"settings/{name}": content for name, content in files.items()}
+        await self._change("use the new settings", scripts.writer_of(contents) + scripts.PREPARE, **_variables(setup))
+
+    async def switch(self, setup: Setup) -> None:
+        await self._change("start the server", scripts.SWITCH, **_variables(setup))
+
+    async def wait_until_up(self, timeout_s: float = UP_S) -> LeaderView:
+        now_s = asyncio.get_running_loop().time
+        deadline_s, seen_up, restarts = now_s() + timeout_s, "", list[int]()
+        while True:
+            told = facts.encoded_facts(await self._run("look at the server", scripts.LOOK_AT_SERVER))
+            view = facts.leader_view(told["view"])
+            why = why_not_up(view)
+            if view and not why and told["process"] == seen_up:  # seen twice, since it may exit as it begins to lead
+                await self._change("keep the new program", scripts.KEEP)
+                return view
+            seen_up = "" if why else told["process"]
+            restarts.append(int(told["restarts"] or 0))
+            if restarts[-1] - min(restarts) >= EXITS_MAX:
+                raise await self._not_up("it keeps exiting")
+            if why and now_s() >= deadline_s:
+                raise await self._not_up(f"after {timeout_s:g} s, {why}")
+            await asyncio.sleep(POLL_S)
+
+    async def _not_up(self, why: str) -> RejectedError:
+        log = await self._run("read the server's log", f"{scripts.LOG} || true")
+        lines = "".join(f"\n    {shortened(line, 400)}" for line in log.splitlines())
+        ending = f". `journalctl -u skep` there ends with:{lines}" if lines else ""
+        return RejectedError(f"{self.address}: the server did not come up: {why}{ending}")
+
+    async def go_back(self) -> bool:
+        return bool(await self._change("go back to the former program", scripts.GO_BACK))
+
+    async def back_up(self, copy_to: Path | None = None) -> str:
+        told = await self._change("back up the store", scripts.BACK_UP, kept=scripts.BACKUPS_KEPT)
+        size, checksum, path = told.split()
+        if copy_to is not None:
+            output = await self._transfer("fetch the backup", self._command('cat "$1"', path))
+            content = output[-int(size) :]  # a login script may have printed something first
+            if hashlib.sha256(content).hexdigest() != checksum:
+                raise UnavailableError(f"{self.address}: the backup {path} has arrived damaged")
+            try:
+                write_atomically(copy_to, content, sync=True)
+            except OSError as error:
+                raise RejectedError(f"cannot save the backup as {copy_to}: {error.strerror}") from error
+        return path
+
+    async def move_store(self, setup: Setup) -> None:
+        await self._change("move the store", scripts.MOVE_STORE, **_variables(setup))
+
+    async def remove_server(self) -> None:
+        await self._change("remove the server", scripts.REMOVE_SERVER)
+
+    async def remove(self) -> None:
+        await self._change("remove skep", scripts.REMOVE_SERVER + scripts.AUTHORIZE + scripts.FORGET, lines="")
+
+
+def _variables(setup: Setup) -> dict[str, str]:
+    return {"build": setup.build, "digest": setup.settings, "store": setup.store}
