@@ -145,7 +145,7 @@ class FakeHost:
             self.change(logins=frozenset(logins))
 
     async def try_logins(self, addresses: Collection[str]) -> Mapping[str, str]:
-        async with self._operation("try_logins"):
+        async with self._operation("try_logins", needs_lock=False):
             return {address: "Permission denied" for address in addresses if not self.can_log_in(address)}
 
     def can_log_in(self, address: str) -> bool:
@@ -197,13 +197,11 @@ class FakeHost:
             self._require(not why_not_up(view), f"the server did not come up: {why_not_up(view)}")
             assert view
             if (setup := self.state.setup) and self.state.is_switching:
-                unused = {other.build for other in self.prepared if other.store is setup.store} - {setup.build}
-                self.prepared = {
-                    other: files
-                    for other, files in self.prepared.items()
-                    if other == setup or (setup.store, other.store) == (StoreKind.SQLITE, StoreKind.SWARM)
-                }
-                unused -= {other.build for other in self.prepared}
+                older = list(itertools.takewhile(lambda other: other != setup, self.prepared))
+                for other in older:
+                    if (setup.store, other.store) != (StoreKind.SQLITE, StoreKind.SWARM):
+                        del self.prepared[other]
+                unused = {other.build for other in older} - {other.build for other in self.prepared}
                 self.change(last_up=setup, builds=self.state.builds - unused)
                 self._adopted = None
             return view

@@ -31,12 +31,16 @@ class Setup:
 
 @dataclass(frozen=True, slots=True)
 class Stamp:
-    """The last install that changed a host. `version` is the release of skep that ran it."""
+    """The last install that changed a host. `version` is the release of skep that ran it.
+
+    `change` is random, and tells apart two copies of a folder that have reached the same serial.
+    """
 
     installation: str
     serial: int
     version: str = ""
     swarm_id: str = ""
+    change: str = ""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -83,6 +87,7 @@ class SwarmState:
     managers: their addresses, as this node has last heard.
     has_quorum: this manager has just read from the Swarm.
     stores: the controller names of skep's stores in the Swarm. None means unknown.
+    controllers: the controller names in the labels of its services. Empty without a quorum.
     error: why the membership or the stores are unknown.
     """
 
@@ -94,6 +99,7 @@ class SwarmState:
     has_quorum: bool = False
     stores: tuple[str, ...] | None = None
     error: str = ""
+    controllers: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

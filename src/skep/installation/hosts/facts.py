@@ -148,7 +148,11 @@ def _with_stores(swarm: SwarmState, listing: str) -> SwarmState:
     told, _, exit_code = listing.rpartition("\n")
     if exit_code != "0":
         return replace(swarm, error=shortened(told, 300) or "the Swarm does not respond")
-    return replace(swarm, has_quorum=True, stores=tuple(sorted(set(re.findall(r"^store (.+)", told, re.MULTILINE)))))
+    return replace(swarm, has_quorum=True, stores=_named("store", told), controllers=_named("controller", told))
+
+
+def _named(kind: str, listing: str) -> tuple[str, ...]:
+    return tuple(sorted(set(re.findall(rf"^{kind} (.+)", listing, re.MULTILINE))))
 
 
 def _swarm_id(certificate: str) -> str:

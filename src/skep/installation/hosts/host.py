@@ -13,7 +13,7 @@ UP_S = 120.0
 
 
 class Host(Protocol):
-    """Each operation looks before it acts, and can be repeated after a kill. All but `examine` need the lock.
+    """Each operation looks before it acts, and can be repeated after a kill. Changes need the lock.
 
     Errors name the host. UnavailableError: it is out of reach, and the outcome is unknown. RejectedError: the
     operation has failed there. RefusedError: it would do harm, or the lock is not held, and nothing was changed.
@@ -65,13 +65,13 @@ class Host(Protocol):
         """
 
     async def switch(self, setup: Setup) -> None:
-        """Start the server with a prepared setup, unless it runs with it. This takes over root's own unit.
+        """Start the server with a prepared setup, unless it responds with it. This takes over root's own unit.
 
         `wait_until_up` tells the result. Raises RefusedError if the kind of store would change.
         """
 
     async def wait_until_up(self, timeout_s: float = UP_S) -> LeaderView:
-        """Wait until the server has read the store and sees a leader. Then keep its setup, and prune the others.
+        """Wait until the server has read the store and sees a leader. Then keep its setup, and prune older ones.
 
         Raises RejectedError with the end of its log, at the timeout or once the server keeps exiting.
         """

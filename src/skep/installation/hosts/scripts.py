@@ -164,7 +164,14 @@ setup() {
     [ -e "$1/sums" ] && ! has_other_unit &&
         echo "$(can_run "$1" && cat "$1/build"),$(is_unedited "$1" && cat "$1/digest"),$(store_of "$1")"
 }
-stores() { timeout 30 docker config ls --filter label=skep.store --format 'store {{.Label "skep.store"}}' 2>&1; echo $?; }
+stores() {
+    timeout 30 docker config ls --filter label=skep.store --format 'store {{.Label "skep.store"}}' 2>&1 &&
+        services=$(timeout 30 docker service ls --quiet --filter label=skep.controller)
+    code=$? format='controller {{index .Spec.Labels "skep.controller"}}'
+    # A job's service may be gone by now.
+    [ -z "${services-}" ] || timeout 30 docker service inspect --format "$format" $services
+    echo $code
+}
 other_servers() {
     for file in $(grep -lszx serve /proc/[0-9]*/cmdline); do
         process=${file%/*}
@@ -348,7 +355,10 @@ restart() {
     systemctl start --no-block skep.service
 }
 start_setup() {
-    if [ "$(readlink $top/current)" = "$1" ] && is_running; then systemctl --quiet enable skep.service; return; fi
+    if [ "$(readlink $top/current)" = "$1" ] && is_running && view >/dev/null 2>&1; then
+        systemctl --quiet enable skep.service
+        return
+    fi
     link "$1" $top/current
     put $unit 644 <"$1/skep.service"
     [ -e /usr/local/bin/skep ] || link $top/current/skep /usr/local/bin/skep
@@ -422,11 +432,13 @@ rm -rf $top/adopted
 link $top/current/skep /usr/local/bin/skep
 link "$setup" $top/last-up
 for other in $top/setups/*; do
-    # A setup for the store's move may have been prepared ahead.
+    # Setups and builds may have been prepared ahead, for an upgrade or for the store's move.
+    [ ! "$other/sums" -nt "$setup/sums" ] || continue
     [ "$other" != "$setup" ] && [ "$(store_of "$setup") $(store_of "$other")" != "sqlite swarm" ] || continue
     rm -rf "$other/sums" "$other"
 done
 for folder in $top/builds/*; do
+    [ ! "$folder/complete" -nt "$setup/sums" ] || continue
     readlink $top/setups/*/program | grep -qxF "$folder" || rm -rf "$folder/complete" "$folder"
 done
 """
