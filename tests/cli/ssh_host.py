@@ -3,11 +3,18 @@
 import os
 import shlex
 import shutil
+import subprocess
 import sys
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from tests.engines.sshd import Sshd
+import pytest
+
+from skep.cli import server_list
+from tests.e2e.waiting import eventually
+from tests.engines.sshd import Sshd, sshd
+from tests.server_thread import DEADLINE_S
 
 
 class SshHost:
@@ -38,6 +45,9 @@ class SshHost:
         file = self.folder / "client"
         file.write_text(f"{lines}\nHost *\n{file.read_text()}")
 
+    def add_passphrase(self) -> None:
+        subprocess.run(["ssh-keygen", "-qp", "-a1", "-P", "", "-N", "sesame", "-f", self.folder / "user"], check=True)
+
     @property
     def logins(self) -> int:
         return (self.folder / "log").read_text().count("Accepted publickey")
@@ -49,6 +59,18 @@ class SshHost:
     def relays(self) -> list[int]:
         """The processes that logins have started."""
         return _processes("environ", f"TEST_HOST={self.folder}")
+
+
+@contextmanager
+def ssh_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[SshHost]:
+    """No test may leave a process behind, on either side."""
+    (tmp_path / "sshd").mkdir()
+    with sshd(tmp_path / "sshd") as server:
+        host = SshHost(server)
+        monkeypatch.setenv("PATH", host.path)
+        monkeypatch.setattr(server_list, "CONNECT_S", DEADLINE_S)
+        yield host
+        eventually(lambda: host.clients() + host.relays(), [], within_s=DEADLINE_S)
 
 
 def _processes(file: str, word: str) -> list[int]:

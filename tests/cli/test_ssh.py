@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import server_list, ssh_client
+from skep.cli import ssh_client
 from skep.cli.errors import Failure, NoServer
 from skep.cli.find_server import find_client
 from skep.model.state import Event
@@ -20,10 +20,9 @@ from tests.api.front_double import FrontDouble
 from tests.api.running import Running, running
 from tests.api.web_running import web_running
 from tests.cli.shell import PROGRAM, Result, Shell, run_skep
-from tests.cli.ssh_host import SshHost
+from tests.cli.ssh_host import SshHost, ssh_host
 from tests.cli.terminal import Terminal
 from tests.e2e.waiting import eventually
-from tests.engines.sshd import sshd
 from tests.server_thread import DEADLINE_S
 
 SCALE = ("workload", "scale", "web", "3")
@@ -31,14 +30,8 @@ SCALE = ("workload", "scale", "web", "3")
 
 @pytest.fixture
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[SshHost]:
-    """No test may leave a process behind, on either side."""
-    (tmp_path / "sshd").mkdir()
-    with sshd(tmp_path / "sshd") as server:
-        host = SshHost(server)
-        monkeypatch.setenv("PATH", host.path)
-        monkeypatch.setattr(server_list, "CONNECT_S", DEADLINE_S)
+    with ssh_host(tmp_path, monkeypatch) as host:
         yield host
-        eventually(lambda: host.clients() + host.relays(), [], within_s=DEADLINE_S)
 
 
 @pytest.fixture
@@ -68,10 +61,6 @@ def expect_event(process: "subprocess.Popen[str]", front: FrontDouble, server: R
     server.run(front.tell(Event(number, 0.0, "workload/web", "Missing", f"event{number}")))
     assert process.stdout is not None
     assert process.stdout.readline().split()[-1] == f"event{number}"
-
-
-def add_passphrase(host: SshHost) -> None:
-    subprocess.run(["ssh-keygen", "-qp", "-a1", "-P", "", "-N", "sesame", "-f", host.folder / "user"], check=True)
 
 
 def test_changes_logs_and_pipes_work(url: str, host: SshHost, front: FrontDouble, shell: Shell) -> None:
@@ -249,7 +238,7 @@ def test_ssh_ends_with_the_command(url: str, front: FrontDouble, server: Running
 
 
 def test_servers_ask_for_their_passphrases_in_turn(url: str, host: SshHost) -> None:
-    add_passphrase(host)
+    host.add_passphrase()
     second = url.replace("127.0.0.1", "second")
     host.configure("Host second\nHostName 127.0.0.1")
     with Terminal([*PROGRAM, "leader", "--server", f"{url},{second}"], os.environ, 200) as terminal:
@@ -261,7 +250,7 @@ def test_servers_ask_for_their_passphrases_in_turn(url: str, host: SshHost) -> N
 
 
 def test_ctrl_c_at_a_prompt_restores_the_terminal(url: str, host: SshHost) -> None:
-    add_passphrase(host)
+    host.add_passphrase()
     with Terminal([*PROGRAM, "status", "--server", f"{url},{url}/"], os.environ, 200) as terminal:
         terminal.expect("Enter passphrase")
         terminal.type("\x03")
@@ -270,7 +259,7 @@ def test_ctrl_c_at_a_prompt_restores_the_terminal(url: str, host: SshHost) -> No
 
 def test_completion_never_prompts(url: str, host: SshHost) -> None:
     asked = {"_SKEP_COMPLETE": "bash_complete", "COMP_WORDS": "skep wait w", "COMP_CWORD": "2", "SKEP_SERVER": url}
-    add_passphrase(host)
+    host.add_passphrase()
     patient = f"from skep.cli import ssh_client; ssh_client.QUIET_LOGIN_S = {DEADLINE_S}; {PROGRAM[-1]}"
     with Terminal([*PROGRAM[:-1], patient], os.environ | asked) as terminal:
         assert (terminal.exit_code(), terminal.text.strip()) == (0, "")

@@ -4,7 +4,8 @@ import io
 import os
 import sys
 from collections.abc import Callable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
+from pathlib import Path
 from typing import Any
 
 import click
@@ -16,7 +17,8 @@ from skep.cli.errors import Failure, texts_of
 from skep.cli.find_server import find_client
 from skep.cli.output import drop_output, flush, printing
 from skep.cli.parameters import Command
-from skep.model.errors import leaves
+from skep.installation.marker import find_marker
+from skep.model.errors import SkepError, leaves
 
 INTERRUPTED = 130
 BROKEN_PIPE = 141
@@ -124,6 +126,11 @@ def _refuse_another_host(command: Command, values: dict[str, Any]) -> None:
             f"`skep {command.name}` works only on this host, but SKEP_SERVER names a server behind ssh. "
             f"{RUN_THERE} For this host, pass --state-dir or unset SKEP_SERVER."
         )
+    with suppress(SkepError):
+        if uses_state and not values.get("state_dir") and (found := find_marker(Path())):
+            Failure(
+                f"note: `skep {command.name}` works on this computer, not on the installation {found[1].name}"
+            ).show()
 
 
 if __name__ == "__main__":

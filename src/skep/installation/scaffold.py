@@ -14,7 +14,7 @@ from skep.installation.folder import PUBLIC_MODE, Folder, shown, writing
 from skep.installation.machines import HOSTS_PLUGIN, SWARM_FLAVOR
 from skep.installation.marker import MACHINES_FILE, MARKER_FILE, Marker
 from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
-from skep.installation.secrets import KEY_FILE_VARIABLE, KEY_VARIABLE, STORE_KEY, SUFFIX, key_path
+from skep.installation.secrets import KEY_FILE_VARIABLE, KEY_VARIABLE, STORE_KEY, STORE_KEY_BYTES, SUFFIX, key_path
 from skep.model.errors import Fault
 from skep.model.state import Role
 from skep.specs.endpoints import SshTarget, ssh_endpoint
@@ -89,7 +89,7 @@ class Scaffold:
         marker = Marker(os.urandom(8).hex(), self.name, str(identity.to_public()))
         key = f"# The key of the skep installation {self.name}\n# public key: {marker.recipient}\n{identity}\n"
         files = {name: text.encode() for name, text in self._texts(managers, workers).items()}
-        files[_STORE_KEY_FILE] = pyrage.encrypt(os.urandom(32).hex().encode(), [identity.to_public()])
+        files[_STORE_KEY_FILE] = pyrage.encrypt(os.urandom(STORE_KEY_BYTES).hex().encode(), [identity.to_public()])
         folder = Folder(Path(os.path.realpath(self.path)), marker)
         with ExitStack() as undo:
             _create(key_path(marker, self.environ), key.encode(), undo, is_private=True)

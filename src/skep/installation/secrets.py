@@ -17,6 +17,7 @@ from skep.system.files import lock_folder, unreadable, write_atomically
 
 STORE_KEY = "skep-store-key"
 """The secret that encrypts the servers' store. Only `skep init` makes it."""
+STORE_KEY_BYTES = 32
 
 KEY_VARIABLE, KEY_FILE_VARIABLE = "SKEP_AGE_KEY", "SKEP_AGE_KEY_FILE"
 SUFFIX = ".age"

@@ -6,13 +6,15 @@ import sys
 from skep.cli.errors import Failure
 from skep.cli.output import Table, emit, printing, say, show
 from skep.installation.folder import Folder, shown
-from skep.installation.secrets import STORE_KEY, Secrets, previous_files, secret_names
+from skep.installation.secrets import STORE_KEY, STORE_KEY_BYTES, Secrets, previous_files, secret_names
 
 VALUE_BYTES_MAX = 500 * 1024 - 1
 """The largest secret that a Swarm accepts."""
 
 PROMPT_BYTES_MAX = 1023
 """A terminal silently cuts longer lines: at this length on macOS, and at 4095 bytes on Linux."""
+
+_PROTECTED = f"{STORE_KEY} must stay as it is: no other key opens the servers' store"
 
 
 def set_secret(name: str, extra: tuple[str, ...], path: str | None, replace: bool, raw: bool) -> None:
@@ -31,9 +33,13 @@ def set_secret(name: str, extra: tuple[str, ...], path: str | None, replace: boo
         raise Failure(
             "other users can read arguments: pass only the name, and the value on standard input or at the prompt"
         )
-    secrets = _unlocked_for_change(name, path)
+    secrets = Secrets.unlock(Folder.open(path))
+    if name == STORE_KEY and secrets.folder.marker.serial:  # until then, it may become the key of an adopted store
+        raise Failure(_PROTECTED)
     secrets.check_name(name, replace=replace)
-    value = _read_value(name, raw=raw)
+    value = _read_value(name, raw=raw or name == STORE_KEY)
+    if name == STORE_KEY and len(value) < STORE_KEY_BYTES:
+        raise Failure(f"the key of a store has at least {STORE_KEY_BYTES} bytes")
     kept = secrets.put(name, value, replace=replace)
     say(f"Wrote {shown(secrets.path(name))}.", *([f"The previous file is {shown(kept)}."] if kept else []))
 
@@ -78,14 +84,10 @@ def rm(name: str, path: str | None) -> None:
     Examples:
       skep secret rm old-token
     """
-    kept = _unlocked_for_change(name, path).remove(name)
-    say(f"Removed the secret {name}. Its file is now {shown(kept)}.")
-
-
-def _unlocked_for_change(name: str, path: str | None) -> Secrets:
     if name == STORE_KEY:
-        raise Failure(f"{STORE_KEY} cannot be changed or removed: no other key opens the servers' store")
-    return Secrets.unlock(Folder.open(path))
+        raise Failure(_PROTECTED)
+    kept = Secrets.unlock(Folder.open(path)).remove(name)
+    say(f"Removed the secret {name}. Its file is now {shown(kept)}.")
 
 
 def _read_value(name: str, *, raw: bool) -> bytes:

@@ -3,13 +3,14 @@
 import html
 import os
 import pwd
+import subprocess
 import sys
 import tempfile
 import webbrowser
 from contextlib import suppress
 from pathlib import Path
 
-from skep.cli.client import Client
+from skep.cli.client import TIMEOUT_S, Client
 from skep.cli.errors import Failure, Refusal
 from skep.cli.output import emit, flush
 
@@ -24,7 +25,8 @@ def open_page(client: Client, viewer: bool, user: str | None, rotate: bool, prin
     """Open the web page in a browser, and print its link.
 
     The link contains a key, so treat it like a password. It stays valid across restarts, until you pass --rotate.
-    A link with full access works only for your user on this host, also through `ssh -L`.
+    A link with full access works only for your user on this host, also through `ssh -L`. For a server behind
+    ssh, skep keeps such a tunnel open until Ctrl-C, if it has a terminal and a browser.
 
     \b
     Examples:
@@ -49,11 +51,13 @@ def open_page(client: Client, viewer: bool, user: str | None, rotate: bool, prin
         sys.stderr.write("All earlier links are revoked.\n")
     if print_only or form != "table":
         return
-    if login:
+    if login and sys.stdout.isatty() and _has_browser():
+        _open_through_tunnel(link["url"], login)
+    elif login:
         sys.stderr.write(
             f"Open this link in a browser, after you have started this tunnel:\n{_tunnel(link['url'], login)}"
         )
-    elif not _open_browser(link["url"], str(client.path)):
+    elif not _open_browser(link["url"], Path(client.path).absolute().parent):
         tunnel = _tunnel(link["url"], [_login_here(_login_uid() if uid is None else uid)])
         sys.stderr.write(f"Open this link in a browser. On another computer, first run:\n{tunnel}")
 
@@ -61,10 +65,13 @@ def open_page(client: Client, viewer: bool, user: str | None, rotate: bool, prin
 def _on_socket(client: Client) -> Client:
     """The first server that is reached on its socket, here or through ssh."""
     failures = []
-    for one in client.each():
+    if not client.is_local:
+        with suppress(Failure):  # finds a server that responds, without waiting for a dead one
+            client.connect(TIMEOUT_S).close()
+    for server in sorted(client.each(), key=lambda server: server.path != client.path):
         try:
-            if one.is_local or one.remote_user():
-                return one
+            if server.is_local or server.remote_user():
+                return server
         except Failure as error:
             failures.append(str(error))
     if failures:
@@ -95,12 +102,33 @@ def _login_uid() -> int:
     return int(sudo_uid) if sudo_uid.isdecimal() else os.getuid()
 
 
-def _open_browser(url: str, socket_path: str) -> bool:
+def _open_through_tunnel(url: str, login: list[str]) -> None:
+    """The browser gets the link only once ssh has the port. ssh ends with its input, also if skep is killed."""
+    address = url.split("/")[2]
+    options = ("RemoteCommand=none", "ControlPath=none", "ExitOnForwardFailure=yes", "ClearAllForwardings=no")
+    command = ["ssh", "-T", *(f"-o{option}" for option in options), "-L", f"{address}:{address}", *login]
+    with (
+        tempfile.TemporaryDirectory(prefix="skep-") as folder,
+        subprocess.Popen([*command, "echo skep-tunnel; cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as ssh,
+    ):
+        if not any(line.endswith(b"skep-tunnel\n") for line in ssh.stdout or ()):
+            raise Failure(f"ssh cannot open a tunnel at {address}. If one is open already, use the link above")
+        sys.stderr.write(f"The link works through a tunnel to {login[-1]}. Press Ctrl-C to close it.\n")
+        _open_browser(url, Path(folder))
+        ssh.wait()
+    raise Failure(f"the tunnel to {login[-1]} has ended: run `skep open` again")
+
+
+def _has_browser() -> bool:
+    has_desktop = sys.platform == "darwin" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY")))
+    return (has_desktop and "SUDO_UID" not in os.environ) or bool(os.environ.get("BROWSER"))
+
+
+def _open_browser(url: str, folder: Path) -> bool:
     """Pass the link in a private file, because every user can read the arguments of a process."""
-    has_desktop = any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY"))) and "SUDO_UID" not in os.environ
-    if not has_desktop and not os.environ.get("BROWSER"):
+    if not _has_browser():
         return False
-    path = Path(socket_path).absolute().with_name(REDIRECT_FILE)
+    path = folder / REDIRECT_FILE
     page = f'<!doctype html><title>skep</title><meta http-equiv="refresh" content="0;url={html.escape(url)}">\n'
     os.environ.pop("TERM", None)  # excludes text browsers, which cannot run the page
     try:

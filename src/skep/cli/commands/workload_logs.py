@@ -93,7 +93,7 @@ def _close_with_stdout(stream: EventStream) -> None:
         poller.poll()
         stream.close()
 
-    if not sys.stdout.seekable():
+    if sys.platform == "linux" and not sys.stdout.seekable():  # macOS cannot poll a terminal
         threading.Thread(target=watch, daemon=True).start()
 
 
