@@ -1,10 +1,11 @@
-# A Swarm of five hosts that you have already. Replace the addresses and the user, then:
+# The cluster prod, on five hosts that you have already. Replace the addresses and the user.
+# `skep init prod …` writes such a file as prod/machines.yaml, and `skep install prod` applies it.
+#
+# With a server of your own, whose user can run `ssh admin@10.0.0.11` without a prompt (see docs/hosts.md):
 #
 #   skep plan -f examples/own-machines.yaml     # logs in to every host, and reports all faults
 #   skep apply -f examples/own-machines.yaml --wait
-#
-# The user of `skep serve` must be able to run `ssh admin@10.0.0.11` without a prompt. See docs/hosts.md.
-ID: managers
+ID: prod
 Properties:
   Allocation:
     LogicalIDs: [10.0.0.11, 10.0.0.12, 10.0.0.13]  # the addresses that the Swarm uses
