@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.engines.resolver import refusal
+from tests.engines.resolver import answer
 
 ROOT = Path(__file__).parent.parent
 SCRIPTS = ROOT / "scripts"
@@ -282,12 +282,12 @@ def test_every_endpoint_has_to_answer() -> None:
     assert "No answer from http://127.0.0.1:1." in bad.stderr
 
 
-def test_the_resolver_refuses_a_name_with_its_own_question() -> None:
+def test_the_resolver_refuses_a_name_with_its_own_question(tmp_path: Path) -> None:
     question = b"\x04skep\x04test\x00\x00\x01\x00\x01"
     query = (
         b"\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x01" + question + b"\x00\x00\x29\x04\xd0\x00\x00\x00\x00\x00\x00"
     )
-    assert refusal(query) == b"\x12\x34\x81\x83\x00\x01\x00\x00\x00\x00\x00\x00" + question
+    assert answer(query, tmp_path) == b"\x12\x34\x81\x83\x00\x01\x00\x00\x00\x00\x00\x00" + question
 
 
 def test_infrakits_programs_are_where_its_documents_call_them(tmp_path: Path) -> None:

@@ -28,6 +28,8 @@ class Laptop:
     network: SshHosts
     variables: dict[str, str] = field(default_factory=dict)
     """For every command."""
+    screen: str = ""
+    """All that `call` has printed."""
 
     @property
     def hosts(self) -> list[SshHost]:
@@ -72,6 +74,7 @@ class Laptop:
             finally:
                 process.kill()
         print(f"$ {shlex.join(command)}    # {time.monotonic() - began_s:.0f} s\n{output}{errors}", flush=True)
+        self.screen += output + errors
         return subprocess.CompletedProcess(command, process.returncode, output, errors)
 
     def start(self, *command: str, **variables: str) -> "subprocess.Popen[str]":

@@ -75,14 +75,28 @@ def engine_programs(folder: Path) -> Path:
     return folder
 
 
+def programs(*names: str) -> Path:
+    """A folder with only these programs, from that Debian's packages of the same names. They run on this host too."""
+
+    def extract(folder: Path) -> None:
+        _mmdebstrap("--variant=extract", f"--include={','.join(names)}", RELEASE, str(folder / "root"))
+        for name in names:
+            (folder / "root/usr/bin" / name).rename(folder / name)
+        shutil.rmtree(folder / "root")
+
+    return cached(names[0], RELEASE, extract)
+
+
 def _build(folder: Path) -> None:
-    if shutil.which("mmdebstrap") is None:
-        raise EngineMissingError("tests with SSH hosts need mmdebstrap: scripts/setup --dev installs it")
     (folder / "apt").mkdir()
     scripts = {"FOLDER": str(folder), "FILL_REPOSITORY": _FILL_REPOSITORY, "CONFIGURE": _CONFIGURE}
-    command = ["mmdebstrap", *_OPTIONS, RELEASE, str(folder / "disk.tar")]
-    done = subprocess.run(
-        command, env=os.environ | scripts, capture_output=True, text=True, check=False, timeout=BUILD_WITHIN_S
-    )
+    _mmdebstrap(*_OPTIONS, RELEASE, str(folder / "disk.tar"), **scripts)
+
+
+def _mmdebstrap(*arguments: str, **variables: str) -> None:
+    if shutil.which("mmdebstrap") is None:
+        raise EngineMissingError("this test needs mmdebstrap: scripts/setup --dev installs it")
+    command, env = ["mmdebstrap", *arguments], os.environ | variables
+    done = subprocess.run(command, env=env, capture_output=True, text=True, check=False, timeout=BUILD_WITHIN_S)
     if done.returncode:
         raise EngineMissingError(f"mmdebstrap failed:\n{done.stderr[-3000:]}")

@@ -73,9 +73,12 @@ class HostEngine:
 
     def import_program(self, image: str, program: Path) -> str:
         """Make an image with busybox, whose entrypoint is a program of this host. Returns its name."""
-        needed = [Entry(path[1:], source) for path, source in libraries([program]).items()]
-        entries = [*example_entries(), Entry(f"usr/bin/{program.name}", program), *needed]
-        return self.import_image(image, entries, f'ENTRYPOINT ["/usr/bin/{program.name}"]')
+        return self.import_image(image, program_entries(program), f'ENTRYPOINT ["/usr/bin/{program.name}"]')
+
+    def set_address(self, name: str, address: str) -> None:
+        """Give a DNS name an address, for the engine's containers."""
+        (self.folder / "names").mkdir(exist_ok=True)
+        (self.folder / "names" / name).write_text(address)
 
     def silence_name_server(self) -> None:
         """Let no look-up get an answer: those of containers, and the engine's own, which follow /etc/resolv.conf."""
@@ -90,6 +93,12 @@ class HostEngine:
         """The sender's address of each look-up since the name server fell silent."""
         silent = self.folder / "silent"
         return silent.read_text().split() if silent.exists() else []
+
+
+def program_entries(program: Path) -> list[Entry]:
+    """A file system with busybox, and with a program of this host in /usr/bin."""
+    needed = [Entry(path[1:], source) for path, source in libraries([program]).items()]
+    return [*example_entries(), Entry(f"usr/bin/{program.name}", program), *needed]
 
 
 def _enter_namespace(descriptor: int) -> None:

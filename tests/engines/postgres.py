@@ -87,7 +87,7 @@ def _server_entries() -> list[Entry]:
     programs = [
         home / "bin" / name for name in ("initdb", "postgres", "psql", "pg_ctl", "pg_isready", "pg_dump", "pg_dumpall")
     ]
-    modules = [home / "lib" / name for name in ("plpgsql.so", "dict_snowball.so")]
+    modules = [home / "lib" / name for name in ("plpgsql.so", "dict_snowball.so", "hstore.so")]
     shared = [path for path in Path("/usr/share/postgresql", home.name).rglob("*") if path.is_file()]
     return [
         *(entry for entry in example_entries() if entry.path != "etc/passwd"),

@@ -1,4 +1,4 @@
-"""A name server that knows no name and says so at once: resolver.py ADDRESS FOLDER. Ends with its parent.
+"""A name server that knows only the names in FOLDER/names: resolver.py ADDRESS FOLDER. Ends with its parent.
 
 An engine without a network gets no answer from one, and each task that a Swarm starts asks a registry first: with
 nobody to say no, that costs 5 s a task. While FOLDER/silent exists, the server answers nothing, as at a site without
@@ -8,17 +8,26 @@ internet, and appends each sender's address to that file.
 import os
 import socket
 import sys
+from ipaddress import IPv4Address
 from pathlib import Path
 
 HEADER = 12
 NO_SUCH_NAME = b"\x81\x83" + b"\x00\x01" + b"\x00\x00" * 3
 """Flags of an answer with RCODE 3, and the counts: one question, nothing else (RFC 1035, 4.1.1)."""
+FOUND = b"\x81\x80" + b"\x00\x01"
+TYPE_A = b"\x00\x01"
+ADDRESS_RECORD = b"\xc0\x0c" + TYPE_A + b"\x00\x01" + bytes(4) + b"\x00\x04"
+"""The question's name, type, class, a lifetime of 0, and the length of the address that follows (4.1.3)."""
 
 
-def refusal(query: bytes) -> bytes:
-    """The answer to a query of one question: the question, and that there is no such name."""
-    end = query.index(b"\x00", HEADER) + 5
-    return query[:2] + NO_SUCH_NAME + query[HEADER:end]
+def answer(query: bytes, names: Path) -> bytes:
+    """The answer to a query of one question. Each file in `names` has the IPv4 address of its name."""
+    question = query[HEADER : query.index(b"\x00", HEADER) + 5]
+    for file in names.glob("*"):
+        if question[:-5].lower() == b"".join(bytes([len(label)]) + label.encode() for label in file.name.split(".")):
+            records = [ADDRESS_RECORD + IPv4Address(file.read_text()).packed] if question[-4:-2] == TYPE_A else []
+            return b"".join((query[:2], FOUND, len(records).to_bytes(2), bytes(4), question, *records))
+    return query[:2] + NO_SUCH_NAME + question
 
 
 def main() -> None:
@@ -34,7 +43,7 @@ def main() -> None:
                     with silent.open("a") as senders:
                         print(peer[0], file=senders)
                 else:
-                    server.sendto(refusal(query), peer)
+                    server.sendto(answer(query, silent.with_name("names")), peer)
             except (TimeoutError, ValueError):
                 continue
 

@@ -1,36 +1,24 @@
 """Debian 13's restic and rclone: the image for backups, an image of rclone, and a server for repositories."""
 
 import os
-import shutil
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from skep.docker.node_image import RESTIC_IMAGE, SEARCH, Entry, libraries, restic_entries
 from tests.e2e.waiting import WITHIN_S, eventually
-from tests.engines.cache import cached
+from tests.engines import debian
 from tests.engines.host import NAME_SERVER, HostEngine
-from tests.engines.newer import BUILD_WITHIN_S, RELEASE
 
 RCLONE_IMAGE = "skep/rclone:1"
 PASSWORD = "Zq7Xpassword"
 
 
-def _extract(folder: Path, names: Sequence[str] = ("restic", "rclone")) -> None:
-    """Debian 12's restic is too old. The programs of Debian 13 run with its libraries too."""
-    command = ["mmdebstrap", "--variant=extract", f"--include={','.join(names)}", RELEASE, str(folder / "root")]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=BUILD_WITHIN_S)
-    assert not done.returncode, f"mmdebstrap failed:\n{done.stderr[-3000:]}"
-    for name in names:
-        (folder / "root/usr/bin" / name).rename(folder / name)
-    shutil.rmtree(folder / "root")
-
-
 def programs() -> Path:
     """A folder with only `restic` and `rclone`. With it on a server's PATH, `skep image restic` works."""
-    return cached("restic", RELEASE, _extract)
+    return debian.programs("restic", "rclone")
 
 
 def build_restic(engine: HostEngine, image: str = RESTIC_IMAGE) -> str:
@@ -46,7 +34,7 @@ def build_rclone(engine: HostEngine) -> str:
 def build_rest_server(engine: HostEngine, image: str) -> str:
     """Import an image of rest-server that has a VOLUME and no entrypoint, like its makers'. Returns its name."""
     name = "restic-rest-server"
-    program = cached(name, RELEASE, lambda folder: _extract(folder, [name])) / name
+    program = debian.programs(name) / name
     needed = [Entry(path[1:], source) for path, source in libraries([program]).items()]
     return engine.import_image(image, [Entry("usr/bin/rest-server", program), *needed], "VOLUME /data")
 

@@ -38,6 +38,7 @@ services:
       - {email_flag}
       - --certificatesResolvers.letsencrypt.acme.storage=/certificates/acme.json
       - --certificatesResolvers.letsencrypt.acme.httpChallenge.entryPoint=web
+      - --certificatesResolvers.letsencrypt.acme.keyType=EC256
       - --providers.swarm.exposedByDefault=false
       - --providers.swarm.network=proxy
       - --providers.swarm.refreshSeconds=1  # with the default of 15, releases lose requests
