@@ -20,6 +20,7 @@ from skep.controller.repository.records import RESTORED_PATH
 from skep.model.alerts import Outbox
 from skep.model.doctor import CheckupRecord
 from skep.model.hosts import HostRecord
+from skep.model.installed import ExpectedServers, RepositoryAccess
 from skep.model.leadership import Home
 from skep.model.maintenance import Maintenance
 from skep.model.nodes import DataDrain
@@ -52,6 +53,8 @@ KINDS: Mapping[str, type | None] = {
     documents.BACKUP_SCHEDULES_PATH: ScheduleStart,
     documents.DOCTOR_SCHEDULES_PATH: ScheduleStart,
     documents.MAINTENANCE_SCHEDULES_PATH: ScheduleStart,
+    documents.REPOSITORY_ACCESS_PATH: RepositoryAccess,
+    documents.EXPECTED_SERVERS_PATH: ExpectedServers,
     documents.UPKEEP_PATH: UpkeepRecord,
     documents.CHECKUPS_PATH: CheckupRecord,
     documents.MAINTENANCE_PATH: Maintenance,

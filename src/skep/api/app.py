@@ -25,6 +25,7 @@ from skep.api.routes.events import events_router
 from skep.api.routes.exec import exec_router
 from skep.api.routes.files import files_router
 from skep.api.routes.health import health_router
+from skep.api.routes.installation import installation_router
 from skep.api.routes.leader import leader_router
 from skep.api.routes.lifecycle import lifecycle_router
 from skep.api.routes.logs import logs_router
@@ -118,6 +119,7 @@ def _routers(
     yield "/v1/volumes", transfers_router(plane.transfers)
     yield "/v1/receivers", receivers_router(plane.alerts)
     yield "/v1/revocations", revocations_router(plane.event_log, revocations)
+    yield "/v1/installation", installation_router(plane.installation)
     yield "/v1/images", images_router(plane.server)
 
 

@@ -17,6 +17,7 @@ from skep.controller.features.checkups import CheckupFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.features.dependencies import Dependencies, Options, Server
 from skep.controller.features.drains import DrainFeature
+from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.maintenance import MaintenanceFeature
 from skep.controller.features.objects import Objects
 from skep.controller.loop.reconciler import Actions
@@ -42,6 +43,9 @@ class ControlPlane:
         objects.commands.on_applied.append(backups.restored_keeps.confirm)
         self._features: tuple[Feature, ...] = (core, alerts, backups, drains, checkups, maintenance)
         """They start in this order, on which the seeds of the simulation depend."""
+        self.installed = own = options.installed
+        self.installation = InstallationFeature(core, backups, own) if own else None
+        self._features += (self.installation,) if self.installation else ()
 
         self.server: Server = world.server
         self.catalog, self.event_log, self.status = core.catalog, core.event_log, core.status

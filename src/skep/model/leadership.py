@@ -57,6 +57,7 @@ class LeaderView:
     `store_age_s`: seconds since the store last responded, or None if it never has.
     `store_error`: the error of the last call to the store, or empty.
     `leader_error`: why this follower cannot reach the leader, or empty.
+    `build`, `settings`: the hashes of an installed server's program and settings. Empty for any other server.
     """
 
     server: str
@@ -68,3 +69,5 @@ class LeaderView:
     store_age_s: float | None = 0.0
     store_error: str = ""
     leader_error: str = ""
+    build: str = ""
+    settings: str = ""

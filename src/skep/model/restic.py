@@ -22,6 +22,9 @@ VOLUME_LABEL, TARGET_LABEL = "skep.restic.volume", "skep.restic.target"
 CACHE_VOLUME = "skep-restic-cache"
 """restic's cache on each node. It may be removed at any time."""
 
+PASSWORD_VARIABLES = ("RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD")
+ADDRESS_VARIABLES = ("RESTIC_REPOSITORY_FILE", "RESTIC_REPOSITORY")
+
 SSH_KEY, SSH_KNOWN_HOSTS = "SSH_KEY_FILE", "SSH_KNOWN_HOSTS_FILE"
 """Among a repository's secrets, these become options of ssh, which has no variables for them."""
 
@@ -34,6 +37,7 @@ class Repository:
     env: variables that are no secret.
     network: the network on which the repository is reached, if it runs in the cluster.
     check: the schedule of its checks, or "" for none. Each reads `check_percent` of its data.
+    is_installed: `skep install` delivers its secrets.
     """
 
     name: str
@@ -44,6 +48,7 @@ class Repository:
     network: str = ""
     check: str = "0 12 * * 0"
     check_percent: int = 5
+    is_installed: bool = False
 
     @property
     def folder(self) -> str:
@@ -195,6 +200,7 @@ class Order:
         Each plain Engine is an origin of its own, so `Discard` and `Retain` need it there.
     lane: a name for jobs that never overlap on a node. Each removes the locks that killed ones have left behind.
         Other locks count as stale after 30 minutes.
+    candidate: the repository with secrets that are being tested. The outcome says nothing about those in effect.
     """
 
     name: str
@@ -203,6 +209,7 @@ class Order:
     repository: str
     action: Action
     lane: str = ""
+    candidate: Repository | None = None
 
 
 # --- Outcomes

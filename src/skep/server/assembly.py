@@ -12,7 +12,8 @@ from skep import __version__
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane
-from skep.controller.features.dependencies import Dependencies, Options, Server
+from skep.controller.features.dependencies import Dependencies, Options, Server, no_other_server
+from skep.controller.installation.servers import AskServer
 from skep.controller.loop.wakeups import Wakeups
 from skep.docker import data_volumes
 from skep.docker.endpoints import Access, check_for_machines, check_permission, docker_folder, find_engine, host_tls
@@ -62,6 +63,8 @@ async def check_host(settings: Settings) -> HostEngine:
 
     Raises RefusedError if another server manages this controller's machines.
     """
+    if settings.installation and not has_machines(settings):  # its engine may be stopped, or not installed yet
+        return HostEngine(settings.engine, error=RefusedError("an installed server creates no machines on its host"))
     try:
         endpoint = find_engine(settings.engine, os.environ, home_or_root(), settings.state_dir)
         if not has_machines(settings):
@@ -104,8 +107,15 @@ def engines_of(settings: Settings, fence: Fence = no_fence, ssh: Ssh | None = No
     own = host_tls(os.environ, home) if given.startswith("tcp://") else None
     tls = ({given: own} if own else {}) | dict(settings.tls())
     tls |= {f"#{one.cluster}": one.files for one in settings.cluster_tls}
-    access = Access(tls, docker_folder(os.environ, home), ssh, fence=fence)
+    access = Access(tls, _docker_folder(settings), ssh, fence=fence)
     return DockerEngines(settings.call_limit, settings.engine_timeout_s, access)
+
+
+def _docker_folder(settings: Settings) -> Path:
+    """An installation's logins to registries replace those of the server's user."""
+    if settings.installation and settings.installation.has_logins:
+        return settings.config.parent
+    return docker_folder(os.environ, home_or_root())
 
 
 def file_instances(settings: Settings) -> Path:
@@ -124,6 +134,7 @@ class StoreAccess:
     secrets: StoredSecrets
     host: Host | None = None
     fence: Fence = no_fence
+    ask_server: AskServer = no_other_server
 
 
 def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access: StoreAccess) -> ControlPlane:
@@ -158,13 +169,14 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
         clusters=clusters,
         wakeups=wakeups,
         senders=UrlSenders(clock, access.fence),
-        mark_of_login=Logins(docker_folder(os.environ, home_or_root()), clock).mark,
+        mark_of_login=Logins(_docker_folder(settings), clock).mark,
         node_endpoints=_node_endpoints(settings),
         shared_volumes=frozenset(settings.shared_volumes),
         logins=SshLogins(ssh, keys),
         host_control=SshHostControl(ssh),
         log_files=LogFolder(settings.state_dir / LOGS_FOLDER),
         fence=access.fence,
+        ask_server=access.ask_server,
         server=_server(settings, host, engines, images),
     )
     return ControlPlane(world, _options(settings, access.host))
@@ -213,6 +225,7 @@ def _options(settings: Settings, host: Host | None) -> Options:
         events_kept=settings.events_kept,
         call_limit=settings.call_limit,
         host=host,
+        installed=settings.installation,
         receivers=settings.notify,
         repositories=settings.repositories,
         backup_image=settings.backup_image,

@@ -8,9 +8,12 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from skep.api.leadership import Leadership
-from skep.api.peers.forwarding import leader_known_to
+from skep.api.listeners.server import shown_address
+from skep.api.peers.forwarding import leader_known_to, setup_of
 from skep.api.peers.keys import PeerKeys
+from skep.model.installed import ServerReply
 from skep.server.local_document import LocalDocument
+from skep.specs.endpoints import listen_address
 
 PEERS_FILE = "peers.json"
 
@@ -62,6 +65,12 @@ class Peers:
         if is_new_leader and await self._knows_leader(view.address):
             self._introduced_in_term = view.term
         return True
+
+    async def ask(self, host: str) -> ServerReply:
+        """Ask the installed server on this host, which has the same port as this one."""
+        await self._keys.update()
+        address = shown_address(host, listen_address(self._address)[1])
+        return await setup_of(address, self._keys.client, self._address, ANSWER_S)
 
     async def _knows_leader(self, address: str) -> bool:
         leader = await leader_known_to(address, self._keys.client, self._address, ANSWER_S)

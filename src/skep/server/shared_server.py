@@ -43,9 +43,9 @@ class SharedServer:
         self._host = Host(host_id(settings.state_dir), me.name)
         self._election = Election(store, self._clock, me, settings.lease_s)
         self._connections = AsyncExitStack()
-        self._plane = self._assemble(self._connections, self._no_term(), _unknown_secrets())
         self._has_led, self._last_leader = False, ""
         self.revocations, self.peers = Revocations(store), Peers(self, me.address, settings.state_dir)
+        self._plane = self._assemble(self._connections, self._no_term(), _unknown_secrets())
 
     @classmethod
     async def join(cls, settings: Settings, stack: AsyncExitStack) -> "SharedServer":
@@ -167,7 +167,7 @@ class SharedServer:
             await self._switch(plane, connections, has_led=False)
 
     def _assemble(self, connections: AsyncExitStack, term: Term, keyed: StoredSecrets) -> ControlPlane:
-        access = StoreAccess(TermStore(self._store, term), keyed, self._host, term.check)
+        access = StoreAccess(TermStore(self._store, term), keyed, self._host, term.check, self.peers.ask)
         return assemble(self._settings, connections, self._engine, access)
 
     def _no_term(self) -> Term:

@@ -142,7 +142,7 @@ def _located(settings: Settings, text: str, argument: str) -> Settings:
         location = store_location(text)
     except ValueError as error:
         raise InvalidError([Fault(str(error), argument)]) from error
-    if message := swarm_fault(location, settings.clusters):
+    if message := swarm_fault(location, settings.clusters, settings.installation):
         raise InvalidError([Fault(message, argument)])
     return replace(settings, store=location)
 

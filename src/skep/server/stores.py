@@ -106,5 +106,6 @@ def store_managers(settings: Settings, stack: AsyncExitStack) -> list[Engine]:
     """The engines of a store in a Swarm. Their connections are separate, so they never queue behind other calls."""
     engines = engines_of(settings)
     stack.push_async_callback(engines.close)
-    endpoints = next(one.endpoints for one in settings.clusters if one.name == settings.store.name)
+    declared = {cluster.name: cluster.endpoints for cluster in settings.clusters}
+    endpoints = declared.get(settings.store.name, (settings.engine,))  # an installed server runs on a manager
     return [engines.engine(endpoint) for endpoint in endpoints]

@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from skep.model.alerts import Receiver
 from skep.model.engine import StaticCluster, TlsFiles
+from skep.model.installed import Installed
 from skep.model.restic import HELPER_IMAGE, Repository
 from skep.settings.store import StoreLocation
 
@@ -408,6 +409,7 @@ class Settings:
     notify: tuple[Receiver, ...] = ()
     repositories: Mapping[str, Repository] = field(default_factory=dict)
     doctor: Mapping[str, str] = field(default_factory=dict)
+    installation: Installed | None = None
 
     def tls(self) -> Mapping[str, TlsFiles]:
         """The TLS files by endpoint."""

@@ -4,6 +4,7 @@ import os
 import re
 import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
@@ -21,7 +22,8 @@ from skep.settings.definitions import (
     Settings,
     Value,
 )
-from skep.settings.receivers import read_receivers
+from skep.settings.installed import read_installed
+from skep.settings.receivers import ReadFile, read_receivers
 from skep.settings.repositories import read_repositories
 from skep.settings.store import StoreLocation, store_location, swarm_fault, with_port
 from skep.specs.endpoints import (
@@ -398,7 +400,13 @@ def store_values(
             store = store_location(str(values["store"]), Path(given["store"].file).parent)
     except ValueError as error:
         faults.append(fault_at(given, "store", str(error)))
-    if not clusters.faults and (message := swarm_fault(store, clusters.clusters)):
+    table = given.get("installation")
+    installed = read_installed(table.value, Path(table.file), faults) if table else None
+    if (
+        not clusters.faults
+        and (installed or not table)
+        and (message := swarm_fault(store, clusters.clusters, installed))
+    ):
         faults.append(fault_at(given, "store", message))
     if message := address_fault(str(values["peer_listen"]), listen_address):
         faults.append(fault_at(given, "peer_listen", message))
@@ -412,6 +420,7 @@ def store_values(
     if folder := _absolute(given.get("store_tls")):
         _in_folder(Path(folder), given["store_tls"], faults)
     return {
+        "installation": installed,
         "store": store,
         "store_tls": folder,
         "store_key": _absolute(given.get("store_key")) or values["store_key"],
@@ -454,24 +463,44 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
     outer = _from_env(env) | {row.name: Given(flags[row.name], row.flag) for row in _SINGLE if row.name in flags}
     state_dir = _path(outer.get("state_dir")) or default_state_dir(env, user)
     config = _path(outer.get("config")) or state_dir / "skep.toml"
-    inner, faults = _from_file(config, named="config" in outer)
-    given = inner | outer
+    document, faults = read_document(config, named="config" in outer)
+    given = _from_file(document, config, faults) | outer
+    words = {name: _words(row, flags, env) for name, row in _REPEATED.items()}
+    settings = _settings(given, words, state_dir, config, faults, Path.read_bytes)
+    if faults:
+        raise InvalidError(faults)
+    return replace(settings, call_limit=settings.call_limit or 2 * (cores or os.cpu_count() or 1))
+
+
+def check_document(document: Mapping[str, object], config: Path, read: ReadFile) -> list[Fault]:
+    """The faults of a settings file that is meant for another host. `read` supplies the files of its receivers."""
+    faults: list[Fault] = []
+    _settings(_from_file(document, config, faults), dict.fromkeys(_REPEATED, ()), Path(), config, faults, read)
+    return faults
+
+
+def _settings(
+    given: Mapping[str, Given],
+    words: Mapping[str, Sequence[Given]],
+    state_dir: Path,
+    config: Path,
+    faults: list[Fault],
+    read: ReadFile,
+) -> Settings:
+    """The result is usable only if `faults` stays empty."""
     values = {row.name: _value(row, given.get(row.name), faults) for row in _SINGLE}
     socket = _path(given.get("socket")) or state_dir / "skep.sock"
     faults += _other_faults(given, state_dir, socket, values)
-    words = {name: _words(row, flags, env) for name, row in _REPEATED.items()}
     clusters = read_clusters(
-        ClusterSources(inner.get("clusters"), *(words[name] for name in ("clusters", "cluster_tls", *_SWARM_KEYS)))
+        ClusterSources(given.get("clusters"), *(words[name] for name in ("clusters", "cluster_tls", *_SWARM_KEYS)))
     )
     faults += clusters.faults
     if clusters.clean_images and not values["disk_check_s"]:
         faults.append(given["disk_check_s"].fault("must not be 0, because clean_images needs the measurements"))
     store = store_values(given, values, state_dir, clusters, faults)
-    notify = read_receivers(inner["notify"].value, config, values["events_kept"], faults) if "notify" in inner else ()
-    repositories = read_repositories(inner["repositories"].value, config, faults) if "repositories" in inner else {}
-    if faults:
-        raise InvalidError(faults)
-    values["call_limit"] = values["call_limit"] or 2 * (cores or os.cpu_count() or 1)
+    tables = {name: given[name].value if name in given else {} for name in ("notify", "repositories")}
+    notify = read_receivers(tables["notify"], config, values["events_kept"], faults, read)
+    repositories = read_repositories(tables["repositories"], config, faults)
     made: dict[str, Any] = {**values, **tls_paths(given), **store, "notify": notify, "repositories": repositories}
     made |= {"state_dir": state_dir, "config": config, "socket": socket, "shared_volumes": clusters.shared_volumes}
     made |= {"doctor": clusters.doctor, "clean_images": clusters.clean_images}
@@ -496,7 +525,8 @@ def _from_env(env: Mapping[str, str]) -> dict[str, Given]:
     return {row.name: Given(env[row.env], row.env) for row in _SINGLE if env.get(row.env)}
 
 
-def _from_file(config: Path, *, named: bool) -> tuple[dict[str, Given], list[Fault]]:
+def read_document(config: Path, *, named: bool) -> tuple[dict[str, Any], list[Fault]]:
+    """The file's content, or its fault. Only a `named` file must exist."""
     try:
         text = decode(config.read_bytes())
     except FileNotFoundError:
@@ -504,17 +534,22 @@ def _from_file(config: Path, *, named: bool) -> tuple[dict[str, Given], list[Fau
     except (OSError, UnicodeDecodeError) as error:
         return {}, [Fault(f"can't be read: {error}", file=str(config))]
     try:
-        document = tomllib.loads(text)
+        return tomllib.loads(text), []
     except tomllib.TOMLDecodeError as error:
         return {}, [Fault(f"is not TOML: {error}{space_hint(text)}", file=str(config))]
-    allowed = ({row.name for row in _SINGLE} | {"clusters", "notify", "repositories"}) - _NOT_IN_FILE
-    faults = [_unknown(name, allowed, config) for name in document if name not in allowed]
-    return {name: Given(document[name], name, str(config)) for name in document if name in allowed}, faults
+
+
+def _from_file(document: Mapping[str, object], config: Path, faults: list[Fault]) -> dict[str, Given]:
+    allowed = ({row.name for row in _SINGLE} | {"clusters", "notify", "repositories", "installation"}) - _NOT_IN_FILE
+    faults += [_unknown(name, allowed, config) for name in document if name not in allowed]
+    return {name: Given(document[name], name, str(config)) for name in document if name in allowed}
 
 
 def _unknown(name: str, allowed: set[str], config: Path) -> Fault:
     if name in _NOT_IN_FILE:
         return Fault("cannot be set in this file, because it decides where the file is", name, str(config))
+    if name == "registries":
+        return Fault("is only for the folder of an installation. On this host, use `docker login`", name, str(config))
     if name in _REPEATED:
         key = "cert_path" if name == "cluster_tls" else name
         return Fault(f"must be set as {key} in a [clusters.NAME] table", name, str(config))

@@ -3,7 +3,7 @@
 import base64
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -24,14 +24,19 @@ TIMING_MAX_S: Final = 7 * 86_400
 KEY_BYTES_MIN: Final = 16
 
 
-def read_receivers(tables: object, file: Path, events_kept: object, faults: list[Fault]) -> tuple[Receiver, ...]:
+ReadFile = Callable[[Path], bytes]
+
+
+def read_receivers(
+    tables: object, file: Path, events_kept: object, faults: list[Fault], read: ReadFile = Path.read_bytes
+) -> tuple[Receiver, ...]:
     """The valid receivers. Errors go to `faults`."""
     if not isinstance(tables, dict) or not all(isinstance(table, dict) for table in tables.values()):
         faults.append(Fault("must be tables: [notify.NAME]", "notify", str(file)))
         return ()
     receivers = []
     for name, values in tables.items():
-        table = _Table(name, values, file)
+        table = _Table(name, values, file, read)
         receiver = table.receiver()
         if not events_kept and {Topic.DEPLOYS, Topic.JOBS}.intersection(receiver.on):
             table.fault("on", "deploys and jobs are read from the events, so events_kept must not be 0")
@@ -41,8 +46,8 @@ def read_receivers(tables: object, file: Path, events_kept: object, faults: list
 
 
 class _Table:
-    def __init__(self, name: str, values: Mapping[str, object], file: Path) -> None:
-        self._name, self._values, self._file = name, values, file
+    def __init__(self, name: str, values: Mapping[str, object], file: Path, read: ReadFile) -> None:
+        self._name, self._values, self._file, self._read = name, values, file, read
         self.faults: list[Fault] = []
 
     def fault(self, key: str, message: str) -> None:
@@ -73,7 +78,7 @@ class _Table:
         if not key.endswith("_file"):
             return value.strip()
         try:
-            text = decode((self._file.parent / os.path.expanduser(value)).read_bytes()).strip()  # noqa: PTH111
+            text = decode(self._read(self._file.parent / os.path.expanduser(value))).strip()  # noqa: PTH111
         except (OSError, ValueError) as error:
             why = error.strerror if isinstance(error, OSError) else "it is not text"
             self.fault(key, f"the file cannot be read: {why}. A relative path starts at {self._file.parent}")

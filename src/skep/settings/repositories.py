@@ -6,15 +6,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from skep.model.errors import Fault, did_you_mean
-from skep.model.restic import SSH_KEY, SSH_KNOWN_HOSTS, Repository
+from skep.model.restic import ADDRESS_VARIABLES, PASSWORD_VARIABLES, SSH_KEY, SSH_KNOWN_HOSTS, Repository
 from skep.model.timetable import schedule_fault
 from skep.specs.short_forms import name_fault
 
 _TABLES: Final = ("secrets", "files", "env")
 _KEYS: Final = ("url", *_TABLES, "network", "check", "check_percent")
 _BACKENDS: Final = ("rest", "s3", "sftp", "b2", "azure", "gs", "swift", "rclone")
-_PASSWORDS: Final = ("RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD")
-_ADDRESSES: Final = ("RESTIC_REPOSITORY_FILE", "RESTIC_REPOSITORY")
 
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _RESERVED = re.compile(r"SKEP_.*|PATH|IFS|RESTIC_(CACHE_DIR|PROGRESS_FPS)")
@@ -88,9 +86,9 @@ def _faults(repository: Repository) -> Iterator[tuple[str, str]]:
 
 
 def _credential_faults(url: str, given: Mapping[str, str], env: Mapping[str, str]) -> Iterator[str]:
-    if sum(name in given for name in _PASSWORDS) != 1:
+    if sum(name in given for name in PASSWORD_VARIABLES) != 1:
         yield "needs the repository's password once, as RESTIC_PASSWORD_FILE"
-    if bool(url) + sum(name in given for name in _ADDRESSES) != 1:
+    if bool(url) + sum(name in given for name in ADDRESS_VARIABLES) != 1:
         yield "needs the repository's address once: as `url`, or here as RESTIC_REPOSITORY_FILE"
     if url.startswith("sftp:") and not {SSH_KEY, SSH_KNOWN_HOSTS} <= given.keys():
         yield f"needs {SSH_KEY} and {SSH_KNOWN_HOSTS} for sftp"

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Literal
 
 from skep.model.engine import StaticCluster
+from skep.model.installed import Installed
 from skep.specs.endpoints import listen_address
 
 ETCD_PORT = 2379
@@ -31,10 +32,12 @@ class StoreLocation:
         return f"swarm://{self.name}" if self.kind == "swarm" else self.name
 
 
-def swarm_fault(location: StoreLocation, clusters: Iterable[StaticCluster]) -> str:
+def swarm_fault(location: StoreLocation, clusters: Iterable[StaticCluster], installed: Installed | None) -> str:
     """The error for a store in a cluster that the settings do not name, or an empty string."""
     if location.kind != "swarm" or any(one.name == location.name for one in clusters):
         return ""
+    if installed:
+        return "" if location.name == installed.name else f"this installation's cluster is called {installed.name}"
     return f"there is no cluster {location.name}: add --cluster {location.name}=unix:///var/run/docker.sock"
 
 

@@ -17,6 +17,7 @@ from skep.model.delivery import Delivery
 from skep.model.doctor import CheckupRecord
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.hosts import HostRecord
+from skep.model.installed import ExpectedServers, RepositoryAccess
 from skep.model.leadership import Home, Host
 from skep.model.lifecycle import Restarted, Stop
 from skep.model.maintenance import Maintenance
@@ -264,6 +265,12 @@ MAINTENANCE_SCHEDULES_PATH = "maintenance-schedule/"
 DATA_DRAINS_PATH = "data-drain/"
 """Followed by the ID of a node. The document is its `DataDrain`."""
 
+REPOSITORY_ACCESS_PATH = "repository-access/"
+"""The prefix of each installed repository's RepositoryAccess."""
+
+EXPECTED_SERVERS_PATH = "expected-servers/"
+"""The prefix of an installation's ExpectedServers."""
+
 HELPER_IMAGES_PATH = "helper-image/"
 """The prefix of each Swarm's HelperDigest."""
 
@@ -355,6 +362,8 @@ Document = (
     | Pin
     | ScheduleStart
     | UpkeepRecord
+    | RepositoryAccess
+    | ExpectedServers
     | DataDrain
     | Maintenance
     | StoredRuns

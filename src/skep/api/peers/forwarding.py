@@ -22,6 +22,7 @@ from starlette.types import Message, Receive, Scope, Send
 from yarl import URL
 
 from skep.api.access import LEADER_PATH, Credential, Role
+from skep.model.installed import ServerReply
 from skep.model.json import JsonObject
 
 CLIENT, ROLE, CREDENTIAL = "skep-client", "skep-role", "skep-credential"
@@ -243,6 +244,15 @@ async def leader_known_to(address: str, context: ssl.SSLContext, sender: str, li
     except (aiohttp.ClientError, OSError, ValueError):
         return ""
     return str(view.get("address", ""))
+
+
+async def setup_of(address: str, context: ssl.SSLContext, sender: str, limit_s: float) -> ServerReply:
+    """The build and the settings of an installed server."""
+    try:
+        view = await _leader_view(address, context, {CLIENT: quote(sender)}, limit_s)
+    except (aiohttp.ClientError, OSError, ValueError) as error:
+        return ServerReply(error=f"{address}: {_fault(error)}")
+    return ServerReply(str(view.get("build", "")), str(view.get("settings", "")))
 
 
 async def _leader_view(address: str, context: ssl.SSLContext, headers: dict[str, str], limit_s: float) -> JsonObject:

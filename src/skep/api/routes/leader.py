@@ -39,10 +39,14 @@ def leader_router(plane: ControlPlane, leadership: Leadership | None) -> APIRout
         server = plane.server
         return LeaderView(server.name, "leader", server.name, "", plane.observations.records().term, server.store)
 
+    def with_setup(shown: LeaderView) -> LeaderView:
+        own = plane.installed
+        return replace(shown, build=own.build, settings=own.digest) if own else shown
+
     @router.get("", response_model=answer(LeaderView), operation_id="leader")
     async def leader(request: Request) -> LeaderView:
         """Show which server leads, as this server sees it. A follower also checks that it can reach the leader."""
-        return await probed() if probed and not request.scope["state"].get("is_forwarded") else view()
+        return with_setup(await probed() if probed and not request.scope["state"].get("is_forwarded") else view())
 
     @router.post("/take", response_model=answer(LeaderView), operation_id="take_lead")
     async def take(request: Request) -> LeaderView:
@@ -53,7 +57,7 @@ def leader_router(plane: ControlPlane, leadership: Leadership | None) -> APIRout
             name = view().server
             event_log = leadership.plane().event_log
             await event_log.announce(f"server/{name}", "LeadTaken", f"{who(request)} made {name} the leader")
-        return view()
+        return with_setup(view())
 
     return router
 

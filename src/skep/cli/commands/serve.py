@@ -1,6 +1,7 @@
 """The commands `serve` and `down`."""
 
 import signal
+from dataclasses import replace
 
 from skep.cli.output import Table, emit, show
 from skep.cli.settings_flags import Flag, settings_of
@@ -20,7 +21,12 @@ def serve(**flags: Flag) -> None:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the server handles it
     from skep.server.daemon import serve as run  # noqa: PLC0415 - the whole server
 
-    run(settings_of(flags))
+    settings = settings_of(flags)
+    if settings.installation:
+        from skep.installation.program import build_id  # noqa: PLC0415 - only installed servers need it
+
+        settings = replace(settings, installation=replace(settings.installation, build=build_id()))
+    run(settings)
 
 
 def down(form: str, **flags: Flag) -> None:

@@ -144,6 +144,7 @@ class ResticJobs:
 
     async def _follow(self, order: Order, limit_s: float) -> JobState:
         state, exists, since_s = JobState(), False, self._clock.monotonic_s()
+        used = self._used_by(order)
         with suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
                 while state.outcome is None:
@@ -154,7 +155,8 @@ class ResticJobs:
                             exists = True
                         gone = Failure(Cause.INTERRUPTED, f"job {order.name} was removed")
                         state = await self.observe(order) or JobState(gone)
-                        await self._tell(order, state)
+                        if not order.candidate and used == self._used_by(order):  # its address may have changed
+                            await self._tell(order, state)
                     except RejectedError as error:
                         state = JobState(Failure(Cause.NOT_STARTED, str(error)))
                     except _RETRIED as error:
@@ -215,7 +217,10 @@ class ResticJobs:
         if order.repository not in self.repositories:
             hint = did_you_mean(order.repository, self.repositories)
             raise RejectedError(f"the settings have no [repositories.{order.repository}]{hint}")
-        return self.repositories[order.repository]
+        return self._used_by(order)
+
+    def _used_by(self, order: Order) -> Repository | None:
+        return order.candidate or self.repositories.get(order.repository)
 
     async def _on_engine(self, helper: Helper, source: str) -> Job:
         order, repository = helper.order, helper.repository
@@ -242,7 +247,7 @@ class ResticJobs:
     async def _state(self, order: Order, place: _Place, driver: JobDriver, parts: Sequence[JobPart]) -> JobState:
         if not parts:
             return JobState()
-        part, repository = parts[0], self.repositories.get(order.repository)
+        part, repository = parts[0], self._used_by(order)
         if part.end is None:
             if part.has_started:
                 return await self._running(order, driver, part)
@@ -267,7 +272,7 @@ class ResticJobs:
         if now_s - read_s >= PROGRESS_S:
             with suppress(*_RETRIED, NotFoundError, RejectedError):
                 log = await driver.output(part, restic_output.TAIL)
-                state = restic_output.progress(order, self.repositories.get(order.repository), part.node_name, log)
+                state = restic_output.progress(order, self._used_by(order), part.node_name, log)
             self._progress[order.name] = self._clock.monotonic_s(), state
         return state
 

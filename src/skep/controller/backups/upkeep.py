@@ -47,16 +47,16 @@ class Upkeep:
 
     def start(self) -> None:
         """A failure delays only its repository."""
-        for name, repository in self._jobs.repositories.items():
+        for name in self._jobs.repositories:
             alarm = Alarm(self._clock)
             self._policies.listeners.append(alarm.ring)
             self._records.listeners.append(alarm.ring)
             self._documents.listeners.append(alarm.ring)
-            self._supervisor.repeat("retention and checks", partial(self._advance, repository), alarm, name)
+            self._supervisor.repeat("retention and checks", partial(self._advance, name), alarm, name)
 
-    async def _advance(self, repository: Repository) -> float:
+    async def _advance(self, name: str) -> float:
         """Do the task that is due, if any. Returns the time to look again."""
-        name = repository.name
+        repository = self._jobs.repositories[name]
         await self._save(name)
         covered = [one for one in (await self._policies.all()).values() if one.policy.to == name]
         uses, now_s = self._uses(covered), self._clock.wall_s()

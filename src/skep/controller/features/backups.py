@@ -40,7 +40,7 @@ class BackupFeature(Feature):
             core.marks,
             Stops(core.mounts, core.previous_logs.save),
         )
-        self.jobs = jobs = ResticJobs(core.jobs, options.repositories, core.helper_image, clock)
+        self.jobs = jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, clock)
         self._driver = Driver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)
         self.transfers = Transfers(places, jobs, events, clock, world.rng)
         policies, holds = Policies(core.catalog, core.topology), core.maintenance_holds

@@ -33,6 +33,7 @@ from skep.controller.operations.logs.stream import WorkloadLogs
 from skep.controller.operations.node_engines import NodeEngines, Replicas
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.repository.restic_repositories import ResticRepositories
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.copies import Copies
 from skep.controller.runs.helper_image import HelperImage
@@ -105,6 +106,7 @@ class Core(Feature):
         self.run_records, name = RunRecords(self.store), options.controller
         copies = Copies(catalog, self.observations, clusters, static, self.pins, self.client_logins, clock, name)
         self.helper_image = HelperImage(self.store, options.backup_image)
+        self.repositories = ResticRepositories(self.store, options.repositories, is_installed=bool(options.installed))
         self.jobs = Jobs(clusters, static, name)
         self.marks = Marks(self.pins, self.jobs, clock, has_repositories=bool(options.repositories))
         hold = partial(hold_of_run, self.marks, catalog)

@@ -7,12 +7,14 @@ from dataclasses import dataclass, field
 from skep import __version__
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
+from skep.controller.installation.servers import AskServer
 from skep.controller.loop.wakeups import Wakeups
 from skep.controller.workloads.containers.inventory import CLASSIC_AGE_S
 from skep.controller.workloads.swarm.backend import MarkOfLogin, no_logins
 from skep.model.alerts import Message, Receiver, ReceiverAnswer
 from skep.model.errors import NotFoundError
 from skep.model.images import ImageName
+from skep.model.installed import Installed, ServerReply
 from skep.model.leadership import Host
 from skep.model.restic import HELPER_IMAGE, Repository
 from skep.model.state import Limits
@@ -48,6 +50,7 @@ class Options:
     overview: keep the overview up to date, and record its problems as events. Alerts need it.
     doctor: the schedules of checkups, by cluster.
     helper_images: the images of skep's own containers, besides `backup_image`.
+    installed: this server, if `skep install` has set it up.
     """
 
     controller: str = "skep"
@@ -69,6 +72,7 @@ class Options:
     disk_check_s: float = 0.0
     clean_images: frozenset[str] = frozenset()
     helper_images: tuple[str, ...] = ()
+    installed: Installed | None = None
     limits: Limits = field(default_factory=Limits)
 
 
@@ -88,6 +92,11 @@ class Server:
     name: str = ""
     store: str = ""
     build_image: Callable[[ImageName], Awaitable[str]] = _no_engine
+
+
+async def no_other_server(address: str) -> ServerReply:
+    """For a server whose store no other one can share."""
+    return ServerReply(error="the state is still in one server's SQLite file")
 
 
 class _NoSenders:
@@ -135,3 +144,4 @@ class Dependencies:
     senders: Senders = field(default_factory=_NoSenders)
     host_control: HostControl | None = None
     log_files: LogFiles | None = None
+    ask_server: AskServer = no_other_server

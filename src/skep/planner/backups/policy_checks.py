@@ -63,6 +63,7 @@ def access_fault(repository: Repository, cluster: str, secrets: Collection[str],
     if not missing:
         return ""
     advice = f". Run `docker secret create {names[0]} FILE` on a manager" if names else ""
+    advice = ". Run `skep install`" if names and repository.is_installed else advice
     return f"repository {repository.name} needs {' and '.join(missing)}, which cluster {cluster} does not have{advice}"
 
 

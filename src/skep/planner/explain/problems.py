@@ -29,10 +29,15 @@ from skep.planner.explain.swarm_outage import SwarmOutage
 RECOVERY_S = 20.0
 """A node's problem lasts at least this long, because a Swarm reports the node's lost replicas with a delay."""
 
+RESTART_S = 180.0
+"""An installed server has restarted by then, or the Swarm has found its host down."""
+
 JITTER_S = 1.0
 """A step whose time moves by less than this keeps its time, so that the problem does not count as changed."""
 
 _PATIENCE_S = {reason: rule.patience_s for reason, rule in RULES.items()} | {
+    "ServerMissing": RESTART_S,
+    "ServerDiffers": RESTART_S,
     "ClusterUnreachable": RETRYING_S,
     "MachineStopped": WAITING_S,
     "MachineLost": WAITING_S,

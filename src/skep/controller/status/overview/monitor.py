@@ -109,6 +109,8 @@ class Monitor:
         """The pinned volumes of each node that is down, by the ID of its problem."""
         self.last_backups: Callable[[str], Mapping[str, Transfer]] = lambda cluster: {}
         """Returns the last good backup of each volume of a cluster."""
+        self.advise: Callable[[ProblemView], ProblemView] = lambda problem: problem
+        """Adapts a problem's advice to the way in which this server was set up."""
 
     # --- Requests
 
@@ -165,6 +167,11 @@ class Monitor:
         """The problems of the last update, by ID. At the start of a term, some are missing."""
         own = self._supervisor.problems.get(OVERVIEW)
         return self._problems | {own.id: own} if own else self._problems
+
+    @property
+    def nodes(self) -> Iterable[NodeSummary]:
+        """The nodes of the last update."""
+        return self._nodes.values()
 
     def has_outage(self) -> bool:
         """Whether a cluster or a node is known to be out of reach."""
@@ -399,7 +406,8 @@ class Monitor:
         async for key, summary in self._paced(self._objects.items() if stale else ()):
             if summary.cluster in stale and not summary.symptom:
                 causes.add(Symptom(key.kind, key.name, summary.cluster, None))
-        found += (self._with_backups(with_rounds(problem, others), wall_s) for problem in causes.problems())
+        found, caused = [*map(self.advise, found)], map(self.advise, causes.problems())
+        found += (self._with_backups(with_rounds(problem, others), wall_s) for problem in caused)
         problems = {p.id: aged(p, self._previous(p), wall_s) async for p in self._paced(found)}
         self._feed.stage("problems", self._problems.values(), problems.values())
         self._problems, self._incidents = problems, causes.incidents()

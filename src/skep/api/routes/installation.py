@@ -1,0 +1,73 @@
+"""The routes of `skep install`."""
+
+from collections.abc import Sequence
+from typing import Annotated
+
+from fastapi import APIRouter, Request
+from pydantic import Base64Bytes, Field
+
+from skep.api.bodies import StrictRoute
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.requests import who
+from skep.api.schemas import Body, answer, answers
+from skep.controller.features.installation import InstallationFeature
+from skep.model.errors import RefusedError
+from skep.model.installed import ExpectedServers, RepositoryDelivery, RepositoryOffer
+
+
+class ServersBody(Body):
+    """The build of all servers, and the digest of each one's settings by the address of its host."""
+
+    build: str
+    settings: dict[str, str]
+
+
+class RepositoryBody(Body):
+    """As in the settings, but `secrets` has the content for each variable, in Base64."""
+
+    url: str = ""
+    env: dict[str, str] = Field(default_factory=dict)
+    network: str = ""
+    secrets: dict[str, Annotated[Base64Bytes, Field(strict=False)]]
+
+
+class RepositoriesBody(Body):
+    """All repositories of the installation, by name."""
+
+    repositories: dict[str, RepositoryBody]
+
+    def offers(self) -> dict[str, RepositoryOffer]:
+        bodies = self.repositories.items()
+        return {name: RepositoryOffer(body.url, body.env, body.network, body.secrets) for name, body in bodies}
+
+
+def installation_router(feature: InstallationFeature | None) -> APIRouter:
+    """The routes below /v1/installation. `feature` is None unless the server is installed."""
+    router = APIRouter(tags=["installation"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(409, 502))
+
+    def installed() -> InstallationFeature:
+        if feature is None:
+            raise RefusedError("this server was not set up by `skep install`")
+        return feature
+
+    @router.post("/announce", response_model=answer(ExpectedServers), operation_id="announce_install")
+    async def announce() -> ExpectedServers:
+        """Say that servers are about to change. For 30 minutes, a missing or different one is no new problem."""
+        return await installed().servers.announce()
+
+    @router.post("/servers", response_model=answer(ExpectedServers), operation_id="expect_servers")
+    async def expect(body: ServersBody) -> ExpectedServers:
+        """Say which servers an install has left. This ends its announcement."""
+        return await installed().servers.expect(ExpectedServers(body.build, body.settings))
+
+    @router.post("/repositories/plan", response_model=answers(RepositoryDelivery), operation_id="plan_repositories")
+    async def plan(body: RepositoriesBody) -> Sequence[RepositoryDelivery]:
+        """List the repositories that a delivery would change."""
+        return await installed().repositories.plan(body.offers())
+
+    @router.post("/repositories", response_model=answers(RepositoryDelivery), operation_id="deliver_repositories")
+    async def deliver(body: RepositoriesBody, request: Request) -> Sequence[RepositoryDelivery]:
+        """Test new secrets, and use those that open their repository. This can take minutes. See each `change`."""
+        return await installed().repositories.deliver(body.offers(), who(request))
+
+    return router

@@ -1,0 +1,69 @@
+"""Sends the secrets of the folder's repositories to the leader, which tests them before any job uses them."""
+
+from base64 import b64encode
+from contextlib import suppress
+
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.output import plain, say
+from skep.cli.polling import poll
+from skep.installation.server_settings import FolderSettings
+from skep.model.installed import RepositoryChange
+
+PATH = "/v1/installation/repositories"
+
+DELIVERY_S = 600.0
+"""For each repository, the leader may wait two minutes for each of two jobs, and twice for transfers."""
+
+_PLANNED = {
+    RepositoryChange.ADD: "open it with its secrets, or create it",
+    RepositoryChange.UPDATE: "use its new secrets and variables, if they open it",
+    RepositoryChange.MOVE: "open or create it at its new address; earlier backups stay at the old one",
+    RepositoryChange.REMOVE: "remove its secrets from the Swarm; its backups stay",
+}
+_DONE = {
+    RepositoryChange.OPENED: "opened; its secrets are in effect",
+    RepositoryChange.CREATED: "created, because its address had no repository",
+    RepositoryChange.REMOVE: "no longer in use",
+}
+
+
+def plan_repositories(client: Client | None, settings: FolderSettings) -> list[str]:
+    """A line for each repository that needs a delivery. If no installed leader responds, all may need one."""
+    changes = dict.fromkeys(sorted(settings.repositories), RepositoryChange.ADD)
+    if client:
+        with suppress(Failure):
+            changes = {planned["name"]: planned["change"] for planned in client.post(f"{PATH}/plan", _body(settings))}
+    return [f"repository {name}: {_PLANNED[change]}" for name, change in changes.items()]
+
+
+def deliver_repositories(client: Client, settings: FolderSettings) -> list[str]:
+    """Print the changes, and return the failures. The leader must have these settings already."""
+    timeout_s, failures = DELIVERY_S * max(1, len(settings.repositories)), []
+    try:
+        results = next(poll(client, lambda: client.post(PATH, _body(settings), timeout_s), say))
+    except Failure as error:
+        return [f"cannot deliver the secrets of the repositories: {error}"]
+    for result in results:
+        subject, errors = f"repository {result['name']}", [plain(text) for text in result["errors"]]
+        if result["change"] == RepositoryChange.FAILED:
+            failures.append(f"{subject}: its new secrets and settings are not in effect: {'; '.join(errors)}")
+            continue
+        say(f"{subject}: {_DONE[result['change']]}")
+        for text in errors:
+            say(f"{subject}: warning: {text}")
+    return failures
+
+
+def _body(settings: FolderSettings) -> object:
+    contents = {name: b64encode(content).decode() for name, content in settings.repository_secrets.items()}
+    bodies = {
+        repository.name: {
+            "url": repository.url,
+            "env": repository.env,
+            "network": repository.network,
+            "secrets": {variable: contents[name] for variable, name in repository.secrets.items()},
+        }
+        for repository in settings.repositories.values()
+    }
+    return {"repositories": bodies}

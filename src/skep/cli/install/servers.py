@@ -1,0 +1,24 @@
+"""Tells the leader that servers are about to change, and which ones to expect afterwards."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.output import say
+from skep.cli.polling import poll
+
+ANNOUNCE_S = 4.0
+"""Without a leader, a server would hold the request for 20 s."""
+
+
+def announce_install(client: Client) -> None:
+    """Keep the servers' restarts from becoming problems. A failure is ignored, because a repair needs no leader."""
+    with suppress(Failure):
+        client.post("/v1/installation/announce", timeout_s=ANNOUNCE_S)
+
+
+def expect_servers(client: Client, build: str, digests: Mapping[str, str]) -> None:
+    """`digests` are those of the settings of all managers, by address. Stores nothing if they are unchanged."""
+    body = {"build": build, "settings": dict(digests)}
+    next(poll(client, lambda: client.post("/v1/installation/servers", body), say))

@@ -1,0 +1,199 @@
+"""Turns the secrets of repositories into secrets of the Swarm, and lets jobs use them once they have opened it.
+
+A secret's name has a keyed hash of its content. One write switches a repository's address and all its secrets, so a
+delivery that ends at any point leaves the previous ones in effect. `planner/backups/new_secrets.py` decides.
+"""
+
+import asyncio
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from random import Random
+
+from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.backups.searches import SEARCH_S
+from skep.controller.repository.events import EventLog
+from skep.controller.repository.restic_repositories import ResticRepositories
+from skep.controller.repository.transfers import TransferRecords
+from skep.controller.runs.jobs import Jobs
+from skep.model.errors import ConflictError, RefusedError, RejectedError
+from skep.model.installed import RepositoryAccess, RepositoryChange, RepositoryDelivery, RepositoryOffer
+from skep.model.restic import (
+    ADDRESS_VARIABLES,
+    PASSWORD_VARIABLES,
+    Action,
+    Cause,
+    Failure,
+    Init,
+    ListSnapshots,
+    Order,
+    Outcome,
+    Repository,
+)
+from skep.model.stack_objects import ClusterObject
+from skep.planner.backups.new_secrets import change_of, deciding_node, is_absent, is_moved
+from skep.planner.backups.problems import REPOSITORY
+from skep.planner.render.service_spec import CONTROLLER_LABEL
+from skep.ports import Clock, Secrets
+
+SECRET_LABEL = "skep.repository"
+"""Marks the secrets that a delivery has created. No others are removed."""
+
+TRANSFERS_S = 120.0
+"""How long a delivery waits for the repository's transfers."""
+
+_OPEN = ListSnapshots("-")
+"""No volume has this name, so the job's output stays small. It needs no lock."""
+
+
+@dataclass(frozen=True, slots=True)
+class RepositoryDeliveries:
+    """Each request has all repositories of the folder, by name."""
+
+    cluster: str
+    repositories: ResticRepositories
+    jobs: Jobs
+    restic: ResticJobs
+    transfers: TransferRecords
+    hashes: Secrets
+    event_log: EventLog
+    clock: Clock
+    rng: Random
+    _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    async def plan(self, offers: Mapping[str, RepositoryOffer]) -> list[RepositoryDelivery]:
+        """Runs no job. The server's settings may still be older than the offers."""
+        known, existing = self.repositories.access.known, await self._secrets() if offers else {}
+        changes = {name: change_of(known.get(name), self._access(name, offers[name]), existing) for name in offers}
+        changes |= dict.fromkeys(known.keys() - offers, RepositoryChange.REMOVE)
+        return [RepositoryDelivery(name, change) for name, change in sorted(changes.items()) if change]
+
+    async def deliver(self, offers: Mapping[str, RepositoryOffer], who: str) -> list[RepositoryDelivery]:
+        """One repository's failure does not stop the others. RefusedError unless the offers match the settings."""
+        if _outlines(offers) != _outlines(self.repositories.declared):
+            raise RefusedError("the leader's settings have other repositories than the folder. Run `skep install`")
+        async with self._turn:
+            results = []
+            for planned in await self.plan(offers):
+                if planned.name in offers:
+                    results.append(await self._deliver(planned.name, offers[planned.name], who))
+                else:
+                    await self.repositories.access.put(planned.name, None)
+                    results.append(planned)
+            await self._remove_unused({result.name for result in results if result.change is RepositoryChange.FAILED})
+            return results
+
+    async def _deliver(self, name: str, offer: RepositoryOffer, who: str) -> RepositoryDelivery:
+        access, before = self._access(name, offer), self.repositories[name]
+        created: list[str] = []
+        try:
+            created = await self._create_secrets(name, offer, access)
+            result = await self._open(self.repositories.with_access(name, access), offer)
+            if is_moved(before, access):
+                await self._await_transfers(name)
+        except (RefusedError, RejectedError) as error:
+            await self._remove([secret for secret in (await self._secrets()).values() if secret.name in created])
+            return RepositoryDelivery(name, RepositoryChange.FAILED, (str(error),))
+        await self.repositories.access.put(name, replace(access, previous=tuple(before.secrets.values())))
+        message = f"the secrets from {who} have {result.change} it, and are in effect"
+        await self.event_log.announce(f"{REPOSITORY}/{name}", "SecretsDelivered", message)
+        return result
+
+    # --- Jobs
+
+    async def _open(self, candidate: Repository, offer: RepositoryOffer) -> RepositoryDelivery:
+        """Try on every node that takes jobs, since not all may reach the repository. Raises RefusedError."""
+        async with self.jobs.manager(self.cluster) as manager:
+            nodes = [
+                node.id for node in await manager.nodes() if (node.state, node.availability) == ("ready", "active")
+            ]
+        if not nodes:
+            raise RefusedError("no node is ready to run restic")
+        runs = [self._run(candidate, f"open-{self.rng.getrandbits(48):012x}", node, _OPEN) for node in nodes]
+        outcomes = dict(zip(nodes, await asyncio.gather(*runs), strict=True))
+        node = deciding_node(outcomes)
+        is_new = is_absent(outcomes[node])
+        outcome = await self._create(candidate, offer, node) if is_new else outcomes[node]
+        if isinstance(outcome, Failure):
+            advice = ". To change a password, first add the new one with `restic key add`"
+            raise RefusedError(outcome.message + (advice if outcome.cause is Cause.WRONG_PASSWORD else ""))
+        errors = (other.message for other in outcomes.values() if isinstance(other, Failure) and not is_absent(other))
+        change = RepositoryChange.CREATED if is_new else RepositoryChange.OPENED
+        return RepositoryDelivery(candidate.name, change, tuple(errors))
+
+    async def _create(self, candidate: Repository, offer: RepositoryOffer, node: str) -> Outcome:
+        """Two creations at once can damage a repository. So this takes over the job of an interrupted delivery."""
+        if await self._replaces_password(self.repositories[candidate.name], offer):
+            raise RefusedError(
+                "its address has no repository now, so the new password cannot be tested. Check the storage for a "
+                "missing mount. To start an empty repository, keep the previous password, or use another address"
+            )
+        await self._await_transfers(candidate.name)
+        facts = (candidate.url, candidate.network, sorted(candidate.env.items()), sorted(candidate.secrets.items()))
+        return await self._run(candidate, f"init-{self._hash(facts)}", node, Init())
+
+    async def _run(self, candidate: Repository, name: str, node: str, action: Action) -> Outcome:
+        order = Order(f"skep-{name}", self.cluster, node, candidate.name, action, candidate=candidate)
+        return await self.restic.run(order, SEARCH_S)
+
+    async def _await_transfers(self, name: str) -> None:
+        """All steps of a transfer must reach the same repository, and any transfer may create it."""
+        until_s = self.clock.monotonic_s() + TRANSFERS_S
+        while busy := [record for record in self.transfers.all() if record.active and record.active.repository == name]:
+            if self.clock.monotonic_s() >= until_s:
+                raise RefusedError(f"volume {busy[0].volume} is being copied. Run `skep install` again afterwards")
+            await self.clock.sleep(1.0)
+
+    # --- The Swarm's secrets
+
+    def _hash(self, facts: object) -> str:
+        return self.hashes.keyed_hash(repr(facts))[-16:]
+
+    def _access(self, name: str, offer: RepositoryOffer) -> RepositoryAccess:
+        secrets = {item[0]: f"skep-{name[:40]}-{self._hash((name, item))}" for item in offer.secrets.items()}
+        return RepositoryAccess(offer.url, offer.env, offer.network, secrets)
+
+    async def _secrets(self) -> dict[str, ClusterObject]:
+        async with self.jobs.manager(self.cluster) as manager:
+            return {secret.name: secret for secret in await manager.cluster_objects("secret")}
+
+    async def _create_secrets(self, name: str, offer: RepositoryOffer, access: RepositoryAccess) -> list[str]:
+        """Returns the names of those that did not exist."""
+        labels, created = {CONTROLLER_LABEL: self.jobs.controller, SECRET_LABEL: name}, []
+        async with self.jobs.manager(self.cluster) as manager:
+            for variable, secret in access.secrets.items():
+                with suppress(ConflictError):
+                    await manager.create_data("secret", {"Name": secret, "Labels": labels}, offer.secrets[variable])
+                    created.append(secret)
+        return created
+
+    async def _replaces_password(self, before: Repository, offer: RepositoryOffer) -> bool:
+        """Whether jobs use another password at the offer's address. The secrets may be the user's own."""
+        existing = await self._secrets()
+
+        async def differs(variables: Collection[str]) -> bool:
+            secret = next((existing.get(before.secrets[name]) for name in variables if name in before.secrets), None)
+            content = next((offer.secrets[name] for name in variables if name in offer.secrets), b"")
+            async with self.jobs.manager(self.cluster) as manager:
+                return secret is not None and not await manager.has_content(secret, content)
+
+        return before.url == offer.url and not await differs(ADDRESS_VARIABLES) and await differs(PASSWORD_VARIABLES)
+
+    async def _remove_unused(self, failed: Collection[str]) -> None:
+        """A repository that has `failed` keeps all: an older store may not know the only secrets that open it."""
+        known = self.repositories.access.known.values()
+        used = {name for access in known for name in (*access.secrets.values(), *access.previous)}
+        unused = (secret for secret in (await self._secrets()).values() if secret.name not in used)
+        own = (secret for secret in unused if secret.labels.get(CONTROLLER_LABEL) == self.jobs.controller)
+        await self._remove([secret for secret in own if secret.labels.get(SECRET_LABEL) not in (None, *failed)])
+
+    async def _remove(self, secrets: Collection[ClusterObject]) -> None:
+        """A secret that a job still uses stays until the next delivery."""
+        async with self.jobs.manager(self.cluster) as manager:
+            for secret in secrets:
+                with suppress(ConflictError):
+                    await manager.remove_data(secret)
+
+
+def _outlines(repositories: Mapping[str, Repository | RepositoryOffer]) -> object:
+    return {name: (given.url, given.env, given.network, {*given.secrets}) for name, given in repositories.items()}

@@ -1,0 +1,82 @@
+"""Asks the server on each manager for its build and settings. `planner/explain/installed_problems.py` decides."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+
+from skep.controller.loop.alarm import Alarm
+from skep.controller.maintenance.records import MaintenanceRecords
+from skep.controller.repository.documents import Documents
+from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.status.overview.monitor import Monitor
+from skep.model.installed import ExpectedServers, Installed, ServerReply
+from skep.model.maintenance import RoundState
+from skep.model.overview import Attention, NodeState, NodeSummary, ProblemView
+from skep.planner.explain.installed_problems import is_installing, server_problem
+from skep.ports import Clock
+from skep.store.documents import EXPECTED_SERVERS_PATH
+
+AskServer = Callable[[str], Awaitable[ServerReply]]
+"""Asks the server on the host with this address, within a time limit."""
+
+SERVERS = "the installed servers"
+"""The name of this work."""
+
+LOOK_S, TROUBLED_LOOK_S = 30.0, 3.0
+
+
+class InstalledServers:
+    """A leader task that calls no engine."""
+
+    def __init__(
+        self,
+        own: Installed,
+        store: LeaderStore,
+        ask: AskServer,
+        monitor: Monitor,
+        rounds: MaintenanceRecords,
+        clock: Clock,
+    ) -> None:
+        self._own, self._ask, self._monitor, self._rounds, self._clock = own, ask, monitor, rounds, clock
+        self._documents = Documents(store, EXPECTED_SERVERS_PATH, ExpectedServers, is_disposable=True)
+        self._first_install = ExpectedServers(installing_since_s=clock.wall_s())
+        self.alarm = Alarm(clock)
+        self._documents.listeners.append(self.alarm.ring)
+
+    async def announce(self) -> ExpectedServers:
+        """Begin no new problem until `expect`, or until the install counts as interrupted."""
+        return await self.expect(replace(await self._expected(), installing_since_s=self._clock.wall_s()))
+
+    async def expect(self, expected: ExpectedServers) -> ExpectedServers:
+        await self._documents.put(self._own.name, expected)
+        return expected
+
+    async def _expected(self) -> ExpectedServers:
+        return await self._documents.get(self._own.name) or self._first_install
+
+    async def step(self) -> float:
+        """Returns the wall time of the next look."""
+        managers = [node for node in self._monitor.nodes if node.group == self._own.name]
+        asked, expected = list(filter(self._must_serve, managers)), await self._expected()
+        replies = await asyncio.gather(*(self._reply(node.machine) for node in asked))
+        found = (server_problem(node, reply, expected) for node, reply in zip(asked, replies, strict=True))
+        is_excused = is_installing(expected, self._clock.wall_s())
+        problems = [problem for problem in found if problem and (not is_excused or self._needs_user(problem))]
+        self._monitor.set_problems(SERVERS, problems)
+        is_calm = managers and asked == managers and not problems
+        return self._clock.wall_s() + (LOOK_S if is_calm else TROUBLED_LOOK_S)
+
+    def _must_serve(self, node: NodeSummary) -> bool:
+        """A host that is down has a problem of its own."""
+        last = self._rounds.of(node.cluster).last
+        is_patched = last and last.round.state is RoundState.RUNNING and last.round.node_id == node.node_id
+        return node.state is NodeState.READY and not is_patched
+
+    def _needs_user(self, problem: ProblemView) -> bool:
+        """The mere start of an install resolves no alert."""
+        known = self._monitor.known_problems.get(problem.id)
+        return known is not None and known.attention is Attention.NEEDS_YOU
+
+    async def _reply(self, address: str) -> ServerReply:
+        own = self._own
+        return ServerReply(own.build, own.digest) if address == own.address else await self._ask(address)

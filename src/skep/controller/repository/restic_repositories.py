@@ -1,0 +1,35 @@
+"""The restic repositories that jobs use."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from skep.controller.repository.documents import Documents
+from skep.controller.repository.leader_store import LeaderStore
+from skep.model.installed import RepositoryAccess
+from skep.model.restic import Repository
+from skep.store.documents import REPOSITORY_ACCESS_PATH
+
+
+class ResticRepositories(Mapping[str, Repository]):
+    """The `declared` repositories of the settings. In an installation, each has the `access` that last opened it.
+
+    Until then the settings apply as written, so an adopted Swarm goes on with the secrets that it has.
+    """
+
+    def __init__(self, store: LeaderStore, declared: Mapping[str, Repository], *, is_installed: bool) -> None:
+        self.declared = {name: replace(declared[name], is_installed=is_installed) for name in declared}
+        self.access = Documents(store, REPOSITORY_ACCESS_PATH, RepositoryAccess, is_disposable=True)
+
+    def __getitem__(self, name: str) -> Repository:
+        access = self.access.known.get(name)
+        return self.with_access(name, access) if access else self.declared[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.declared)
+
+    def __len__(self) -> int:
+        return len(self.declared)
+
+    def with_access(self, name: str, access: RepositoryAccess) -> Repository:
+        declared = self.declared[name]
+        return replace(declared, url=access.url, env=access.env, network=access.network, secrets=access.secrets)

@@ -1,0 +1,267 @@
+"""Checks the folder's skep.toml, and turns it into the files of an installed server.
+
+The files hold only values, in sorted order, and the secrets that a server reads itself. So a comment, or the secret of
+a stack or a repository, changes none of them.
+"""
+
+import base64
+import json
+import os
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any, Final
+
+from skep.docker.registry_auth import DOCKER_HUB
+from skep.installation.folder import Folder
+from skep.installation.secrets import STORE_KEY, Secrets
+from skep.model.errors import Fault, InvalidError, SkepError, did_you_mean
+from skep.model.restic import Repository
+from skep.model.user_text import decode
+from skep.notify import apprise_process
+from skep.settings.definitions import PEER_PORT
+from skep.settings.installed import CONFIG_FILE, KEY_FILE, LOGINS_FILE, digest_of
+from skep.settings.load import TLS_FILES, check_document, read_document
+from skep.settings.receivers import read_receivers
+from skep.settings.repositories import read_repositories
+from skep.specs.endpoints import listen_address
+from skep.store.swarm_format import KEY_BYTES_MIN
+
+ENGINE: Final = "unix:///var/run/docker.sock"
+
+SECRET_BYTES_MAX: Final = 500 * 1024 - 1
+"""The limit of a Swarm's secret."""
+
+_DECIDED: Final = (
+    *("state_dir", "config", "socket", "engine", "controller", "installation"),
+    *("store", "store_tls", "store_key", "server_name", "peer_listen", "advertise"),
+)
+_WAYS_TO_ENGINES: Final = ("endpoints", "node_endpoint", "cert_path", "tlscacert", "tlscert", "tlskey")
+_RECEIVER_FILES: Final = ("url_file", "heartbeat_file", "secret_file")
+_PRIVATE: Final = ("tls_key", "secret_file", "password_file")
+_REGISTRY: Final = re.compile(r"(localhost|[\w-]+(\.[\w-]+)+)(:\d+)?|[\w-]+:\d+", re.ASCII)
+
+Table = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class ServerFiles:
+    """The files of one server by name, which lie side by side. The server reports the same `digest`."""
+
+    files: Mapping[str, bytes] = field(repr=False)
+    digest: str
+
+
+@dataclass(frozen=True, slots=True)
+class FolderSettings:
+    """The valid settings of the installation `name`. `repository_secrets` has the contents by the secrets' names."""
+
+    name: str
+    repositories: Mapping[str, Repository]
+    repository_secrets: Mapping[str, bytes] = field(repr=False)
+    document: Mapping[str, object] = field(repr=False)
+    files: Mapping[str, bytes] = field(repr=False)
+
+    @property
+    def docker_config(self) -> str:
+        """The logins to registries as the text of Docker's config.json, or "" if there are none."""
+        return self.files.get(LOGINS_FILE, b"").decode()
+
+    def server_files(self, address: str, *, is_shared: bool, controller: str = "skep") -> ServerFiles:
+        """`address` is the host's IP address in the Swarm. A shared store is in the Swarm, and any other in SQLite."""
+        document = {
+            **self.document,
+            **({"store": f"swarm://{self.name}"} if is_shared else {}),
+            "controller": controller,
+            "engine": ENGINE,
+            "installation": {"name": self.name, "address": address, "files": sorted(self.files)},
+            "peer_listen": f"[{address}]:{PEER_PORT}" if ":" in address else f"{address}:{PEER_PORT}",
+            "store_key": KEY_FILE,
+        }
+        lines = [f"{key} = {_toml(value)}\n" for key, value in sorted(document.items())]
+        text = "# Written by `skep install`. Edit skep.toml in the installation's folder instead.\n" + "".join(lines)
+        files = {**self.files, CONFIG_FILE: text.encode()}
+        return ServerFiles(files, digest_of(files))
+
+
+def _toml(value: object) -> str:
+    """TOML reads JSON's numbers, strings and lists of strings, except for a raw DEL."""
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{_toml(key)} = {_toml(value[key])}" for key in sorted(value)) + "}"
+    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+
+
+def read_settings(folder: Folder, secrets: Secrets) -> FolderSettings:
+    """Raises InvalidError with every fault. No secret is written to a disk."""
+    return _Reader(folder, secrets).read()
+
+
+class _Reader:
+    """No message quotes a value, because any of them may be a misplaced password."""
+
+    def __init__(self, folder: Folder, secrets: Secrets) -> None:
+        self._name, self._secrets, self._config = folder.marker.name, secrets, folder.path / CONFIG_FILE
+        self._document, self._faults = read_document(self._config, named=True)
+
+    def read(self) -> FolderSettings:
+        document, files = self._document, {KEY_FILE: self._store_key(), **self._logins()}
+        self._refuse_decided()
+        for name, table in _tables(document.get("clusters")):
+            self._check_cluster(name, table)
+        repository_secrets = self._repository_secrets()
+        named = list(self._named_files())
+        files |= {place: self._file(place, table[key]) for place, table, key in named}
+        self._check_as_server({self._config.parent / str(table[key]): files[place] for place, table, key in named})
+        if self._faults:
+            raise InvalidError(self._faults)
+        for place, table, key in named:
+            table[key] = place
+        repositories = read_repositories(document.get("repositories", {}), self._config, [])
+        return FolderSettings(self._name, repositories, repository_secrets, document, files)
+
+    def _fault(self, place: str, message: str) -> None:
+        self._faults.append(Fault(message, place, str(self._config)))
+
+    def _check_as_server(self, contents: Mapping[Path, bytes]) -> None:
+        """Add the faults that would stop a server. Without Apprise, only the servers can check its URLs."""
+
+        def read(path: Path) -> bytes:
+            return contents.get(path, b"")
+
+        known = {fault.path for fault in self._faults}
+        found = check_document(self._document, self._config, read)
+        self._faults += [fault for fault in found if fault.path not in known]
+        try:
+            if find_spec("apprise"):
+                receivers = read_receivers(self._document.get("notify", {}), self._config, 1, [], read)
+                apprise_process.check(receivers, str(self._config))
+        except InvalidError as error:
+            self._faults += error.faults
+
+    # --- Settings that an installation cannot have
+
+    def _refuse_decided(self) -> None:
+        for key in _DECIDED:
+            if self._document.pop(key, None) is not None:
+                self._fault(key, "`skep install` decides this setting: remove it")
+        with suppress(ValueError):
+            host, port = listen_address(str(self._document.get("tls_listen")))
+            if host not in ("", "0.0.0.0", "::", "127.0.0.1", "::1", "localhost"):
+                self._fault("tls_listen", f'all servers get this setting, so omit the host: ":{port}"')
+        for name, table in _tables(self._document.get("notify")):
+            if "secret" in table:
+                self._fault(f"notify.{name}.secret", _use_secret("secret_file"))
+        for name, table in _tables(self._document.get("repositories")):
+            if "files" in table:
+                self._fault(f"repositories.{name}.files", "is for plain Engines: use `secrets`, with names in secrets/")
+
+    def _check_cluster(self, name: str, table: Table) -> None:
+        if name != self._name:
+            self._fault(f"clusters.{name}", f"an installation has one cluster, and this one is called {self._name}")
+            table.clear()
+        for key in _WAYS_TO_ENGINES:
+            if table.pop(key, None) is not None:
+                self._fault(f"clusters.{name}.{key}", "the servers reach the hosts of machines.yaml: remove it")
+        if not table:
+            del self._document["clusters"][name]
+
+    # --- Files and secrets
+
+    def _named_files(self) -> Iterator[tuple[str, Table, str]]:
+        """The place, the table and the key of each setting that names a file."""
+        yield from ((key, self._document, key) for key in TLS_FILES if key in self._document)
+        for name, table in _tables(self._document.get("notify")):
+            yield from ((f"notify.{name}.{key}", table, key) for key in _RECEIVER_FILES if key in table)
+
+    def _file(self, place: str, value: object) -> bytes:
+        """The content, decrypted if it is among the secrets. Empty after a fault."""
+        key, path = place.rpartition(".")[2], Path(os.path.normpath(str(value)))
+        if path.parent == Path("secrets") and path.suffix == ".age":
+            return self._secret(place, path.stem)
+        if key in _PRIVATE:
+            self._fault(place, _use_secret(key))
+        elif not (isinstance(value, str) and value.isprintable()) or str(path).startswith(("/", "~", "../")):
+            self._fault(place, 'must be a path inside the folder, such as "secrets/NAME.age"')
+        else:
+            try:
+                return (self._config.parent / path).read_bytes()
+            except OSError as error:
+                self._fault(place, f'the file cannot be read: {error.strerror}. For a secret, write "secrets/NAME.age"')
+        return b""
+
+    def _secret(self, place: str, name: str) -> bytes:
+        """Empty after a fault."""
+        if name == STORE_KEY:
+            self._fault(place, "the store's key has no other use: name another secret")
+        elif name not in (names := self._secrets.names()):
+            hint = did_you_mean(name, names) or ": add it with `skep secret set NAME`"
+            self._fault(place, f"secrets/ has no secret of this name{hint}")
+        else:
+            try:
+                if (content := self._secrets.get(name)).strip() and len(content) <= SECRET_BYTES_MAX:
+                    return content
+                self._fault(place, f"the secret {name} must not be empty, and must be smaller than 500 KiB")
+            except SkepError as error:
+                self._fault(place, str(error))
+        return b""
+
+    def _store_key(self) -> bytes:
+        try:
+            key = self._secrets.get(STORE_KEY)
+        except SkepError as error:
+            self._faults.append(Fault(str(error)))
+            return b""
+        if len(key) < KEY_BYTES_MIN:
+            message = "the store's key is too short: restore it from version control"
+            self._faults.append(Fault(message, file=str(self._secrets.path(STORE_KEY))))
+        return key
+
+    def _repository_secrets(self) -> dict[str, bytes]:
+        return {
+            secret: self._secret(f"repositories.{name}.secrets.{variable}", secret)
+            for name, table in _tables(self._document.get("repositories"))
+            if isinstance(table.get("secrets"), dict)
+            for variable, secret in table["secrets"].items()
+            if isinstance(secret, str) and variable.isidentifier()
+        }
+
+    # --- Registries
+
+    def _logins(self) -> dict[str, bytes]:
+        tables = self._document.pop("registries", {})
+        if not isinstance(tables, dict) or len(_tables(tables)) < len(tables):
+            self._fault("registries", 'must be tables: [registries."HOST"]')
+        logins = {
+            DOCKER_HUB if host in ("docker.io", "index.docker.io") else host: {"auth": self._login(host, table)}
+            for host, table in _tables(tables)
+        }
+        return {LOGINS_FILE: json.dumps({"auths": logins}, sort_keys=True).encode()} if logins else {}
+
+    def _login(self, host: str, table: Table) -> str:
+        if not _REGISTRY.fullmatch(host):
+            self._fault("registries", 'name each one as images do, in quotes: [registries."ghcr.io"], or "docker.io"')
+            return ""
+        place, username = f'registries."{host}"', table.get("username")
+        for key in sorted(table.keys() - {"username", "password_file"}):
+            self._fault(f"{place}.{key}", "unknown setting; valid settings: username, password_file")
+        if not (isinstance(username, str) and username.isprintable() and re.fullmatch(r"[^:\s]+", username)):
+            self._fault(f"{place}.username", "must be a name in quotes, without spaces or colons")
+        try:
+            password = decode(self._file(f"{place}.password_file", table.get("password_file"))).rstrip("\r\n")
+        except ValueError:
+            self._fault(f"{place}.password_file", "the secret is not text")
+            return ""
+        return base64.b64encode(f"{username}:{password}".encode()).decode()
+
+
+def _tables(value: object) -> list[tuple[str, Table]]:
+    """The tables in a table, with their names."""
+    items = value.items() if isinstance(value, dict) else ()
+    return [(name, table) for name, table in items if isinstance(table, dict)]
+
+
+def _use_secret(key: str) -> str:
+    return f'must be encrypted: run `skep secret set NAME`, and write {key} = "secrets/NAME.age"'

@@ -1,0 +1,87 @@
+"""An installation as its servers know it: their programs and settings, and the secrets of their repositories."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+
+@dataclass(frozen=True, slots=True)
+class Installed:
+    """A server of the installation `name`, which is also the name of its cluster and of its managers' group.
+
+    address: of its host in the Swarm.
+    digest: of its files as they were read, so an edit on the host changes it.
+    build: of its program. Only `skep serve` fills it in.
+    """
+
+    name: str
+    address: str
+    digest: str
+    has_logins: bool = False
+    build: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ServerReply:
+    """A server's build and the digest of its settings, or else the `error` of asking it."""
+
+    build: str = ""
+    settings: str = ""
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ExpectedServers:
+    """The servers after the last complete install. `settings` are the digests by address.
+
+    `installingSinceSeconds`: the wall time at which a later install last announced itself, or 0.
+    """
+
+    build: str = ""
+    settings: Mapping[str, str] = field(default_factory=dict)
+    installing_since_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class RepositoryOffer:
+    """A repository as the folder has it. `secrets` are the contents by variable."""
+
+    url: str = field(repr=False)
+    env: Mapping[str, str] = field(repr=False)
+    network: str
+    secrets: Mapping[str, bytes] = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class RepositoryAccess:
+    """The address and the Swarm's secrets that have opened a repository together.
+
+    previous: the secrets before these. They stay for a job that is being created, and for a restored store.
+    """
+
+    url: str = field(repr=False)
+    env: Mapping[str, str] = field(repr=False)
+    network: str
+    secrets: Mapping[str, str]
+    previous: tuple[str, ...] = ()
+
+
+class RepositoryChange(StrEnum):
+    """A plan has the first four. A delivery has the last four."""
+
+    ADD = "add"
+    UPDATE = "update"
+    MOVE = "move"
+    REMOVE = "remove"
+    OPENED = "opened"
+    CREATED = "created"
+    FAILED = "failed"
+
+
+@dataclass(frozen=True, slots=True)
+class RepositoryDelivery:
+    """A change of the repository `name`. `errors` are those of a failure, or else of single nodes."""
+
+    name: str
+    change: RepositoryChange
+    errors: tuple[str, ...] = ()

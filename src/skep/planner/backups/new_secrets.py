@@ -1,0 +1,45 @@
+"""Decides whether the secrets and the address that an install brings for a repository may take effect."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+
+from skep.model.installed import RepositoryAccess, RepositoryChange
+from skep.model.restic import ADDRESS_VARIABLES, Cause, Failure, Outcome, Repository
+
+
+def change_of(
+    before: RepositoryAccess | None, after: RepositoryAccess, existing: Collection[str]
+) -> RepositoryChange | None:
+    """None if nothing needs a test. The Swarm has the secrets `existing`."""
+    if before is None:
+        return RepositoryChange.ADD
+    if is_moved(before, after):
+        return RepositoryChange.MOVE
+    is_same = replace(before, previous=()) == after and all(name in existing for name in after.secrets.values())
+    return None if is_same else RepositoryChange.UPDATE
+
+
+def is_moved(before: Repository | RepositoryAccess, after: Repository | RepositoryAccess) -> bool:
+    """Whether the two may lead to different repositories."""
+    has_other_secret = any(before.secrets.get(name) != after.secrets.get(name) for name in ADDRESS_VARIABLES)
+    return has_other_secret or (before.url, before.network) != (after.url, after.network)
+
+
+def deciding_node(outcomes: Mapping[str, Outcome]) -> str:
+    """The node whose attempt to open the repository counts.
+
+    A folder may hold another repository on each node, so one wrong password outweighs any success.
+    """
+
+    def rank(node: str) -> int:
+        outcome = outcomes[node]
+        if not isinstance(outcome, Failure):
+            return 1
+        return {Cause.WRONG_PASSWORD: 0, Cause.NO_REPOSITORY: 2}.get(outcome.cause, 3)
+
+    return min(outcomes, key=rank)
+
+
+def is_absent(outcome: Outcome) -> bool:
+    """Whether the storage responds, and has no repository."""
+    return isinstance(outcome, Failure) and outcome.cause is Cause.NO_REPOSITORY

@@ -1,0 +1,36 @@
+"""Reads the table `[installation]`, which `skep install` writes into the settings of its servers."""
+
+import hmac
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from skep.model.errors import Fault
+from skep.model.installed import Installed
+
+CONFIG_FILE: Final = "skep.toml"
+KEY_FILE: Final = "store.key"
+LOGINS_FILE: Final = "config.json"
+"""Logins to registries, as the Docker CLI writes them."""
+
+
+def digest_of(files: Mapping[str, bytes]) -> str:
+    """A hash of a server's files. It is keyed with the store's key, so it allows no guessing of their secrets."""
+    parts = (b"%b %d %b" % (name.encode(), len(content), content) for name, content in sorted(files.items()))
+    return hmac.new(files[KEY_FILE], b"settings " + b"".join(parts), "sha256").hexdigest()[:16]
+
+
+def read_installed(table: object, config: Path, faults: list[Fault]) -> Installed | None:
+    """The table has a `name`, an `address`, and the other `files` beside `config`. Errors go to `faults`."""
+    match table:
+        case {"name": str(name), "address": str(address), "files": list(names)} if KEY_FILE in names:
+            try:
+                files = {str(file): (config.parent / str(file)).read_bytes() for file in names}
+                files[CONFIG_FILE] = config.read_bytes()
+                return Installed(name, address, digest_of(files), LOGINS_FILE in files)
+            except (OSError, ValueError) as error:
+                message = f"a file of this server cannot be read: {error}. Run `skep install`"
+        case _:
+            message = "only `skep install` writes this table"
+    faults.append(Fault(message, "installation", str(config)))
+    return None
