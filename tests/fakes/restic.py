@@ -69,7 +69,7 @@ class SimLock:
 
 @dataclass
 class SimRepository:
-    """Tests set the faults at any time. `password` is the name of the secret or file, and None until it is created.
+    """Tests set the faults at any time. `password` is a secret's content or a file's name, and None until created.
 
     lost_rows: their packs are missing or rotten. The index still names them, so no backup stores them again.
     """
@@ -192,7 +192,9 @@ class _Job:
         self.options = {name: value for name, _, value in (one.partition("=") for one in self.words)}
         self.env = {name: value for name, _, value in (one.partition("=") for one in container["Env"])}
         sources = {one["Target"]: one["Source"] for one in _mounts(container)}
-        sources |= {f"/run/secrets/{one['File']['Name']}": one["SecretName"] for one in container.get("Secrets", ())}
+        for secret in container.get("Secrets", ()):
+            content = host.swarm.objects.contents[secret["SecretID"]]
+            sources[f"/run/secrets/{secret['File']['Name']}"] = content.decode().strip()
         self.path = next((target for target in sources if target.startswith("/volumes/")), "")
         self.volume = sources.get(self.path, "")
         self.password = sources.get(self.env.get("RESTIC_PASSWORD_FILE", ""), "").rpartition("/")[2]

@@ -13,11 +13,13 @@ from typing import Any, TypeVar
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane
-from skep.controller.features.dependencies import Dependencies, Options
+from skep.controller.features.dependencies import Dependencies, Options, no_other_server
+from skep.controller.installation.servers import AskServer
 from skep.controller.loop.wakeups import Wakeups
 from skep.model.alerts import Receiver
 from skep.model.engine import StaticCluster
 from skep.model.errors import StaleTermError
+from skep.model.installed import Installed
 from skep.model.leadership import Host
 from skep.model.restic import Repository
 from skep.model.views import Caller, KeyView
@@ -111,6 +113,8 @@ class Simulation:
     disk_check_s: float = 0.0
     clean_images: frozenset[str] = frozenset()
     host: Host | None = None
+    installed: Installed | None = None
+    ask_server: AskServer = no_other_server
     senders: FakeSenders = field(default_factory=FakeSenders)
     systems: defaultdict[str, System] = field(default_factory=lambda: defaultdict(System))
 
@@ -148,6 +152,7 @@ class Simulation:
             logins=self.logins,
             host_control=gated_host_control(self.world, self.systems, gate),
             mark_of_login=self._mark_of_login,
+            ask_server=self.ask_server,
         )
         return ControlPlane(
             ports,
@@ -160,6 +165,7 @@ class Simulation:
                 disk_check_s=self.disk_check_s,
                 clean_images=self.clean_images,
                 host=self.host,
+                installed=self.installed,
             ),
         )
 

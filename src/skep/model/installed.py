@@ -54,16 +54,12 @@ class RepositoryOffer:
 
 @dataclass(frozen=True, slots=True)
 class RepositoryAccess:
-    """The address and the Swarm's secrets that have opened a repository together.
-
-    previous: the secrets before these. They stay for a job that is being created, and for a restored store.
-    """
+    """The address and the Swarm's secrets that have opened a repository together."""
 
     url: str = field(repr=False)
     env: Mapping[str, str] = field(repr=False)
     network: str
     secrets: Mapping[str, str]
-    previous: tuple[str, ...] = ()
 
 
 class RepositoryChange(StrEnum):

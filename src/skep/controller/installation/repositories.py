@@ -7,7 +7,7 @@ delivery that ends at any point leaves the previous ones in effect. `planner/bac
 import asyncio
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from random import Random
 
 from skep.controller.backups.restic_jobs import ResticJobs
@@ -78,23 +78,28 @@ class RepositoryDeliveries:
                 if planned.name in offers:
                     results.append(await self._deliver(planned.name, offers[planned.name], who))
                 else:
+                    await self._remove_others(planned.name, ())
                     await self.repositories.access.put(planned.name, None)
                     results.append(planned)
-            await self._remove_unused({result.name for result in results if result.change is RepositoryChange.FAILED})
             return results
 
     async def _deliver(self, name: str, offer: RepositoryOffer, who: str) -> RepositoryDelivery:
+        """The previous secrets stay, for a job that is just being created.
+
+        Only a success removes older ones, since a restored store may not know the secrets that open the repository.
+        """
         access, before = self._access(name, offer), self.repositories[name]
-        created: list[str] = []
+        existing = await self._secrets()
         try:
-            created = await self._create_secrets(name, offer, access)
+            await self._create_secrets(name, offer, access)
             result = await self._open(self.repositories.with_access(name, access), offer)
             if is_moved(before, access):
                 await self._await_transfers(name)
         except (RefusedError, RejectedError) as error:
-            await self._remove([secret for secret in (await self._secrets()).values() if secret.name in created])
+            await self._remove_others(name, existing)
             return RepositoryDelivery(name, RepositoryChange.FAILED, (str(error),))
-        await self.repositories.access.put(name, replace(access, previous=tuple(before.secrets.values())))
+        await self.repositories.access.put(name, access)
+        await self._remove_others(name, (*access.secrets.values(), *before.secrets.values()))
         message = f"the secrets from {who} have {result.change} it, and are in effect"
         await self.event_log.announce(f"{REPOSITORY}/{name}", "SecretsDelivered", message)
         return result
@@ -157,15 +162,12 @@ class RepositoryDeliveries:
         async with self.jobs.manager(self.cluster) as manager:
             return {secret.name: secret for secret in await manager.cluster_objects("secret")}
 
-    async def _create_secrets(self, name: str, offer: RepositoryOffer, access: RepositoryAccess) -> list[str]:
-        """Returns the names of those that did not exist."""
-        labels, created = {CONTROLLER_LABEL: self.jobs.controller, SECRET_LABEL: name}, []
+    async def _create_secrets(self, name: str, offer: RepositoryOffer, access: RepositoryAccess) -> None:
+        labels = self._labels(name)
         async with self.jobs.manager(self.cluster) as manager:
             for variable, secret in access.secrets.items():
                 with suppress(ConflictError):
                     await manager.create_data("secret", {"Name": secret, "Labels": labels}, offer.secrets[variable])
-                    created.append(secret)
-        return created
 
     async def _replaces_password(self, before: Repository, offer: RepositoryOffer) -> bool:
         """Whether jobs use another password at the offer's address. The secrets may be the user's own."""
@@ -179,20 +181,16 @@ class RepositoryDeliveries:
 
         return before.url == offer.url and not await differs(ADDRESS_VARIABLES) and await differs(PASSWORD_VARIABLES)
 
-    async def _remove_unused(self, failed: Collection[str]) -> None:
-        """A repository that has `failed` keeps all: an older store may not know the only secrets that open it."""
-        known = self.repositories.access.known.values()
-        used = {name for access in known for name in (*access.secrets.values(), *access.previous)}
-        unused = (secret for secret in (await self._secrets()).values() if secret.name not in used)
-        own = (secret for secret in unused if secret.labels.get(CONTROLLER_LABEL) == self.jobs.controller)
-        await self._remove([secret for secret in own if secret.labels.get(SECRET_LABEL) not in (None, *failed)])
+    def _labels(self, name: str) -> dict[str, str]:
+        return {CONTROLLER_LABEL: self.jobs.controller, SECRET_LABEL: name}
 
-    async def _remove(self, secrets: Collection[ClusterObject]) -> None:
-        """A secret that a job still uses stays until the next delivery."""
+    async def _remove_others(self, name: str, kept: Collection[str]) -> None:
+        """Remove the repository's delivered secrets. Docker keeps one that a job still uses."""
         async with self.jobs.manager(self.cluster) as manager:
-            for secret in secrets:
-                with suppress(ConflictError):
-                    await manager.remove_data(secret)
+            for secret in await manager.cluster_objects("secret"):
+                if secret.name not in kept and self._labels(name).items() <= secret.labels.items():
+                    with suppress(ConflictError):
+                        await manager.remove_data(secret)
 
 
 def _outlines(repositories: Mapping[str, Repository | RepositoryOffer]) -> object:

@@ -74,7 +74,7 @@ class InstalledServers:
 
     def _needs_user(self, problem: ProblemView) -> bool:
         """The mere start of an install resolves no alert."""
-        known = self._monitor.known_problems.get(problem.id)
+        known = self._monitor.previous(problem)
         return known is not None and known.attention is Attention.NEEDS_YOU
 
     async def _reply(self, address: str) -> ServerReply:

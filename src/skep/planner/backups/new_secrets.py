@@ -1,7 +1,6 @@
 """Decides whether the secrets and the address that an install brings for a repository may take effect."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import replace
 
 from skep.model.installed import RepositoryAccess, RepositoryChange
 from skep.model.restic import ADDRESS_VARIABLES, Cause, Failure, Outcome, Repository
@@ -15,7 +14,7 @@ def change_of(
         return RepositoryChange.ADD
     if is_moved(before, after):
         return RepositoryChange.MOVE
-    is_same = replace(before, previous=()) == after and all(name in existing for name in after.secrets.values())
+    is_same = before == after and all(name in existing for name in after.secrets.values())
     return None if is_same else RepositoryChange.UPDATE
 
 

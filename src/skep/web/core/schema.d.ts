@@ -240,6 +240,12 @@ export interface Event {
   message: string;
 }
 
+export interface ExpectedServers {
+  build: string;
+  settings: Record<string, string>;
+  installingSinceSeconds: number;
+}
+
 export interface ExportView {
   cluster: string;
   text: string;
@@ -355,6 +361,8 @@ export interface LeaderView {
   storeAgeSeconds: number | null;
   storeError: string;
   leaderError: string;
+  build: string;
+  settings: string;
 }
 
 export interface LifecycleBody {
@@ -635,6 +643,25 @@ export interface ReplicaSummary {
   nextAtSeconds: number;
 }
 
+export interface RepositoriesBody {
+  repositories: Record<string, RepositoryBody>;
+}
+
+export interface RepositoryBody {
+  url?: string;
+  env?: Record<string, string>;
+  network?: string;
+  secrets: Record<string, string>;
+}
+
+export type RepositoryChange = "add" | "update" | "move" | "remove" | "opened" | "created" | "failed";
+
+export interface RepositoryDelivery {
+  name: string;
+  change: RepositoryChange;
+  errors: Array<string>;
+}
+
 export interface RestoreBody {
   cluster?: string;
   repository?: string;
@@ -791,6 +818,11 @@ export interface ScheduleView {
   suspended: string;
   active: number;
   last: Run | null;
+}
+
+export interface ServersBody {
+  build: string;
+  settings: Record<string, string>;
 }
 
 export interface ServiceChangeBody {

@@ -408,7 +408,7 @@ class Monitor:
                 causes.add(Symptom(key.kind, key.name, summary.cluster, None))
         found, caused = [*map(self.advise, found)], map(self.advise, causes.problems())
         found += (self._with_backups(with_rounds(problem, others), wall_s) for problem in caused)
-        problems = {p.id: aged(p, self._previous(p), wall_s) async for p in self._paced(found)}
+        problems = {p.id: aged(p, self.previous(p), wall_s) async for p in self._paced(found)}
         self._feed.stage("problems", self._problems.values(), problems.values())
         self._problems, self._incidents = problems, causes.incidents()
 
@@ -425,7 +425,8 @@ class Monitor:
             return problem
         return with_backups(problem, volumes, self.last_backups(problem.cluster), wall_s) if volumes else problem
 
-    def _previous(self, problem: ProblemView) -> ProblemView | None:
+    def previous(self, problem: ProblemView) -> ProblemView | None:
+        """The problem's last state, which may be from an earlier term."""
         return self._events.before_restart(problem) or self._problems.get(problem.id)
 
 
