@@ -13,14 +13,14 @@ from skep.system.ssh.connections import Ssh
 
 
 def instances(
-    docker: InstancePlugin, files: Path, ssh: Ssh, engines: Engines, clock: Clock
+    docker: InstancePlugin, files: Path, ssh: Ssh, engines: Engines, clock: Clock, *, is_installed: bool = False
 ) -> dict[str, InstancePlugin]:
     """The instance plugins by name. The caller builds `docker`, which needs this host's engine."""
     return {
         "instance-docker": docker,
         "instance-file": FileInstances(files),
         "instance-simulator": SimulatorInstances(clock),
-        "instance-ssh": SshInstances(ssh, engines, clock),
+        "instance-ssh": SshInstances(ssh, engines, clock, is_installed=is_installed),
     }
 
 

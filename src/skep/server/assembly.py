@@ -23,6 +23,7 @@ from skep.docker.registry_auth import Logins
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.images import ImageName
+from skep.model.installation import SSH_CONFIG
 from skep.model.leadership import Host
 from skep.model.state import Limits
 from skep.model.views import Info
@@ -140,7 +141,8 @@ class StoreAccess:
 def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access: StoreAccess) -> ControlPlane:
     """Does no I/O. `stack` closes the connections."""
     keys = MachineKeys(access.store, access.secrets.ssh_seed())
-    ssh = Ssh(fence=access.fence, keys=keys)
+    is_installed = settings.installation is not None
+    ssh = Ssh(("ssh", "-F", SSH_CONFIG) if is_installed else ("ssh",), fence=access.fence, keys=keys)
     stack.push_async_callback(ssh.close)
     engines, wakeups, clock = engines_of(settings, access.fence, ssh), Wakeups(), SystemClock()
     stack.push_async_callback(engines.close)
@@ -151,7 +153,7 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
     docker: InstancePlugin = UnavailableInstances(str(host.error), out_of_sight=images is None)
     if images and not host.error:
         docker = docker_instances(settings, host, engines, images)
-    instances = builtin.instances(docker, file_instances(settings), ssh, engines, clock)
+    instances = builtin.instances(docker, file_instances(settings), ssh, engines, clock, is_installed=is_installed)
     flavors = builtin.flavors(clusters, engines, clock, UrlFetch())
     external = _external_plugins([*instances, *flavors, "flavor-combo"], access.fence)
     stack.push_async_callback(external.close)

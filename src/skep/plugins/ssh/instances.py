@@ -11,7 +11,7 @@ from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.text_cache import recent
 from skep.plugins.ssh.scripts import EXAMINE, install_script
 from skep.ports import Clock, Engines
-from skep.specs.endpoints import ssh_endpoint, ssh_target
+from skep.specs.endpoints import SshTarget, ssh_endpoint, ssh_target
 from skep.specs.ssh_hosts import SshProperties, address_fault
 from skep.specs.validation import read
 from skep.system.ssh.connections import Ssh
@@ -35,8 +35,9 @@ def _read(properties: RawJson) -> SshProperties:
 class SshInstances:
     """Implements InstancePlugin, ChecksLogicalIds and LendsHosts. It keeps no state, so its groups fail over."""
 
-    def __init__(self, ssh: Ssh, engines: Engines, clock: Clock) -> None:
-        self._ssh, self._engines, self._clock = ssh, engines, clock
+    def __init__(self, ssh: Ssh, engines: Engines, clock: Clock, *, is_installed: bool = False) -> None:
+        """In an installation, `User` and `Hosts` are the laptop's. The server's own ssh config knows each address."""
+        self._ssh, self._engines, self._clock, self._is_installed = ssh, engines, clock, is_installed
 
     async def validate(self, properties: RawJson) -> None:
         _read(properties)
@@ -58,7 +59,7 @@ class SshInstances:
 
     def host(self, properties: RawJson, address: str) -> HostSpec:
         wanted = _read(properties)
-        endpoint = ssh_endpoint(wanted.target(address), sudo=True)
+        endpoint = ssh_endpoint(SshTarget(address) if self._is_installed else wanted.target(address), sudo=True)
         return HostSpec(address, endpoint, Install(wanted.install))
 
     async def examine(self, endpoint: str) -> HostFacts:
