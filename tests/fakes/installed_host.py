@@ -245,6 +245,12 @@ class FakeHost:
                 self._start(setup)
             self.change(is_moving=False)
 
+    async def set_state_aside(self) -> str:
+        async with self._operation("set_state_aside"):
+            had_state = self.state.database is not Database.ABSENT
+            self.change(is_running=False, is_moving=False, database=Database.ABSENT)
+            return "/var/lib/skep.20260101T000000Z" * had_state
+
     async def remove_server(self) -> None:
         async with self._operation("remove_server"):
             self._remove_server()

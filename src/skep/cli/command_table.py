@@ -463,6 +463,20 @@ COMMANDS = (
         client=False,
     ),
     Command(
+        "install",
+        "install:install",
+        [
+            argument("path", metavar="[FOLDER]", required=False, completes="file"),
+            DRY_RUN,
+            switch("confirmed", "--yes", help="Go ahead without asking."),
+            option("wheels", "--wheels", metavar="DIR", help="Use these wheels, and no index. [env: SKEP_WHEELS]"),
+            switch("overwrite", "--overwrite", help="Go ahead although the hosts have a newer folder or skep."),
+            switch("new_swarm", "--new-swarm", help="Found a Swarm although the folder records another one."),
+            switch("adopt", "--adopt", help="Take over a running Swarm, its stacks, and root's skep on a manager."),
+        ],
+        client=False,
+    ),
+    Command(
         "secret set",
         "secrets:set_secret",
         [

@@ -2,15 +2,15 @@
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from skep.installation.machines import FolderHost, read_hosts
-from skep.installation.marker import MACHINES_FILE, MARKER_FILE, Marker, find_marker, read_marker
+from skep.installation.marker import MACHINES_FILE, MARKER_FILE, Marker, damaged, find_marker, read_marker
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError
 from skep.model.state import Role
 from skep.model.user_text import decode
-from skep.specs.endpoints import SshTarget
+from skep.specs.endpoints import SshTarget, is_address, ssh_target
 from skep.specs.parse import SourceFile
 from skep.system.files import unreadable, write_atomically
 from skep.system.server_socket import CONFIG_NAME
@@ -65,6 +65,13 @@ class Folder:
     def hosts(self) -> tuple[FolderHost, ...]:
         """At least one manager, and then the workers. InvalidError lists all faults of machines.yaml."""
         return read_hosts(self.machines(), self.marker.name, strict=True)
+
+    def installed_hosts(self) -> dict[str, SshTarget]:
+        """The logins to the hosts that have files of skep's, listed or not. Raises InvalidError."""
+        with suppress(ValueError):
+            if all(map(is_address, self.marker.hosts)):
+                return {address: ssh_target(str(login)) for address, login in self.marker.hosts.items()}
+        raise damaged(self.path / MARKER_FILE, "hosts")
 
     def manager_logins(self) -> list[SshTarget]:
         """The way to the servers. Checks and loads less than `hosts`."""

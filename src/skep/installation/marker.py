@@ -4,7 +4,8 @@ import json
 import os
 import re
 import stat
-from dataclasses import asdict, dataclass
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from skep.model.errors import Fault, InvalidError, RefusedError
@@ -20,7 +21,14 @@ KIND = "skep-installation"
 FORMAT = 1
 """Of the whole folder. Raise it if an older skep would misread the folder, or drop a new field of the marker."""
 
-_PATTERNS = {"id": r"[\w-]+", "name": r"\w[\w.-]*", "recipient": r"age1\w+", "swarm_id": r"[\w-]*"}
+_PATTERNS = {
+    "id": r"[\w-]+",
+    "name": r"\w[\w.-]*",
+    "recipient": r"age1\w+",
+    "swarm_id": r"[\w-]*",
+    "change": r"\w*",
+    "controller": r"\w[\w.-]*",
+}
 _RESTORE = "skep writes this file: restore it from version control. In a merge, take the side with the higher serial"
 
 
@@ -30,6 +38,9 @@ class Marker:
 
     id: random. name: also that of the cluster and of the managers' group. recipient: the public half of the key.
     swarm_id: empty until the Swarm is known. serial: rises with each change that `skep install` makes.
+    change: random for each serial, which two copies of the folder may reach apart.
+    controller: the servers' controller name, which an adopted server brings along.
+    hosts: the `ssh://` logins by address, so that a host is still found once machines.yaml has dropped it.
     """
 
     id: str
@@ -37,6 +48,9 @@ class Marker:
     recipient: str
     swarm_id: str = ""
     serial: int = 0
+    change: str = ""
+    controller: str = "skep"
+    hosts: Mapping[str, str] = field(default_factory=dict)
 
     def encode(self) -> bytes:
         return json.dumps({"kind": KIND, "format": FORMAT, **asdict(self)}, indent=2).encode() + b"\n"
@@ -94,6 +108,11 @@ def _marker(fields: dict[str, object], path: Path) -> Marker:
         if isinstance(value := fields.get(name), str) and re.fullmatch(pattern, value, re.ASCII)
     }
     wrong = [*(_PATTERNS.keys() - texts.keys()), *({"format", "serial"} - numbers.keys())]
-    if wrong:
-        raise InvalidError([Fault(f"missing or invalid. {_RESTORE}", ", ".join(sorted(wrong)), str(path))])
-    return Marker(**texts, serial=numbers["serial"])
+    if wrong or not isinstance(hosts := fields.get("hosts"), dict):
+        raise damaged(path, ", ".join(sorted(wrong)) or "hosts")
+    return Marker(**texts, serial=numbers["serial"], hosts=hosts)
+
+
+def damaged(path: Path, fields: str) -> InvalidError:
+    """The error for these fields of the marker at `path`."""
+    return InvalidError([Fault(f"missing or invalid. {_RESTORE}", fields, str(path))])

@@ -94,6 +94,9 @@ class Host(Protocol):
         `wait_until_up` tells the result. If the copy fails, the server starts again as it was.
         """
 
+    async def set_state_aside(self) -> str:
+        """Stop the server, and rename its state directory. Returns the new name, or "" if there was none."""
+
     async def remove_server(self) -> None:
         """Remove the server, with its builds, secrets and key. The host stays in the installation.
 

@@ -485,6 +485,13 @@ rm -f $top/moving
 """
 )
 
+SET_STATE_ASIDE = r"""
+! has_own_unit || systemctl --quiet disable --now skep.service
+aside=$data.$(date -u +%Y%m%dT%H%M%SZ)
+[ ! -e $data ] || { mv -T $data "$aside"; echo "$aside"; }
+rm -f $top/moving
+"""
+
 REMOVE_SERVER = (
     _SETUPS
     + r"""

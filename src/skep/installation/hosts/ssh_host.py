@@ -263,6 +263,9 @@ class SshHost:
     async def move_store(self, setup: Setup) -> None:
         await self._change("move the store", scripts.MOVE_STORE, **_variables(setup))
 
+    async def set_state_aside(self) -> str:
+        return await self._change("set the state aside", scripts.SET_STATE_ASIDE)
+
     async def remove_server(self) -> None:
         await self._change("remove the server", scripts.REMOVE_SERVER)
 

@@ -1,0 +1,103 @@
+"""`skep install`: reads an installation's folder, and runs the installer on its hosts."""
+
+import asyncio
+import getpass
+import os
+import signal
+import socket
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from functools import partial
+from pathlib import Path
+
+from skep import __version__
+from skep.cli.install.leader import ApiLeader
+from skep.cli.install.machines import Machines
+from skep.cli.install.terminal import Terminal
+from skep.cli.output import say
+from skep.installation.folder import Folder, shown
+from skep.installation.hosts.ssh_host import connected
+from skep.installation.installer import Installer
+from skep.installation.marker import MARKER_FILE
+from skep.installation.program import build_id, fetch
+from skep.installation.secrets import Secrets
+from skep.installation.server_settings import FolderSettings, read_settings
+from skep.installation.stack_files import read_stacks
+from skep.installation.surroundings import Program, Surroundings
+from skep.model.errors import Fault, InvalidError
+from skep.planner.installation.survey import Consent
+from skep.specs.compose.folder import FolderStack
+
+
+def install(path: str | None, dry_run: bool, confirmed: bool, wheels: str | None, **consent: bool) -> None:
+    """Bring the hosts in line with an installation's folder.
+
+    Forms the Swarm, runs a server on each manager, and deploys the stacks. Run it again after any change to the
+    folder, after an upgrade of skep, and to repair a host. It shows a plan, and asks. An interrupted install can be
+    repeated. Exits 1 if a step fails, or if a host was skipped.
+
+    FOLDER comes from `skep init`. The default is the installation around the working directory.
+
+    \b
+    Examples:
+      skep install prod
+      skep install --dry-run
+      skep install prod --yes --wheels ./wheels
+      skep install prod --adopt
+    """
+    folder, terminal, allowed = Folder.open(path), Terminal(is_confirmed=confirmed), Consent(**consent)
+    settings, stacks = _read(folder)
+    before, wheels = folder.marker, wheels or os.environ.get("SKEP_WHEELS")
+    program = Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
+    machines = Machines(before.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
+    with closing(ApiLeader(machines, settings, stacks, program.build, allowed.adopt)) as leader, _interruptible():
+        outside = Surroundings(connected, leader, terminal, program, _holder())
+        try:
+            has_changes = asyncio.run(Installer(folder, settings, outside, allowed, is_dry=dry_run).run())
+        finally:
+            if folder.marker != before:
+                say(f"Commit {shown(folder.path / MARKER_FILE)}, which now has serial {folder.marker.serial}.")
+    if not has_changes:
+        say(f"No changes: {before.name} is up to date.")
+    else:
+        say("Dry run: nothing was changed." if dry_run else f"{before.name} is installed.")
+
+
+def _read(folder: Folder) -> tuple[FolderSettings, Sequence[FolderStack]]:
+    """Raises InvalidError with the faults of all files."""
+    secrets, faults, settings = Secrets.unlock(folder), list[Fault](), None
+    with _collecting(faults):
+        folder.hosts()
+    with _collecting(faults):
+        settings = read_settings(folder, secrets)
+    with _collecting(faults):
+        stacks = read_stacks(folder, secrets, settings.repositories if settings else None)
+    if faults or settings is None:
+        raise InvalidError(faults)
+    return settings, stacks
+
+
+@contextmanager
+def _collecting(faults: list[Fault]) -> Iterator[None]:
+    try:
+        yield
+    except InvalidError as error:
+        faults += error.faults
+
+
+@contextmanager
+def _interruptible() -> Iterator[None]:
+    """asyncio replaces Python's own handler with one that would let the question and the API's waits run on."""
+    before = signal.signal(signal.SIGINT, partial(signal.default_int_handler))
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, before)
+
+
+def _holder() -> str:
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError):
+        user = str(os.getuid())
+    return f"`skep install` of {user}@{socket.gethostname()}"

@@ -1,0 +1,80 @@
+"""The calls of an install to the servers' API."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from skep.cli.client import Client, is_outage
+from skep.cli.command_table import WAIT_S
+from skep.cli.errors import Failure
+from skep.cli.find_server import installed_servers
+from skep.cli.install.machines import Machines
+from skep.cli.install.repositories import deliver_repositories, plan_repositories
+from skep.cli.install.servers import announce_install, expect_servers
+from skep.cli.install.stacks import deliver_stacks, plan_stacks
+from skep.cli.polling import reject_stale
+from skep.installation.server_settings import FolderSettings
+from skep.installation.surroundings import Preview
+from skep.specs.compose.folder import FolderStack
+from skep.specs.endpoints import SshTarget
+
+
+@dataclass
+class ApiLeader:
+    """Implements Leader. The logins last until `close`."""
+
+    machines: Machines
+    settings: FolderSettings
+    stacks: Sequence[FolderStack]
+    build: str
+    adopt: bool
+    _clients: dict[frozenset[SshTarget], Client] = field(default_factory=dict)
+    _told: Sequence[str] = ()
+
+    def close(self) -> None:
+        for client in self._clients.values():
+            client.close()
+
+    def _client(self, servers: Sequence[SshTarget]) -> Client:
+        if (key := frozenset(servers)) not in self._clients:
+            self._clients[key] = client = installed_servers(servers)
+            client.on_stale, client.tells_waits = reject_stale, False
+        return self._clients[key]
+
+    def preview(
+        self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], *, is_final: bool
+    ) -> Preview:
+        client, groups = self._client(servers) if servers else None, ["apply machines.yaml"]
+        try:
+            if client:
+                self.machines.check_names(client, known)
+                groups = self.machines.plan(client, skipped)
+        except Failure as error:
+            if is_final and not is_outage(error):
+                raise
+        repositories = plan_repositories(client, self.settings)
+        stacks = plan_stacks(client, self.stacks, adopt=self.adopt)
+        self._told = stacks.lines
+        sections = {"Groups": groups, "Repositories": repositories, "Stacks": stacks.lines}
+        return Preview(sections, bool(groups), bool(repositories) or stacks.has_work)
+
+    def announce(self, servers: Sequence[SshTarget]) -> None:
+        announce_install(self._client(servers))
+
+    def apply_machines(self, servers: Sequence[SshTarget], skipped: Collection[str], staying: Collection[str]) -> None:
+        self.machines.apply(self._client(servers), skipped, staying)
+
+    def deliver(self, servers: Sequence[SshTarget], digests: Mapping[str, str]) -> None:
+        client = self._client(servers)
+        expect_servers(client, self.build, digests)
+        unopened, failures = deliver_repositories(client, self.settings), []
+        may_need_stack = any(repository.network for repository in self.settings.repositories.values())
+        if unopened and not may_need_stack:
+            why = "No stack was deployed, because a new volume would start empty although it may have backups."
+            raise Failure("\n".join([*unopened, why]))
+        try:
+            deliver_stacks(client, self.stacks, timeout_s=WAIT_S, adopt=self.adopt, told=self._told)
+        except Failure as error:
+            failures.append(str(error))
+        failures += deliver_repositories(client, self.settings) if unopened else []
+        if failures:
+            raise Failure("\n".join(failures))

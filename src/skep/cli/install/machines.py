@@ -1,0 +1,144 @@
+"""Plans and applies the groups of machines.yaml, and waits for them. A dead host holds up neither."""
+
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from skep.cli.changes import details
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.output import INDENT, plain
+from skep.cli.polling import poll
+from skep.cli.spec_files import File, post_files
+from skep.cli.tables import View, objects, state_of
+from skep.cli.wait import Goal, goals, judge
+from skep.model.errors import RefusedError
+from skep.model.spec import Allocation, GroupSpec, Kind
+from skep.specs import parse
+from skep.specs.canonical import to_json
+
+WHY = "skep install"
+
+STALL_S = 120.0
+"""A wait ends after this time without an action. It outlasts the elections, and the pauses after an election."""
+
+WAIT_S = 1800.0
+"""The limit of a wait with actions: installations of Docker, and drains."""
+
+OUTAGE_S = 60.0
+"""A change of managers may cost the Swarm its leader, and skep its store."""
+
+
+class Machines:
+    """The groups of the installation `name`. `tell` gets a host's address or a group's key, and its progress."""
+
+    def __init__(self, name: str, file: parse.SourceFile, tell: Callable[[str, str], None], *, adopt: bool) -> None:
+        self._name, self._file, self._tell, self._adopt = name, file, tell, adopt
+        specs = (parsed.spec for parsed in parse.read([file], Kind.GROUP)[0])
+        self._groups = [spec for spec in specs if isinstance(spec, GroupSpec)]
+
+    def check_names(self, client: Client, known: Collection[str]) -> None:
+        """Raises RefusedError if the store has these hosts in another cluster, or in a group that the file lacks."""
+        nodes = [node for node in client.get("/v1/nodes")["nodes"] if node["address"] in known]
+        clusters = {node["cluster"] for node in nodes}
+        if clusters and self._name not in clusters:
+            raise RefusedError(
+                f"the server calls this Swarm {min(clusters)}, and its stacks and backups carry that name. Make the "
+                f"folder with `skep init --name {min(clusters)}`"
+            )
+        if lacking := sorted({node["group"] for node in nodes} - {"", *(group.id for group in self._groups)}):
+            raise RefusedError(
+                f"{self._file.name} lacks the group {', '.join(lacking)}, which has hosts. To move or remove them, "
+                f"keep it with `Allocation: {{Size: 0}}`. To rename it, run `skep group free {lacking[0]}`, and add "
+                "--adopt"
+            )
+
+    def plan(self, client: Client, skipped: Collection[str]) -> list[str]:
+        """No lines if the leader has nothing to do."""
+        plans = post_files(client, "/v1/plan", {"files": self._files(client, skipped, ()), "adopt": self._adopt})
+        return [line for plan in plans if plan["change"] != "unchanged" or plan["actions"] for line in _lines(plan)]
+
+    def apply(self, client: Client, skipped: Collection[str], staying: Collection[str]) -> None:
+        """Raises Failure unless all hosts but the `skipped` were seen in their places."""
+
+        def send() -> Any:
+            files = self._files(client, skipped, staying)
+            return post_files(client, "/v1/apply", {"files": files, "adopt": self._adopt, "why": WHY})
+
+        changes = next(self._poll(client, send, OUTAGE_S))
+        for change in changes:
+            for note in change["notes"] if change["change"] != "unchanged" else ():
+                self._tell(change["key"], note)
+        self._wait(client, goals(changes), skipped)
+
+    def _files(self, client: Client, skipped: Collection[str], staying: Collection[str]) -> list[File]:
+        """The file as written, unless a new host is dead, or an old manager has to stay for now."""
+        stored = [view for view in _views(client).values() if view["kind"] == "group"] if skipped else []
+        absent = set(skipped) - {member["slot"] for view in stored for member in view["members"]}
+        groups = [
+            _relisted(group, {*absent, *staying}, staying if group.id == self._name else ()) for group in self._groups
+        ]
+        if groups == self._groups:
+            return [{"name": self._file.name, "text": self._file.text}]
+        return [{"name": f"{self._file.name} ({group.id})", "text": to_json(group).decode()} for group in groups]
+
+    def _poll(self, client: Client, read: Callable[[], Any], limit_s: float) -> Iterator[Any]:
+        deadline_s = time.monotonic() + limit_s
+        return poll(client, read, lambda text: self._tell("", text), outage_s=OUTAGE_S, deadline_s=deadline_s)
+
+    def _wait(self, client: Client, wanted: Sequence[Goal], skipped: Collection[str]) -> None:
+        began_s = active_s = time.monotonic()
+        faults: list[str] = []
+        for views in self._poll(client, lambda: _views(client), WAIT_S):
+            now_s, late = time.monotonic(), []
+            for goal in wanted:
+                view = views.get(goal.key)
+                if view is None:
+                    raise Failure(f"{goal.key} has been deleted meanwhile. Run `skep install` again")
+                self._show(view, skipped)
+                if not (judge(goal, view, now_s - began_s).done or lacks_only(view, skipped)):
+                    late.append(view)
+            if not late:
+                return
+            faults = [f"{view['key']} is {state_of(view).word}: {state_of(view).detail}" for view in late]
+            if any(view["doing"] and state_of(view).word != "Failing" for view in late):
+                active_s = now_s
+            if now_s - active_s > STALL_S or any(state_of(view).final for view in late):
+                break
+        raise Failure("\n".join([*faults, "The server keeps trying. Mend the cause, and run `skep install` again."]))
+
+    def _show(self, view: View, skipped: Collection[str]) -> None:
+        for member in view["members"] if view["observedGeneration"] >= view["generation"] else ():
+            is_ready = member["health"] == "healthy" and member["current"]
+            text = member["doing"] or (f"ready as a {view['role'] or 'machine'}" if is_ready else member["lastError"])
+            if text and member["slot"] not in skipped:
+                self._tell(member["slot"] or view["key"], text)
+
+
+def lacks_only(view: View, skipped: Collection[str]) -> bool:
+    """Whether the group would be ready but for listed hosts that are skipped."""
+    members = view["members"]
+    dead = [member for member in members if member["slot"] in skipped and member["health"] != "healthy"]
+    return (
+        bool(dead)
+        and view["observedGeneration"] >= view["generation"]
+        and len(members) == view["desired"]
+        and all(member["current"] for member in members)
+        and all(member["health"] == "healthy" and not member["doing"] for member in members if member not in dead)
+    )
+
+
+def _views(client: Client) -> Mapping[str, View]:
+    return {view["key"]: view for view in objects(client.get("/v1/status?fresh=true"))}
+
+
+def _relisted(group: GroupSpec, removed: Collection[str], added: Collection[str]) -> GroupSpec:
+    kept = (address for address in group.allocation.logical_ids if address not in removed)
+    return replace(group, allocation=Allocation(group.allocation.size, (*kept, *added)))
+
+
+def _lines(plan: View) -> list[str]:
+    actions = [action["text"] for action in plan["actions"]] if plan["change"] == "unchanged" else []
+    remarks = (INDENT + plain(text) for text in (*actions, *plan["notes"]))
+    return [f"{plan['key']}: {plan['change']}", *details(plan), *remarks]

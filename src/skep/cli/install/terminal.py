@@ -1,0 +1,39 @@
+"""Prints the plan and the progress of an install, and asks its question."""
+
+import sys
+import time
+from collections.abc import Mapping, Sequence
+
+from skep.cli.errors import Failure
+from skep.cli.output import flush, plain, say, without_controls
+
+
+class Terminal:
+    """Implements Console. The plan goes to stdout, and the rest to stderr."""
+
+    def __init__(self, *, is_confirmed: bool) -> None:
+        self._is_confirmed, self._began_s = is_confirmed, time.monotonic()
+        self._shown: dict[str, str] = {}
+
+    def show(self, sections: Mapping[str, Sequence[str]], notes: Sequence[str]) -> None:
+        for heading, lines in sections.items():
+            if lines:
+                say(f"{heading}:", *(f"  {without_controls(line)}" for line in lines))
+        say(*map(plain, notes))
+        flush()
+
+    def confirm(self) -> None:
+        if self._is_confirmed:
+            return
+        if sys.stdin is None or not sys.stdin.isatty():
+            raise Failure("nothing was changed: there is no terminal to ask on. To go ahead, add --yes")
+        print("Go ahead? [y/N] ", end="", file=sys.stderr, flush=True)
+        if sys.stdin.buffer.readline().strip().lower() not in (b"y", b"yes"):
+            raise Failure("nothing was changed")
+        self._began_s = time.monotonic()
+
+    def progress(self, address: str, text: str) -> None:
+        if self._shown.get(address) != text:
+            self._shown[address] = text
+            line = plain(f"{address}: {text}" if address else text)
+            print(f"{time.monotonic() - self._began_s:5.1f}s {line}", file=sys.stderr, flush=True)

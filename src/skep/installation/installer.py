@@ -1,0 +1,157 @@
+"""The course of `skep install`: lock and examine the hosts, plan, ask, and hand the steps to `steps.py`."""
+
+import asyncio
+import hashlib
+from collections.abc import Mapping
+from contextlib import AsyncExitStack
+from dataclasses import replace
+
+from skep.installation.folder import Folder
+from skep.installation.hosts.host import Host
+from skep.installation.server_settings import FolderSettings
+from skep.installation.steps import POLL_S, Steps, on_all
+from skep.installation.surroundings import Preview, Surroundings
+from skep.model.errors import RefusedError, RejectedError, SkepError, UnavailableError
+from skep.model.installation import HostState, Stamp, StoreKind
+from skep.model.state import Role
+from skep.planner.installation.refusals import refusals
+from skep.planner.installation.steps import STARTS, Act, Plan, answering, plan_install
+from skep.planner.installation.survey import Consent, Survey, Wanted, addresses, platform_of
+from skep.planner.installation.text import plan_lines, plan_notes, shortfalls
+from skep.settings.installed import KEY_FILE
+from skep.specs.endpoints import SshTarget
+
+SETTLE_S = 40.0
+"""After the loss of a leader, the Swarm's election and skep's own take up to 35 s together."""
+
+
+class Installer:
+    """One run. A dry one takes no lock, so it needs no turn and disturbs nobody."""
+
+    def __init__(
+        self, folder: Folder, settings: FolderSettings, outside: Surroundings, consent: Consent, *, is_dry: bool = False
+    ) -> None:
+        self._folder, self._settings, self._outside = folder, settings, outside
+        self._consent, self._is_dry, self._listed = consent, is_dry, folder.hosts()
+        self._wanted = self._read_wishes()
+        self._held = AsyncExitStack()
+        self._targets: dict[str, SshTarget] = {}
+        self._hosts: dict[str, Host] = {}
+        self._states: dict[str, HostState] = {}
+        self._silent: dict[str, str] = {}
+
+    async def run(self) -> bool:
+        """Returns whether the plan had changes. Raises a SkepError unless all of the folder was seen in effect."""
+        async with self._held:
+            survey = await self._examine_all()
+            if reasons := refusals(survey):
+                raise RefusedError("\n".join([*reasons, "Nothing was changed."]))
+            plan = self._plan(survey)
+            faults = list(shortfalls(survey, plan))
+            try:
+                await self._carry_out(survey, plan)
+            except SkepError as error:
+                faults.insert(0, str(error))
+        if faults:
+            raise RejectedError("\n".join(faults))
+        return bool(plan.steps)
+
+    def _read_wishes(self) -> Wanted:
+        marker, settings, program = self._folder.marker, self._settings, self._outside.program
+
+        def digest(address: str, store: StoreKind, controller: str) -> str:
+            return settings.server_files(address, is_shared=store is StoreKind.SWARM, controller=controller).digest
+
+        return Wanted(
+            stamp=Stamp(marker.id, marker.serial, program.version, change=marker.change),
+            swarm_id=marker.swarm_id,
+            controller=marker.controller,
+            managers=tuple(host.address for host in self._listed if host.role is Role.MANAGER),
+            workers=tuple(host.address for host in self._listed if host.role is not Role.MANAGER),
+            build=program.build,
+            digest=digest,
+            settings=settings.names,
+            store_key_sha256=hashlib.sha256(settings.files[KEY_FILE]).hexdigest(),
+        )
+
+    # --- The hosts
+
+    async def _examine_all(self) -> Survey:
+        """A new Swarm may be a rehearsal from a copy of the folder, so it leaves the earlier hosts alone."""
+        await self._visit({host.address: host.target for host in self._listed})
+        if not (self._consent.new_swarm and self._survey().founds):
+            await self._visit(self._folder.installed_hosts())
+            logins = [login for state in self._states.values() if self._is_current(state) for login in state.logins]
+            await self._visit({login.address: SshTarget(login.address, login.user, login.port) for login in logins})
+        clock = asyncio.get_running_loop()
+        deadline_s = clock.time() + SETTLE_S
+        while not self._survey().is_settled and clock.time() < deadline_s:
+            self._outside.console.progress("", f"waiting up to {SETTLE_S:g} s for Docker and the servers to settle")
+            await asyncio.sleep(POLL_S)
+            await on_all(list(self._states), self._examine)
+        return self._survey()
+
+    async def _visit(self, targets: Mapping[str, SshTarget]) -> None:
+        if new := {address: target for address, target in targets.items() if address not in self._targets}:
+            self._targets |= new
+            self._hosts |= await self._held.enter_async_context(self._outside.connect(new))
+            await on_all(new, lambda address: self._examine(address, locks=not self._is_dry))
+
+    async def _examine(self, address: str, *, locks: bool = False) -> None:
+        try:
+            if locks:
+                await self._held.enter_async_context(self._hosts[address].lock(self._outside.holder))
+            self._states[address] = await self._hosts[address].examine()
+        except (UnavailableError, RejectedError) as error:
+            self._states.pop(address, None)
+            self._silent[address] = str(error)
+
+    def _is_current(self, state: HostState) -> bool:
+        """A manager that has missed an install may know hosts that have left since."""
+        stamp, own = state.stamp, self._wanted.stamp
+        return stamp is not None and stamp.installation == own.installation and stamp.serial >= own.serial
+
+    def _survey(self) -> Survey:
+        states = (self._states[address] for address in self._targets if address in self._states)
+        silent = {address: self._silent[address] for address in self._targets if address in self._silent}
+        return Survey(self._wanted, self._consent, tuple(filter(self._belongs, states)), silent)
+
+    def _belongs(self, state: HostState) -> bool:
+        """An unlisted host may have been given to somebody else."""
+        is_stamped = state.stamp is not None and state.stamp.installation == self._wanted.stamp.installation
+        return is_stamped or state.address in self._wanted.listed
+
+    # --- The plan
+
+    def _plan(self, survey: Survey) -> Plan:
+        """The leader can judge the groups only if it has this program, and can log in to all hosts."""
+        plan, preview = plan_install(survey), Preview()
+        if not plan.is_partial:
+            servers = [self._targets[address] for address in answering(survey)]
+            is_final = not plan.hosts_of(Act.GRANT, *STARTS)
+            preview = self._outside.leader.preview(servers, survey.skipped, self._targets, is_final=is_final)
+            plan = plan_install(
+                survey, machines_differ=preview.machines_differ, content_differs=preview.content_differs
+            )
+        preview = replace(preview, sections={"Hosts": plan_lines(survey, plan), **preview.sections})
+        self._outside.console.show(preview.sections, list(plan_notes(survey, plan)))
+        return plan
+
+    async def _carry_out(self, survey: Survey, plan: Plan) -> None:
+        outside = self._outside
+        platforms = {platform_of(self._states[address]) for address in plan.hosts_of(Act.UPLOAD)}
+        archives = {}
+        for platform in sorted(platforms):
+            outside.console.progress("", f"packing skep for {platform}")
+            archives[platform] = outside.program.fetch(platform)
+        if self._is_dry:
+            return
+        if plan.steps:
+            outside.console.confirm()
+        steps = Steps(self._folder, self._settings, outside, survey, plan, self._hosts, self._targets, archives)
+        await steps.run()
+        if not plan.is_partial:
+            managers = addresses(survey.managers)
+            servers = dict.fromkeys(address for address in (*answering(survey), *managers) if address in managers)
+            digests = {address: survey.setup(address, plan.store).settings for address in survey.wanted.managers}
+            outside.leader.deliver([self._targets[address] for address in servers], digests)

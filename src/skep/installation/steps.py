@@ -1,0 +1,261 @@
+"""Carries out the steps of a plan. The first step that fails ends the install."""
+
+import asyncio
+import secrets
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from skep.installation.folder import Folder
+from skep.installation.hosts.host import Host
+from skep.installation.server_settings import FolderSettings
+from skep.installation.surroundings import Surroundings
+from skep.model.errors import RejectedError, SkepError
+from skep.model.host_platform import Platform
+from skep.model.installation import Stamp, StoreKind, keys_of, logins_of
+from skep.planner.installation.refusals import about
+from skep.planner.installation.steps import STARTS, Act, Plan, Step, answering, key_owners
+from skep.planner.installation.survey import Survey, addresses, platform_of
+from skep.specs.endpoints import SshTarget, ssh_endpoint
+
+POLL_S = 2.0
+
+PLACEMENT_POLLS = 45
+"""For 90 s. The leader takes a rebuilt host for healthy until the Swarm misses its node."""
+
+
+async def on_all(hosts: Iterable[str], act: Callable[[str], Awaitable[None]]) -> None:
+    """Act on the hosts at once. A failure cuts no other host short, and RejectedError then lists all failures."""
+    results = await asyncio.gather(*map(act, hosts), return_exceptions=True)
+    errors = [result for result in results if result is not None]
+    for error in errors:
+        if not isinstance(error, SkepError):
+            raise error
+    if errors:
+        raise RejectedError("\n".join(map(str, errors)))
+
+
+@dataclass
+class Steps:
+    """`hosts` are locked. `targets` are this computer's logins to them."""
+
+    folder: Folder
+    settings: FolderSettings
+    outside: Surroundings
+    survey: Survey
+    plan: Plan
+    hosts: Mapping[str, Host]
+    targets: Mapping[str, SshTarget]
+    archives: Mapping[Platform, Path]
+
+    def __post_init__(self) -> None:
+        self._states = {state.address: state for state in self.survey.hosts}
+        self._known = (*self._states, *self.survey.silent)
+        self._tell = self.outside.console.progress
+
+    async def run(self) -> None:
+        as_a_whole = {
+            Act.STAMP: self._stamp,
+            Act.GRANT: self._grant,
+            Act.JOIN: self._place,
+            Act.RETIRE: self._retire,
+            Act.LEAVE: self._place,
+            Act.RELEASE: self._release,
+        }
+        for_each_host = {
+            Act.RESET: self._reset,
+            Act.UPLOAD: self._upload,
+            Act.CHECK: self._check,
+            Act.TRY_BACKUP: self._try_backup,
+            Act.BACK_UP: self._back_up,
+            Act.TRY_LOGINS: self._try_logins,
+            Act.REVIVE: self._revive,
+            Act.REPAIR: self._switch,
+            Act.UPDATE: self._switch,
+            Act.START: self._switch,
+            Act.MOVE: self._move,
+            Act.VERIFY: self._verify,
+        }
+        first = next((step for step in self.plan.steps if step.act in (*STARTS, Act.RETIRE)), None)
+        for step in self.plan.steps:
+            if step is first and (servers := answering(self.survey)):
+                self.outside.leader.announce([self.targets[address] for address in servers])
+            if step.act in as_a_whole:
+                await as_a_whole[step.act](step)
+            else:
+                await on_all(step.hosts, partial(for_each_host[step.act], step))
+
+    async def _examine(self, address: str) -> None:
+        self._states[address] = await self.hosts[address].examine()
+
+    # --- The records
+
+    async def _stamp(self, step: Step) -> None:
+        """The folder comes first. After a kill it is ahead of the hosts, and knows each host that may have changed."""
+        marker, survey = self.folder.marker, self.survey
+        serial = max(marker.serial, *(host.stamp.serial if host.stamp else 0 for host in survey.hosts)) + 1
+        stamp = Stamp(marker.id, serial, survey.wanted.stamp.version, change=secrets.token_hex(4))
+        touched = [address for address in self._known if address in step.hosts or address in marker.hosts]
+        self.folder.save_marker(
+            replace(
+                marker,
+                serial=serial,
+                change=stamp.change,
+                swarm_id="" if survey.founds else marker.swarm_id,
+                controller=survey.controller,
+                hosts={address: ssh_endpoint(self.targets[address]) for address in touched},
+            )
+        )
+        await on_all(step.hosts, lambda address: self.hosts[address].stamp(stamp))
+
+    async def _record_swarm(self, servers: Collection[str]) -> None:
+        if not self.folder.marker.swarm_id:
+            await on_all(servers, self._examine)
+            found = max(self._states[address].swarm.id for address in servers)
+            self.folder.save_marker(replace(self.folder.marker, swarm_id=found))
+
+    # --- Keys
+
+    async def _grant(self, _: Step) -> None:
+        async def make_key(address: str) -> None:
+            self._tell(address, "making its SSH key")
+            self._states[address] = replace(self._states[address], key=await self.hosts[address].make_key())
+
+        owners = key_owners(self.survey)
+        await on_all(addresses(s for s in self._states.values() if s.address in owners and not s.key), make_key)
+        await self._set_access(owners, self._known)
+
+    async def _set_access(self, managers: Collection[str], reached: Collection[str]) -> None:
+        """Let only these managers log in, and only to these hosts."""
+        keys, logins = keys_of(managers, self._states.values()), logins_of(reached, self._states.values())
+
+        async def update(address: str) -> None:
+            state = self._states[address]
+            if state.authorized != keys:
+                self._tell(address, "updating the managers' keys")
+                await self.hosts[address].authorize(keys)
+            if address in managers and state.logins != logins:
+                await self.hosts[address].set_logins(logins)
+                state = replace(state, logins=logins)
+            self._states[address] = replace(state, authorized=keys)
+
+        await on_all([address for address in self._states if address in reached], update)
+
+    async def _try_logins(self, _: Step, address: str) -> None:
+        if errors := await self.hosts[address].try_logins(addresses(self.survey.listed)):
+            raise RejectedError("\n".join(f"{address} cannot log in to {about(*error)}" for error in errors.items()))
+
+    # --- Servers
+
+    async def _upload(self, _: Step, address: str) -> None:
+        state = self._states[address]
+        if not state.has_python:
+            self._tell(address, "installing Python")
+            await self.hosts[address].install_python()
+        self._tell(address, "uploading skep")
+        await self.hosts[address].upload(self.survey.wanted.build, self.archives[platform_of(state)])
+
+    async def _check(self, step: Step, address: str) -> None:
+        self._tell(address, "checking the program and its settings")
+        is_shared = step.store is StoreKind.SWARM
+        files = self.settings.server_files(address, is_shared=is_shared, controller=self.survey.controller).files
+        await self.hosts[address].prepare(self.survey.setup(address, step.store), files)
+
+    async def _back_up(self, _: Step, address: str) -> None:
+        self._tell(address, f"saved skep's state in {await self.hosts[address].back_up()}")
+
+    async def _try_backup(self, step: Step, address: str) -> None:
+        try:
+            await self._back_up(step, address)
+        except RejectedError as error:
+            self._tell(address, f"repairing without a backup: {error}")
+
+    async def _revive(self, step: Step, address: str) -> None:
+        self._tell(address, "starting the server")
+        await self.hosts[address].switch(self.survey.setup(address, step.store))
+
+    async def _switch(self, step: Step, address: str) -> None:
+        try:
+            await self._revive(step, address)
+            await self._wait(address)
+        except RejectedError as error:
+            raise RejectedError(f"{error}\n{await self._go_back(address)}") from error
+
+    async def _wait(self, address: str) -> None:
+        self._tell(address, f"the server is up, as {(await self.hosts[address].wait_until_up()).role}")
+
+    async def _go_back(self, address: str) -> str:
+        """Returns the outcome, for the user."""
+        try:
+            if not await self.hosts[address].go_back():
+                return f"Mend the cause on {address}, and run `skep install` again."
+            self._tell(address, "going back to the previous program and settings")
+            await self._wait(address)
+        except SkepError as error:
+            return f"The previous program and settings did not come up either: {error}"
+        return f"{address} is back on its previous program and settings. The remaining servers were not touched."
+
+    async def _move(self, step: Step, address: str) -> None:
+        self._tell(address, "moving the store into the Swarm")
+        await self.hosts[address].move_store(self.survey.setup(address, step.store))
+        await self._wait(address)
+
+    async def _verify(self, _: Step, address: str) -> None:
+        await self.hosts[address].wait_until_up()
+
+    async def _reset(self, _: Step, address: str) -> None:
+        self._tell(address, "removing the server of the lost Swarm")
+        if folder := await self.hosts[address].set_state_aside():
+            self._tell(address, f"its state and backups are now in {folder}")
+        await self.hosts[address].remove_server()
+        await self._examine(address)
+
+    # --- The Swarm's members
+
+    async def _place(self, step: Step) -> None:
+        """Have the leader apply the groups, and see the result on the hosts themselves."""
+        survey, staying = self.survey, self.plan.staying if step.act is Act.JOIN else ()
+        servers = [self.targets[address] for address in step.hosts]
+        waiting = [address for address in addresses(survey.misplaced) if address not in staying]
+        waiting = [address for address in waiting if address in survey.wanted.listed]
+        for _ in range(PLACEMENT_POLLS):
+            try:
+                self.outside.leader.apply_machines(servers, survey.skipped, staying)
+            except SkepError:
+                with suppress(SkepError):
+                    await self._record_swarm(step.hosts)
+                raise
+            await self._record_swarm(step.hosts)
+            await on_all(waiting, self._examine)
+            if not (waiting := [address for address in waiting if not self._is_placed(address)]):
+                return
+            await asyncio.sleep(POLL_S)
+        raise RejectedError(f"the Swarm has not given {', '.join(waiting)} the listed role. See `skep status`")
+
+    def _is_placed(self, address: str) -> bool:
+        swarm = self._states[address].swarm
+        return swarm.membership is self.survey.role_of(address) and swarm.id == self.folder.marker.swarm_id
+
+    async def _retire(self, step: Step) -> None:
+        """A server goes while its host is still a manager, so that it can hand over the lead."""
+        for address in step.hosts:
+            self._tell(address, "removing the server, with its key and secrets")
+            await self.hosts[address].remove_server()
+        await self._set_access(self.survey.wanted.managers, self._known)
+        await on_all(addresses(self.survey.managers), partial(self._verify, step))
+
+    async def _release(self, step: Step) -> None:
+        async def release(address: str) -> None:
+            await self._examine(address)
+            if self._states[address].swarm.id:
+                self._tell(address, "warning: it still is in a Swarm. To end that, run `docker swarm leave` on it")
+            self._tell(address, "removing the managers' keys")
+            await self.hosts[address].remove()
+
+        wanted, marker = self.survey.wanted, self.folder.marker
+        await on_all(step.hosts, release)
+        await self._set_access(wanted.managers, wanted.listed)
+        kept = {address: login for address, login in marker.hosts.items() if address in wanted.listed}
+        self.folder.save_marker(replace(marker, hosts=kept))

@@ -1,0 +1,74 @@
+"""The interfaces through which an install reaches the hosts, the servers' API and the user."""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Protocol
+
+from skep.installation.hosts.host import Host
+from skep.model.host_platform import Platform
+from skep.specs.endpoints import SshTarget
+
+
+@dataclass(frozen=True, slots=True)
+class Program:
+    """The skep that runs the install. `fetch` returns its archive for a host."""
+
+    version: str
+    build: str
+    fetch: Callable[[Platform], Path]
+
+
+@dataclass(frozen=True, slots=True)
+class Preview:
+    """The leader's part of the plan, as lines by heading. The content is the stacks and the repositories' secrets."""
+
+    sections: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    machines_differ: bool = False
+    content_differs: bool = False
+
+
+class Leader(Protocol):
+    """The API, through any of `servers`. Calls block. Hosts that are `skipped` are neither added nor awaited."""
+
+    def preview(
+        self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], *, is_final: bool
+    ) -> Preview:
+        """Compare the folder with the store, also without servers. `known` are all hosts of the installation.
+
+        The leader's refusal of the groups is raised only if it `is_final`.
+        """
+
+    def announce(self, servers: Sequence[SshTarget]) -> None:
+        """Say that servers will restart, so that this is no problem. Never raises."""
+
+    def apply_machines(self, servers: Sequence[SshTarget], skipped: Collection[str], staying: Collection[str]) -> None:
+        """Apply the groups, with `staying` as further managers, and wait for them."""
+
+    def deliver(self, servers: Sequence[SshTarget], digests: Mapping[str, str]) -> None:
+        """Name the expected servers by the digests of their settings. Then deliver the content, and wait for it."""
+
+
+class Console(Protocol):
+    """The user."""
+
+    def show(self, sections: Mapping[str, Sequence[str]], notes: Sequence[str]) -> None:
+        """Print the plan."""
+
+    def confirm(self) -> None:
+        """Raises a SkepError unless the user agrees."""
+
+    def progress(self, address: str, text: str) -> None:
+        """The address is empty for this computer."""
+
+
+@dataclass(frozen=True, slots=True)
+class Surroundings:
+    """`holder` names this user and computer in the lock."""
+
+    connect: Callable[[Mapping[str, SshTarget]], AbstractAsyncContextManager[Mapping[str, Host]]]
+    leader: Leader
+    console: Console
+    program: Program
+    holder: str

@@ -1,0 +1,205 @@
+"""The reasons to change nothing: a second Swarm, a second or empty store, an old folder, or an unfit host."""
+
+import re
+from collections.abc import Iterator
+
+from skep.model.installation import Database, HostState, Membership, StoreKind
+from skep.planner.installation.survey import Survey, addresses, is_manager, named, platform_of
+
+_MOVE_STATE = "Remove it. To keep its state, use `skep backup` and `skep restore`, as docs/installation.md shows"
+_TABLES = ("clusters.", "notify.", "repositories.")
+
+
+def refusals(survey: Survey) -> list[str]:
+    """All reasons. The store is judged only once the Swarm is certain."""
+    if not survey.listed:
+        return ["no host answers:", *_silence(survey)]
+    unfit = [f"{host.address}: {fault}" for host in survey.listed for fault in _host_faults(survey, host)]
+    deeper = [*_strangers(survey)] or [*_swarm(survey)] or [*_adoption(survey)] or [*_store(survey)]
+    return [*unfit, *_age(survey), *deeper, *_succession(survey)]
+
+
+def _silence(survey: Survey) -> list[str]:
+    return [f"  {about(address, why)}" for address, why in survey.skipped.items()]
+
+
+def about(address: str, text: str) -> str:
+    """The text with the address in front, once."""
+    return f"{address}: {text.removeprefix(f'{address}: ')}"
+
+
+def _host_faults(survey: Survey, host: HostState) -> Iterator[str]:
+    if host.address not in host.addresses:
+        yield (
+            f"{host.hostname} does not have this address; it has {', '.join(host.addresses) or 'none'}. In "
+            "machines.yaml, list the address that the other hosts reach it at, and put the name for SSH into Hosts"
+        )
+    namesakes = [other for other in survey.listed if other is not host and other.hostname == host.hostname]
+    if namesakes and not host.swarm.id:
+        yield f"it is called {host.hostname}, like {named(namesakes)}. Rename it with `hostnamectl set-hostname`"
+    if host.address in survey.wanted.managers:
+        if not host.has_systemd:
+            yield "a manager needs systemd"
+        yield from platform_of(host).faults() if host.python else ["a manager needs python3: install it"]
+
+
+def _strangers(survey: Survey) -> Iterator[str]:
+    for host in survey.hosts:
+        if host.stamp and host.stamp.installation != survey.wanted.stamp.installation:
+            yield f"{host.address} belongs to another installation. Use its folder, or run `skep uninstall` there"
+        elif host.foreign and host.foreign.obstacle:
+            yield f"{host.address} has {host.foreign.what}, but {host.foreign.obstacle}. {_MOVE_STATE}"
+        elif host.foreign and not is_manager(host):
+            yield f"{host.address} has {host.foreign.what}, but is no manager of a Swarm. {_MOVE_STATE}"
+
+
+def _succession(survey: Survey) -> Iterator[str]:
+    known = {address for host in survey.hosts for address in host.swarm.managers}
+    absent = [address for address in survey.wanted.managers if address in survey.skipped]
+    missing = [address for address in absent if address not in known] if survey.managers else absent
+    if missing and survey.retiring:
+        yield f"{named(survey.retiring)} must stay a manager until {', '.join(missing)} can run a server:"
+        yield from _silence(survey)
+
+
+# --- An old folder or program undoes nothing
+
+
+def _age(survey: Survey) -> Iterator[str]:
+    own = survey.wanted.stamp
+    stamps = [host.stamp for host in survey.hosts if host.stamp and host.stamp.installation == own.installation]
+    if survey.consent.overwrite or not stamps:
+        return
+    last = max(stamps, key=lambda stamp: (stamp.serial, stamp.change != own.change))
+    if last.serial > own.serial or (last.serial == own.serial and last.change != own.change):
+        yield (
+            f"another copy of this folder has been installed since: the hosts have its serial {last.serial}, and this "
+            f"copy has {own.serial}. Fetch its changes, as with `git pull`. To undo them, add --overwrite"
+        )
+    builds = {host.setup.build for host in survey.hosts if host.setup}
+    if release_order(last.version) > release_order(own.version) and builds != {survey.wanted.build}:
+        yield (
+            f"skep {last.version} has installed these hosts, and this is {own.version}. Upgrade skep on this "
+            "computer. To downgrade the servers, add --overwrite"
+        )
+
+
+def release_order(version: str) -> tuple[tuple[int, ...], bool]:
+    """Sorts `0.9.0` before `0.10.0.dev0`, and that before `0.10.0`."""
+    numbers = re.split(r"[^\d.]", version)[0]
+    return tuple(map(int, re.findall(r"\d+", numbers))), numbers == version.partition("+")[0]
+
+
+# --- Never a second Swarm
+
+
+def _swarm(survey: Survey) -> Iterator[str]:
+    recorded, found = survey.wanted.swarm_id, survey.swarm_ids
+    if survey.founds:
+        yield from _founding(survey)
+    elif len(found) > 1:
+        yield "the hosts are in different Swarms. Unlist those of the wrong one, or run `docker swarm leave` on them:"
+        for id in sorted(found):
+            members = named(host for host in survey.hosts if host.swarm.id == id)
+            yield f"  {id}{' (recorded in the folder)' * (id == recorded)}: {members}"
+    elif recorded and recorded not in found:
+        yield (
+            f"the folder records the Swarm {recorded}, but the hosts are in {min(found)}. Check machines.yaml. To take "
+            "over another Swarm, make a new folder with `skep init`"
+        )
+    elif not survey.has_quorum and not any(host.setup and host.swarm.id for host in survey.hosts):
+        yield (
+            "no manager of the Swarm answers with a quorum, so its store cannot be read. List its managers, and bring "
+            "them back. If all are gone for good, run `docker swarm leave --force` on the others, and add --new-swarm"
+        )
+        yield from _silence(survey)
+
+
+def _founding(survey: Survey) -> Iterator[str]:
+    """A first server that was started earlier may be installing Docker. It makes the same check before it founds."""
+    is_resumed = any(host.setup for host in survey.keepers)
+    unknown = [host for host in survey.hosts if host.swarm.membership is not Membership.NONE and not is_resumed]
+    if survey.silent or unknown:
+        yield "skep founds a Swarm only if all hosts answer, because any of them may be in one:"
+        yield from _silence(survey)
+        yield from (f"  {host.address}: its Docker is not ready: {host.swarm.error}" for host in unknown)
+    if (survey.wanted.swarm_id or survey.stranded) and not survey.consent.new_swarm:
+        yield (
+            "this installation has had a Swarm, but no host that answers is in it. Check machines.yaml. If that Swarm "
+            "is gone for good, add --new-swarm: the new one starts without its services and history"
+        )
+
+
+# --- Adoption
+
+
+def _adoption(survey: Survey) -> Iterator[str]:
+    units = {host.address: host.foreign for host in survey.hosts if host.foreign}
+    is_new = not survey.founds and not survey.is_own
+    if not survey.consent.adopt:
+        if is_new:
+            members = named(host for host in survey.hosts if host.swarm.id)
+            yield f"a Swarm runs on {members}. To take it over without a restart, add --adopt"
+        yield from (f"{address} has {unit.what}. To take it over, add --adopt" for address, unit in units.items())
+        return
+    if is_new:
+        yield from _unseen_servers(survey)
+    if len({unit.controller for unit in units.values()} | ({survey.wanted.controller} if survey.is_own else set())) > 1:
+        yield f"the managers' servers have different controller names. Keep only one skep on {', '.join(units)}"
+    for address, unit in units.items():
+        if unit.store is StoreKind.SWARM and unit.store_key_sha256 != survey.wanted.store_key_sha256:
+            yield f"{address} has another key for its store: pass it to `skep secret set skep-store-key --replace`"
+    tables = [name for name in dropped_settings(survey) if name.startswith(_TABLES)]
+    if tables and not survey.consent.overwrite:
+        yield f"the adopted server would lose {', '.join(tables)}. Add them to skep.toml, or add --overwrite"
+
+
+def _unseen_servers(survey: Survey) -> Iterator[str]:
+    managers = {address for host in survey.hosts if host.swarm.has_quorum for address in host.swarm.managers}
+    if unasked := sorted(managers.difference(addresses(survey.managers))):
+        yield f"--adopt must ask every manager for a skep: {', '.join(unasked)} must be listed as one, and answer"
+        return
+    names = {name for host in survey.hosts for name in host.swarm.controllers} | (survey.swarm_stores or set())
+    others = names - ({survey.controller} if survey.keepers or survey.sharing else set())
+    if others and not survey.consent.overwrite:
+        yield (
+            f"another skep manages this Swarm (controller {', '.join(sorted(others))}), and is not root's unit on a "
+            f"manager. {_MOVE_STATE}. If it is gone for good, add --overwrite"
+        )
+
+
+def dropped_settings(survey: Survey) -> list[str]:
+    """The settings of the adopted servers that the folder lacks."""
+    names = {".".join(name.split(".")[:2]) for host in survey.hosts if host.foreign for name in host.foreign.settings}
+    return sorted(names - survey.wanted.settings)
+
+
+# --- One store, and never an empty one in its place
+
+
+def _store(survey: Survey) -> Iterator[str]:
+    keepers = survey.keepers
+    if len(keepers) > 1 or (keepers and survey.sharing):
+        places = [f"in SQLite on {host.address}" for host in keepers] + ["in the Swarm"] * bool(survey.sharing)
+        yield (
+            f"there are several stores: {' and '.join(places)}. On a host whose store is obsolete, run "
+            "`systemctl disable --now skep`, and move /opt/skep and /var/lib/skep away"
+        )
+    elif not (survey.founds or keepers or survey.sharing) and (survey.skipped or survey.swarm_stores is None):
+        yield "the store cannot be read, or is on a host that does not answer. skep starts no empty one in its place"
+        yield from _silence(survey)
+        yield "If such a host is gone for good, remove it from machines.yaml and installation.json, and add --adopt"
+    elif is_store_lost(survey) and not survey.consent.adopt:
+        yield (
+            "the Swarm runs, but skep's store is gone. Restore a backup, as docs/installation.md shows. To go on "
+            "with an empty store, add --adopt"
+        )
+
+
+def is_store_lost(survey: Survey) -> bool:
+    """Whether the installation has had a store, which is known to be gone."""
+    if survey.founds or not survey.is_own:
+        return False
+    if survey.keepers:
+        return survey.keepers[0].database is Database.ABSENT and survey.keepers[0].last_up is not None
+    return survey.swarm_stores is not None and survey.controller not in survey.swarm_stores

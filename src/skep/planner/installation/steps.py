@@ -1,0 +1,167 @@
+"""Orders the steps of an install. A plan follows from the hosts' states alone, so it continues a killed one."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from skep.model.installation import HostState, StoreKind, keys_of, logins_of, why_not_up
+from skep.planner.installation.survey import Survey, addresses, is_manager, store_of
+
+
+class Act(Enum):
+    """The kinds of steps. `text.py` describes each."""
+
+    RESET = auto()
+    STAMP = auto()
+    GRANT = auto()
+    UPLOAD = auto()
+    CHECK = auto()
+    TRY_BACKUP = auto()
+    REVIVE = auto()
+    REPAIR = auto()
+    TRY_LOGINS = auto()
+    BACK_UP = auto()
+    UPDATE = auto()
+    START = auto()
+    JOIN = auto()
+    MOVE = auto()
+    RETIRE = auto()
+    LEAVE = auto()
+    RELEASE = auto()
+    VERIFY = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """An act on all `hosts` at once. `store` is the kind that their servers use after it."""
+
+    act: Act
+    hosts: tuple[str, ...]
+    store: StoreKind
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The steps, and the facts that they share.
+
+    store: its kind at the end.
+    staying: the old managers that keep their role through JOIN, until the new servers run.
+    is_partial: the Swarm has no quorum, so only repairs are made.
+    """
+
+    steps: tuple[Step, ...]
+    store: StoreKind
+    staying: tuple[str, ...] = ()
+    is_partial: bool = False
+
+    def hosts_of(self, *acts: Act) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(host for step in self.steps if step.act in acts for host in step.hosts))
+
+
+STARTS = (Act.REVIVE, Act.REPAIR, Act.UPDATE, Act.START, Act.MOVE)
+"""The acts that start a server."""
+
+
+def plan_install(survey: Survey, *, machines_differ: bool = False, content_differs: bool = False) -> Plan:
+    """For a survey without refusals. The flags tell whether the leader has other groups, or other stacks or secrets."""
+    servers = _present_servers(survey)
+    store = StoreKind.SWARM if survey.is_shared else StoreKind.SQLITE
+    if not survey.founds and not survey.has_quorum:
+        stopped = [host for host in servers if not host.is_running and not host.is_moving]
+        work = [*_step(Act.CHECK, stopped, store), *_step(Act.REVIVE, stopped, store)]
+        return Plan(_prepared(survey, work, store), store, is_partial=True)
+    added = [host for host in survey.managers if host not in servers]
+    staying = [host for host in survey.retiring if host.setup and is_manager(host)] if added else []
+    last = StoreKind.SWARM if added or any(host.is_moving for host in servers) else store
+    must_join = machines_differ or bool(survey.misplaced) or not survey.wanted.swarm_id
+    has_leavers = bool(survey.retiring or survey.unlisted or survey.silent.keys() - set(survey.wanted.listed))
+    work = [*_server_steps(survey, servers, store, tries_logins=must_join or bool(_locked_out(survey)))]
+    if added or (must_join and not has_leavers):
+        work += _step(Act.JOIN, servers, store)
+    if last is not store and not servers[0].is_moving:
+        work += _step(Act.BACK_UP, servers if store_of(servers[0]) and not survey.founds else (), store)
+        work += [*_step(Act.CHECK, servers, last), *_step(Act.MOVE, servers, last)]
+    work += [*_step(Act.CHECK, added, last), *_step(Act.START, added, last)]
+    if has_leavers:
+        work += [*_step(Act.RETIRE, survey.retiring, last), *_step(Act.LEAVE, survey.managers, last)]
+        work.append(Step(Act.RELEASE, addresses(survey.unlisted), last))
+    if has_leavers or any(step.act in STARTS for step in work):
+        work += _step(Act.VERIFY, survey.managers, last)
+    return Plan(_prepared(survey, work, last, must_stamp=content_differs), last, addresses(staying))
+
+
+def _step(act: Act, hosts: Iterable[HostState], store: StoreKind) -> list[Step]:
+    """No step for no hosts."""
+    found = addresses(hosts)
+    return [Step(act, found, store)] if found else []
+
+
+def _present_servers(survey: Survey) -> list[HostState]:
+    """The hosts that can serve the store before any host joins. Old managers count only if no other can."""
+    members = list(filter(is_manager, survey.managers))
+    if survey.is_shared:
+        return members or list(filter(is_manager, survey.retiring))
+    return survey.keepers or (members or survey.managers)[:1]
+
+
+def _server_steps(
+    survey: Survey, servers: Sequence[HostState], store: StoreKind, *, tries_logins: bool
+) -> Iterator[Step]:
+    """Repair first. Then change one server at a time, the leader last, so that a failure leaves the rest untouched."""
+    logins = _step(Act.TRY_LOGINS, survey.managers if tries_logins else (), store)
+    if moving := [host for host in servers if host.is_moving]:
+        yield from (*_step(Act.CHECK, moving, StoreKind.SWARM), *_step(Act.MOVE, moving, StoreKind.SWARM), *logins)
+        return
+    new = [host for host in servers if not store_of(host) or host in survey.stranded]
+    old = sorted((host for host in servers if host not in new), key=_leads)
+    differing = [host for host in old if host.setup != survey.setup(host.address, store)]
+    outdated = [host for host in differing if host.is_up or host.foreign]
+    broken = [host for host in old if host not in outdated and (not host.is_up or host.is_switching)]
+    yield from _step(Act.CHECK, (*broken, *outdated, *new), store)
+    yield from _step(Act.TRY_BACKUP, () if outdated else differing[:1], store)
+    yield from (Step(Act.REPAIR, (host.address,), store) for host in broken)
+    yield from logins
+    yield from _step(Act.BACK_UP, outdated[-1:], store)
+    yield from (Step(Act.UPDATE, (host.address,), store) for host in outdated)
+    yield from _step(Act.START, new, store)
+
+
+def _leads(host: HostState) -> bool:
+    return host.view is not None and host.view.role == "leader"
+
+
+def _prepared(survey: Survey, work: Sequence[Step], store: StoreKind, *, must_stamp: bool = False) -> tuple[Step, ...]:
+    """Put the serial, the keys and the uploads before the work."""
+    checked = {address for step in work if step.act is Act.CHECK for address in step.hosts}
+    lacking = [host for host in survey.hosts if survey.wanted.build not in host.builds or host in survey.stranded]
+    steps = [
+        *_step(Act.GRANT, _locked_out(survey), store),
+        *_step(Act.UPLOAD, (host for host in lacking if host.address in checked), store),
+        *work,
+    ]
+    own = survey.wanted.stamp
+    is_stamped = all(
+        host.stamp and (host.stamp.serial, host.stamp.change) == (own.serial, own.change) for host in survey.hosts
+    )
+    stamps = _step(Act.STAMP, survey.hosts, store) if steps or must_stamp or not is_stamped else ()
+    return (*_step(Act.RESET, survey.stranded, store), *stamps, *steps)
+
+
+def key_owners(survey: Survey) -> tuple[str, ...]:
+    """The managers that may log in. An old one may until it has lost its server."""
+    return (*survey.wanted.managers, *addresses(host for host in survey.retiring if host.setup))
+
+
+def _locked_out(survey: Survey) -> list[HostState]:
+    """The hosts whose keys or logins must change."""
+    owners, hosts = key_owners(survey), survey.hosts
+    if survey.stranded or any(host.address in owners and not host.key for host in hosts):
+        return list(hosts)
+    keys, logins = keys_of(owners, hosts), logins_of((*addresses(hosts), *survey.silent), hosts)
+    return [host for host in hosts if host.authorized != keys or (host.address in owners and host.logins != logins)]
+
+
+def answering(survey: Survey) -> tuple[str, ...]:
+    """The hosts whose servers can compare the folder with the store now, the leader first."""
+    hosts = (host for host in survey.hosts if not why_not_up(host.view) and host not in survey.stranded)
+    return addresses(sorted(hosts, key=_leads, reverse=True))

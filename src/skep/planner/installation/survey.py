@@ -1,0 +1,189 @@
+"""The wishes of a folder beside the states of its hosts, and the conclusions about the Swarm and the store."""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+
+from skep.model.host_platform import Platform
+from skep.model.installation import HostState, Membership, Setup, Stamp, StoreKind
+
+
+@dataclass(frozen=True, slots=True)
+class Consent:
+    """The flags that each waive a refusal."""
+
+    adopt: bool = False
+    overwrite: bool = False
+    new_swarm: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Wanted:
+    """The folder, and the program that installs it.
+
+    stamp: the folder's last change, with this program's version.
+    swarm_id, controller: as the folder records them.
+    digest: of the settings for an address, a kind of store and a controller name.
+    settings: the names of the folder's settings, as in `ForeignSkep`.
+    """
+
+    stamp: Stamp
+    swarm_id: str
+    controller: str
+    managers: tuple[str, ...]
+    workers: tuple[str, ...]
+    build: str
+    digest: Callable[[str, StoreKind, str], str]
+    settings: frozenset[str]
+    store_key_sha256: str
+
+    @property
+    def listed(self) -> tuple[str, ...]:
+        return self.managers + self.workers
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """`hosts` have answered, and `silent` has the errors of the others. Both include hosts that are listed no more."""
+
+    wanted: Wanted
+    consent: Consent
+    hosts: tuple[HostState, ...]
+    silent: Mapping[str, str]
+
+    # --- Hosts
+
+    @property
+    def listed(self) -> list[HostState]:
+        return [host for host in self.hosts if host.address in self.wanted.listed]
+
+    @property
+    def unlisted(self) -> list[HostState]:
+        return [host for host in self.hosts if host.address not in self.wanted.listed]
+
+    @property
+    def managers(self) -> list[HostState]:
+        """The hosts that get a server."""
+        return [host for host in self.hosts if host.address in self.wanted.managers and not _is_stuck(host)]
+
+    @property
+    def retiring(self) -> list[HostState]:
+        """The hosts that lose their server, or the remains of one."""
+        others = (host for host in self.hosts if host.address not in self.wanted.managers)
+        return [host for host in others if host.setup or host.key or host.builds]
+
+    @property
+    def skipped(self) -> dict[str, str]:
+        """The reasons by address. A node whose Engine fails still gets the managers' keys."""
+        stuck = filter(_is_stuck, self.hosts)
+        return {**self.silent, **{host.address: f"its Docker is not ready: {host.swarm.error}" for host in stuck}}
+
+    def role_of(self, address: str) -> Membership:
+        """The role that the folder gives a host."""
+        if address in self.wanted.managers:
+            return Membership.MANAGER
+        return Membership.WORKER if address in self.wanted.workers else Membership.NONE
+
+    @property
+    def misplaced(self) -> list[HostState]:
+        """The hosts that must join, leave or change their role."""
+        usable = (host for host in self.hosts if not _is_stuck(host))
+        return [host for host in usable if host.swarm.membership is not self.role_of(host.address)]
+
+    # --- The Swarm
+
+    @property
+    def swarm_ids(self) -> set[str]:
+        return {host.swarm.id for host in self.hosts} - {""}
+
+    @property
+    def founds(self) -> bool:
+        """Whether no host is known to be in a Swarm."""
+        return not self.swarm_ids
+
+    @property
+    def has_quorum(self) -> bool:
+        return any(host.swarm.has_quorum for host in self.hosts)
+
+    @property
+    def is_own(self) -> bool:
+        """Whether an earlier install has founded or adopted the Swarm."""
+        return self.wanted.swarm_id in self.swarm_ids or any(host.setup and host.swarm.id for host in self.hosts)
+
+    @property
+    def is_settled(self) -> bool:
+        """False during an election or a join. A plan would then take healthy servers for broken ones."""
+        return not any(
+            host.swarm.membership is Membership.UNKNOWN
+            or (is_manager(host) and not (host.swarm.has_quorum and (host.is_up or not host.is_running)))
+            for host in self.hosts
+        )
+
+    # --- The store
+
+    @property
+    def controller(self) -> str:
+        """An adopted server's name stays for ever, because its services and its store carry it."""
+        return next((host.foreign.controller for host in self.hosts if host.foreign), self.wanted.controller)
+
+    @property
+    def stranded(self) -> list[HostState]:
+        """The servers of a Swarm that is gone. In a new one, they would lead a second store."""
+        if not self.founds or not (self.wanted.swarm_id or self.sharing):
+            return []
+        return [host for host in self.hosts if host.setup]
+
+    @property
+    def sharing(self) -> list[HostState]:
+        """The hosts whose servers use the store in the Swarm."""
+        return [host for host in self.hosts if store_of(host) is StoreKind.SWARM]
+
+    @property
+    def swarm_stores(self) -> set[str] | None:
+        """The controller names of the stores in the Swarm. None if no manager could read them."""
+        known = [host.swarm.stores for host in self.hosts if host.swarm.stores is not None]
+        return {name for names in known for name in names} if known else None
+
+    @property
+    def keepers(self) -> list[HostState]:
+        """The hosts that keep the store in SQLite."""
+        return [host for host in self.hosts if store_of(host) is StoreKind.SQLITE and host not in self.stranded]
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether the store is in the Swarm already."""
+        has_signs = self.sharing or self.controller in (self.swarm_stores or ())
+        return bool(has_signs) and not self.founds and not self.keepers
+
+    def setup(self, address: str, store: StoreKind) -> Setup:
+        """The program and settings that a host's server should have."""
+        return Setup(self.wanted.build, self.wanted.digest(address, store, self.controller), store)
+
+
+def _is_stuck(host: HostState) -> bool:
+    return host.swarm.membership is Membership.UNKNOWN and bool(host.swarm.id)
+
+
+def is_manager(host: HostState) -> bool:
+    """Whether it is a manager now, whatever the folder says."""
+    return host.swarm.membership is Membership.MANAGER
+
+
+def store_of(host: HostState) -> StoreKind | None:
+    """The store of the host's server, if it has one. SQLite counts until its move is complete."""
+    server = host.setup or host.foreign
+    return StoreKind.SQLITE if host.is_moving else server.store if server else None
+
+
+def platform_of(host: HostState) -> Platform:
+    """A missing Python or glibc has the version 0.0."""
+    return Platform(host.python or (0, 0), host.architecture, host.glibc or (0, 0))
+
+
+def addresses(hosts: Iterable[HostState]) -> tuple[str, ...]:
+    """In the same order, without repeats."""
+    return tuple(dict.fromkeys(host.address for host in hosts))
+
+
+def named(hosts: Iterable[HostState]) -> str:
+    """The addresses, for a message."""
+    return ", ".join(addresses(hosts))

@@ -1,0 +1,101 @@
+"""Words the plan of an install."""
+
+from collections.abc import Iterator
+
+from skep.model.installation import HostState, Membership, StoreKind, why_not_up
+from skep.planner.installation.refusals import about, dropped_settings, is_store_lost
+from skep.planner.installation.steps import Act, Plan, Step
+from skep.planner.installation.survey import Survey, is_manager
+
+NO_QUORUM = (
+    "the Swarm has no quorum, so only keys and stopped servers are repaired. Bring its managers back. If they are gone "
+    "for good, run `skep recover --from HOST`, and then `skep install`"
+)
+
+_TEXTS = {
+    Act.RESET: "remove the server of the lost Swarm, and set its state aside",
+    Act.GRANT: "update the managers' SSH keys and logins",
+    Act.TRY_BACKUP: "back up skep's state, if it can be read",
+    Act.BACK_UP: "back up skep's state",
+    Act.REVIVE: "start the server",
+    Act.MOVE: "move the store from SQLite into the Swarm, for good",
+    Act.RETIRE: "remove the server, with its key and secrets",
+    Act.RELEASE: "remove the managers' SSH keys",
+}
+
+
+def plan_lines(survey: Survey, plan: Plan) -> list[str]:
+    """A line for each change, in order. Checks have none."""
+    lines = []
+    for step in plan.steps:
+        hosts_by_text: dict[str, list[str]] = {}
+        for address, text in _changes(survey, plan, step):
+            hosts_by_text.setdefault(text, []).append(address)
+        lines += [f"{text}: {', '.join(hosts)}" for text, hosts in hosts_by_text.items()]
+    return lines
+
+
+def _changes(survey: Survey, plan: Plan, step: Step) -> Iterator[tuple[str, str]]:
+    if step.act in (Act.JOIN, Act.LEAVE):
+        for host in survey.misplaced:
+            goes = is_manager(host) or host in survey.unlisted
+            if (step.act is Act.LEAVE) == goes or not plan.hosts_of(Act.LEAVE if goes else Act.JOIN):
+                yield host.address, _placement(survey, host)
+        dead = (address for address in survey.silent if address not in survey.wanted.listed)
+        yield from ((address, "remove the dead node") for address in dead if step.act is Act.LEAVE)
+        return
+    for host in survey.hosts:
+        if host.address in step.hosts and (text := _TEXTS.get(step.act) or _server_change(survey, step, host)):
+            yield host.address, text
+
+
+def _placement(survey: Survey, host: HostState) -> str:
+    role = survey.role_of(host.address)
+    if role is Membership.NONE:
+        return "drain, and leave the Swarm"
+    if host.swarm.id:
+        return "promote to a manager" if role is Membership.MANAGER else "demote to a worker"
+    joins = "form a new Swarm" if survey.founds and role is Membership.MANAGER else f"join the Swarm as a {role}"
+    return joins if host.has_docker else f"install Docker, and {joins}"
+
+
+def _server_change(survey: Survey, step: Step, host: HostState) -> str:
+    if step.act is Act.UPLOAD:
+        upload = f"upload skep {survey.wanted.stamp.version} (build {survey.wanted.build})"
+        return upload if host.has_python else f"install Python, and {upload}"
+    if step.act is Act.START:
+        return f"start a server, with the store in {'SQLite' if step.store is StoreKind.SQLITE else 'the Swarm'}"
+    if step.act not in (Act.REPAIR, Act.UPDATE):
+        return ""
+    if host.setup is None:
+        return f"take over {host.foreign.what if host.foreign else 'the server'}, with its names and history"
+    wanted = survey.setup(host.address, step.store)
+    news = ["program"] * (host.setup.build != wanted.build) + ["settings"] * (host.setup.settings != wanted.settings)
+    if news:
+        return f"restart the server with the new {' and '.join(news)}"
+    return "check the server" if host.is_up else f"repair the server ({why_not_up(host.view) or 'its unit differs'})"
+
+
+def plan_notes(survey: Survey, plan: Plan) -> Iterator[str]:
+    """The consequences that a user should know before the question."""
+    if plan.hosts_of(Act.GRANT):
+        yield "Managers get root on all hosts. Each makes its own SSH key, which works only from its address."
+    if not survey.founds and not survey.is_own:
+        yield f"The running Swarm {min(survey.swarm_ids)} is adopted. No container restarts for that."
+    if survey.founds and survey.wanted.swarm_id:
+        yield f"Warning: the folder forgets the Swarm {survey.wanted.swarm_id}. Unlisted hosts stay as they are."
+    if is_store_lost(survey):
+        yield "Warning: the store is gone, so the servers start with an empty one, without history."
+    if dropped := dropped_settings(survey):
+        yield f"Warning: skep.toml lacks these settings of the adopted server: {', '.join(dropped)}."
+    yield from (f"Warning: {text}" for text in shortfalls(survey, plan))
+
+
+def shortfalls(survey: Survey, plan: Plan) -> Iterator[str]:
+    """The work that this install leaves undone."""
+    for address, why in survey.skipped.items():
+        yield f"skipped {about(address, why)}"
+        if address in survey.silent and address not in survey.wanted.listed and not plan.is_partial:
+            yield f"{address} keeps skep's files, and a manager's secrets. Erase its disk before you use it again"
+    if plan.is_partial:
+        yield NO_QUORUM
