@@ -1,7 +1,10 @@
 """`skep secret`: the encrypted files of an installation. These commands call no server."""
 
-import getpass
+import os
+import select
 import sys
+import termios
+import tty
 
 from skep.cli.errors import Failure
 from skep.cli.output import Table, emit, printing, say, show
@@ -13,6 +16,9 @@ VALUE_BYTES_MAX = 500 * 1024 - 1
 
 PROMPT_BYTES_MAX = 1023
 """A terminal silently cuts longer lines: at this length on macOS, and at 4095 bytes on Linux."""
+
+PASTE_S = 0.1
+"""Input that follows a line this quickly was pasted with it."""
 
 _PROTECTED = f"{STORE_KEY} must stay as it is: no other key opens the servers' store"
 
@@ -95,7 +101,7 @@ def _read_value(name: str, *, raw: bool) -> bytes:
         raise Failure("standard input is closed")
     try:
         value = _prompted(name) if sys.stdin.isatty() else sys.stdin.buffer.read(VALUE_BYTES_MAX + 1)
-    except (OSError, EOFError, UnicodeError) as error:
+    except (OSError, termios.error) as error:
         raise Failure("cannot read the value; nothing was changed") from error
     if len(value) > VALUE_BYTES_MAX:
         raise Failure(f"a secret may have at most {VALUE_BYTES_MAX} bytes, as in a Swarm")
@@ -106,12 +112,30 @@ def _read_value(name: str, *, raw: bool) -> bytes:
 
 
 def _prompted(name: str) -> bytes:
-    value = getpass.getpass(f"Value of {name} (one line): ")
-    if value != getpass.getpass("Repeat it: "):
+    value = _hidden_input(f"Value of {name}: ")
+    if value != _hidden_input("Repeat it: "):
         raise Failure("the values differ; nothing was changed")
-    if len(value.encode()) >= PROMPT_BYTES_MAX or value.startswith("-----BEGIN"):
+    if len(value) >= PROMPT_BYTES_MAX or b"\n" in value:
         raise Failure(f"the prompt takes one short line: run `skep secret set {name} < FILE`")
-    return value.encode()
+    return value
+
+
+def _hidden_input(prompt: str) -> bytes:
+    """A line, and the rest of a paste. getpass would drop that rest, and the secret would be its first line."""
+    terminal = sys.stdin.fileno()
+    usual, hidden = termios.tcgetattr(terminal), termios.tcgetattr(terminal)
+    hidden[tty.LFLAG] &= ~termios.ECHO
+    try:
+        termios.tcsetattr(terminal, termios.TCSAFLUSH, hidden)
+        print(prompt, end="", file=sys.stderr, flush=True)
+        value = os.read(terminal, VALUE_BYTES_MAX)
+        tty.setcbreak(terminal, termios.TCSANOW)  # a paste's last line may have no end
+        while select.select([terminal], [], [], PASTE_S)[0] and (rest := os.read(terminal, VALUE_BYTES_MAX)):
+            value += rest
+    finally:
+        termios.tcsetattr(terminal, termios.TCSAFLUSH, usual)
+        sys.stderr.write("\n")
+    return value.rstrip(b"\r\n")
 
 
 def _without_line_end(value: bytes) -> bytes:

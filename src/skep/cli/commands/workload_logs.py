@@ -88,12 +88,12 @@ def _close_with_stdout(stream: EventStream) -> None:
     """Close the stream when the reader of stdout exits. Otherwise `| head` would wait for the next line."""
 
     def watch() -> None:
-        poller = select.poll()
         poller.register(sys.stdout, select.POLLERR)
         poller.poll()
         stream.close()
 
     if sys.platform == "linux" and not sys.stdout.seekable():  # macOS cannot poll a terminal
+        poller = select.poll()
         threading.Thread(target=watch, daemon=True).start()
 
 
