@@ -45,6 +45,10 @@ class SshHost:
         file = self.folder / "client"
         file.write_text(f"{lines}\nHost *\n{file.read_text()}")
 
+    def answer_all_names(self) -> None:
+        """Lead every host name and address to this server."""
+        self.configure(f"HostName 127.0.0.1\nPort {self.port}")
+
     def add_passphrase(self) -> None:
         subprocess.run(["ssh-keygen", "-qp", "-a1", "-P", "", "-N", "sesame", "-f", self.folder / "user"], check=True)
 

@@ -1,6 +1,9 @@
 """Installations as `skep init` writes them, without a login."""
 
+import os
 from pathlib import Path
+
+import pytest
 
 from skep.installation.scaffold import NewHost, Scaffold
 from skep.installation.secrets import Secrets
@@ -14,3 +17,16 @@ def make_folder(home: Path, managers: int = 3, workers: int = 0, email: str | No
     environ = {"HOME": str(home)}
     folder = Scaffold(home / "prod", "prod", email, environ).write(hosts[:managers], hosts[managers:])
     return Secrets.unlock(folder, environ)
+
+
+def use_home(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Run commands in this home, without the variables of the real user."""
+    for name in [name for name in os.environ if name.startswith(("SKEP_", "XDG_"))]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("HOME", str(home))
+    monkeypatch.chdir(home)
+
+
+def contents(folder: Path) -> dict[Path, bytes | None]:
+    """Everything below a folder."""
+    return {path: path.read_bytes() if path.is_file() else None for path in folder.rglob("*")}

@@ -1,0 +1,108 @@
+"""`skep init`, with a real sshd behind every host name."""
+
+import os
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from skep.installation.folder import Folder
+from skep.installation.proxy_stack import PROXY_FILE
+from skep.installation.scaffold import login_text
+from skep.installation.secrets import STORE_KEY, Secrets, key_path
+from tests.cli.shell import PROGRAM, Result, run_skep
+from tests.cli.ssh_host import SshHost, ssh_host
+from tests.cli.terminal import Terminal
+from tests.installation.folders import contents, use_home
+
+
+@pytest.fixture(autouse=True)
+def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[SshHost]:
+    """It claims the address 192.0.2.11. Logins of `admin` fail without a connection."""
+    (tmp_path / "home").mkdir()
+    use_home(tmp_path / "home", monkeypatch)
+    with ssh_host(tmp_path, monkeypatch) as host:
+        host.answer_all_names()
+        host.configure("Match user admin\nProxyCommand false")
+        host.on_login("printf Welcome; export SSH_CONNECTION='192.0.2.1 50000 192.0.2.11 22'")
+        (host.folder / "bin/ip").write_text("#!/bin/sh\necho 1: lo inet 127.0.0.1/8; echo 2: eth0 inet 192.0.2.11/24")
+        (host.folder / "bin/ip").chmod(0o755)
+        yield host
+
+
+def init(line: str) -> Result:
+    return run_skep("init", *line.split())
+
+
+def test_init_writes_the_folder_and_a_private_key_outside() -> None:
+    result = init("prod root@alias --https ops@example.org")
+    assert (result.code, result.err) == (0, "")
+    folder = Folder.open("prod")
+    assert [(host.address, login_text(host.target)) for host in folder.hosts()] == [("192.0.2.11", "root@alias")]
+    assert "ops@example.org" in (folder.path / PROXY_FILE).read_text()
+    key = key_path(folder.marker, os.environ)
+    assert (key.stat().st_mode & 0o77, f"{key}\nKeep a copy" in result.out) == (0, True)
+    public = b"".join(filter(None, contents(folder.path).values())) + result.out.encode()
+    assert (b"AGE-SECRET" in public, Secrets.unlock(folder).get(STORE_KEY) in public) == (False, False)
+
+
+@pytest.mark.parametrize(
+    ("flags", "roles"), [("", "m"), ("", "mw"), ("", "mmm"), ("", "mmmww"), ("--managers 1", "mww")]
+)
+def test_the_first_hosts_become_managers_even_if_logins_fail(flags: str, roles: str) -> None:
+    result = init(f"prod {flags} " + " ".join(f"admin@192.0.2.{11 + index}" for index in range(len(roles))))
+    assert (result.code, result.err.count("the login failed")) == (0, len(roles))
+    assert "".join(host.role[0] for host in Folder.open("prod").hosts()) == roles
+
+
+@pytest.mark.parametrize("name", ["null", "1.10"])
+def test_names_ports_and_addresses_survive_the_files(name: str) -> None:
+    assert init(f"here --name {name} alias admin@b.example.org:2222=192.0.2.12 admin@2001:db8::1").code == 0
+    folder = Folder.open("here")
+    assert {host.address: login_text(host.target) for host in folder.hosts()} == {
+        "192.0.2.11": "alias",
+        "192.0.2.12": "admin@b.example.org:2222",
+        "2001:db8::1": "admin@[2001:db8::1]",
+    }
+    settings = tomllib.loads(folder.settings_path.read_text())
+    assert settings == {"clusters": {name: {"doctor": "@daily", "clean_images": True}}}
+
+
+@pytest.mark.parametrize(
+    ("line", "texts"),
+    [
+        ("workers a=b c;d --https nobody --managers 3", ["--name", "a=b: ", "c;d: ", "--https: ", "--managers: "]),
+        ("prod admin:sesame@a", ["[USER@]HOST"]),
+        ("admin@a admin@b", ["folder before the hosts"]),
+        ("prod a=127.0.0.1", ["other hosts reach"]),
+        ("prod a b", ["2 hosts have the address 192.0.2.11"]),
+        ("prod admin@a", ["the login failed", "admin@a=ADDRESS"]),
+        ("prod root@192.0.2.99", ["own addresses are 192.0.2.11", "root@192.0.2.99=ADDRESS"]),
+        (". a", ["would be committed"]),
+    ],
+)
+def test_bad_input_writes_nothing(line: str, texts: list[str]) -> None:
+    result = init(line)
+    assert (result.code, [text for text in texts if text not in result.err]) == (1, []), result.err
+    assert ("sesame" in result.err, contents(Path())) == (False, {})
+
+
+@pytest.mark.parametrize("name", ["prod", "prod/skep.toml", "prod/secrets", f"prod/secrets/{STORE_KEY}.age", "key"])
+def test_a_file_in_the_way_stays_and_nothing_is_left(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SKEP_AGE_KEY_FILE", "key")
+    Path(name).parent.mkdir(parents=True, exist_ok=True)
+    Path(name).write_text("mine")
+    before = contents(Path())
+    assert (init("prod admin@192.0.2.11").code, contents(Path())) == (1, before)
+
+
+@pytest.mark.slow
+def test_ssh_asks_about_an_unknown_host_key(host: SshHost) -> None:
+    (host.folder / "known").write_text("")
+    host.configure("StrictHostKeyChecking ask")
+    with Terminal([*PROGRAM, "init", "prod", "alias"], os.environ, 200) as terminal:
+        terminal.expect("continue connecting")
+        terminal.type("yes\r")
+        assert (terminal.exit_code(), "warning" in terminal.text) == (0, False)
+    assert "ssh-ed25519" in (host.folder / "known").read_text()
