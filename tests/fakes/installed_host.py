@@ -16,6 +16,7 @@ from skep.model.installation import (
     HostState,
     Login,
     ManagerKey,
+    Membership,
     Setup,
     Stamp,
     StoreKind,
@@ -265,3 +266,10 @@ class FakeHost:
         async with self._operation("remove"):
             self._remove_server()
             self.change(stamp=None, authorized=frozenset(), is_moving=False)
+
+    async def recover_swarm(self, why: str) -> None:
+        async with self._operation("recover_swarm"):
+            swarm = self.state.swarm
+            if swarm.has_quorum or swarm.membership is not Membership.MANAGER:
+                raise RefusedError(f"{self.address}: it is not a manager without a quorum")
+            self.change(swarm=replace(swarm, managers=(self.address,), has_quorum=True, stores=("skep",)))

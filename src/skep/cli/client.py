@@ -59,8 +59,11 @@ class Client:
     `on_stale` gets a description of each stale response. By default it warns once.
     `stale_cause`: why the last such response was stale.
     `tells_waits`: the next slow response is announced on stderr.
+    `installation`: its name, if the working directory has chosen the servers.
     `source` changes when the responses begin to come from another leader, or from none.
     """
+
+    installation = ""
 
     is_local = True
     would_block: tuple[type[OSError], ...] = (BlockingIOError,)

@@ -477,6 +477,20 @@ COMMANDS = (
         client=False,
     ),
     Command(
+        "uninstall",
+        "uninstall:uninstall",
+        [
+            argument("path", metavar="[FOLDER]", required=False, completes="file"),
+            DRY_RUN,
+            switch("confirmed", "--yes", help="Go ahead without asking."),
+            option("backup", "--backup", metavar="FILE", help="File for skep's state. [default: ~/skep-NAME-TIME.db]"),
+            switch("no_backup", "--no-backup", help="Save no backup."),
+            switch("force", "--force", help="Go ahead during a backup, restore, move or patch round."),
+            switch("overwrite", "--overwrite", help="Go ahead although the hosts have a newer folder."),
+        ],
+        client=False,
+    ),
+    Command(
         "secret set",
         "secrets:set_secret",
         [
@@ -601,7 +615,13 @@ COMMANDS = (
     Command(
         "recover",
         "clusters:recover",
-        [argument("name", metavar="CLUSTER", completes="cluster"), SURVIVOR, CONFIRMED, WHY_FOR_EVENT, OUTPUT],
+        [
+            argument("name", metavar="[CLUSTER]", completes="cluster", required=False),
+            SURVIVOR,
+            CONFIRMED,
+            WHY_FOR_EVENT,
+            OUTPUT,
+        ],
     ),
     Command(
         "leader", "leader:leader", [argument("action", metavar="[take]", choices=("take",), required=False), OUTPUT]

@@ -70,9 +70,11 @@ def _servers_of_folder() -> Client | None:
         logins = Folder(*found).manager_logins()
     except SkepError as error:
         raise Failure(f"{error}\nUntil this is mended, name a manager with --server ssh://USER@HOST") from error
-    return installed_servers(
+    client = installed_servers(
         logins, f"The managers come from {found[0]}. `skep install` starts or repairs their servers."
     )
+    client.installation = found[1].name
+    return client
 
 
 def socket_path(socket: str | None, folder: str | None, environ: Mapping[str, str] = os.environ) -> str:

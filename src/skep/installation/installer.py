@@ -2,16 +2,14 @@
 
 import asyncio
 import hashlib
-from collections.abc import Mapping
-from contextlib import AsyncExitStack
 from dataclasses import replace
 
 from skep.installation.folder import Folder
-from skep.installation.hosts.host import Host
 from skep.installation.server_settings import FolderSettings
-from skep.installation.steps import POLL_S, Steps, on_all
+from skep.installation.steps import POLL_S, Steps
 from skep.installation.surroundings import Preview, Surroundings
-from skep.model.errors import RefusedError, RejectedError, SkepError, UnavailableError
+from skep.installation.visit import Visit
+from skep.model.errors import RefusedError, RejectedError, SkepError
 from skep.model.installation import HostState, Stamp, StoreKind
 from skep.model.state import Role
 from skep.planner.installation.refusals import refusals
@@ -19,7 +17,6 @@ from skep.planner.installation.steps import STARTS, Act, Plan, answering, plan_i
 from skep.planner.installation.survey import Consent, Survey, Wanted, addresses, platform_of
 from skep.planner.installation.text import plan_lines, plan_notes, shortfalls
 from skep.settings.installed import KEY_FILE
-from skep.specs.endpoints import SshTarget
 
 SETTLE_S = 40.0
 """After the loss of a leader, the Swarm's election and skep's own take up to 35 s together."""
@@ -34,15 +31,12 @@ class Installer:
         self._folder, self._settings, self._outside = folder, settings, outside
         self._consent, self._is_dry, self._listed = consent, is_dry, folder.hosts()
         self._wanted = self._read_wishes()
-        self._held = AsyncExitStack()
-        self._targets: dict[str, SshTarget] = {}
-        self._hosts: dict[str, Host] = {}
-        self._states: dict[str, HostState] = {}
-        self._silent: dict[str, str] = {}
+        self._visit = Visit(folder, outside.connect, outside.holder, locks=not is_dry)
+        self._targets, self._states = self._visit.targets, self._visit.states
 
     async def run(self) -> bool:
         """Returns whether the plan had changes. Raises a SkepError unless all of the folder was seen in effect."""
-        async with self._held:
+        async with self._visit:
             survey = await self._examine_all()
             if reasons := refusals(survey):
                 raise RefusedError("\n".join([*reasons, "Nothing was changed."]))
@@ -78,43 +72,20 @@ class Installer:
 
     async def _examine_all(self) -> Survey:
         """A new Swarm may be a rehearsal from a copy of the folder, so it leaves the earlier hosts alone."""
-        await self._visit({host.address: host.target for host in self._listed})
+        await self._visit.add_listed()
         if not (self._consent.new_swarm and self._survey().founds):
-            await self._visit(self._folder.installed_hosts())
-            logins = [login for state in self._states.values() if self._is_current(state) for login in state.logins]
-            await self._visit({login.address: SshTarget(login.address, login.user, login.port) for login in logins})
+            await self._visit.add_unlisted()
         clock = asyncio.get_running_loop()
         deadline_s = clock.time() + SETTLE_S
         while not self._survey().is_settled and clock.time() < deadline_s:
             self._outside.console.progress("", f"waiting up to {SETTLE_S:g} s for Docker and the servers to settle")
             await asyncio.sleep(POLL_S)
-            await on_all(list(self._states), self._examine)
+            await self._visit.examine_again()
         return self._survey()
-
-    async def _visit(self, targets: Mapping[str, SshTarget]) -> None:
-        if new := {address: target for address, target in targets.items() if address not in self._targets}:
-            self._targets |= new
-            self._hosts |= await self._held.enter_async_context(self._outside.connect(new))
-            await on_all(new, lambda address: self._examine(address, locks=not self._is_dry))
-
-    async def _examine(self, address: str, *, locks: bool = False) -> None:
-        try:
-            if locks:
-                await self._held.enter_async_context(self._hosts[address].lock(self._outside.holder))
-            self._states[address] = await self._hosts[address].examine()
-        except (UnavailableError, RejectedError) as error:
-            self._states.pop(address, None)
-            self._silent[address] = str(error)
-
-    def _is_current(self, state: HostState) -> bool:
-        """A manager that has missed an install may know hosts that have left since."""
-        stamp, own = state.stamp, self._wanted.stamp
-        return stamp is not None and stamp.installation == own.installation and stamp.serial >= own.serial
 
     def _survey(self) -> Survey:
         states = (self._states[address] for address in self._targets if address in self._states)
-        silent = {address: self._silent[address] for address in self._targets if address in self._silent}
-        return Survey(self._wanted, self._consent, tuple(filter(self._belongs, states)), silent)
+        return Survey(self._wanted, self._consent, tuple(filter(self._belongs, states)), self._visit.silent)
 
     def _belongs(self, state: HostState) -> bool:
         """An unlisted host may have been given to somebody else."""
@@ -148,7 +119,7 @@ class Installer:
             return
         if plan.steps:
             outside.console.confirm()
-        steps = Steps(self._folder, self._settings, outside, survey, plan, self._hosts, self._targets, archives)
+        steps = Steps(self._folder, self._settings, outside, survey, plan, self._visit.hosts, self._targets, archives)
         await steps.run()
         if not plan.is_partial:
             managers = addresses(survey.managers)

@@ -10,6 +10,8 @@ from skep.installation.hosts.host import Host
 from skep.model.host_platform import Platform
 from skep.specs.endpoints import SshTarget
 
+Connect = Callable[[Mapping[str, SshTarget]], AbstractAsyncContextManager[Mapping[str, Host]]]
+
 
 @dataclass(frozen=True, slots=True)
 class Program:
@@ -67,7 +69,7 @@ class Console(Protocol):
 class Surroundings:
     """`holder` names this user and computer in the lock."""
 
-    connect: Callable[[Mapping[str, SshTarget]], AbstractAsyncContextManager[Mapping[str, Host]]]
+    connect: Connect
     leader: Leader
     console: Console
     program: Program

@@ -29,6 +29,7 @@ CLOCK_OFF_MAX_S = 30.0
 """A Swarm's certificates and join tokens fail between hosts whose clocks are further apart."""
 
 _NODE_REMOVED = "its node was removed from the Swarm. Run `docker swarm leave --force` on it, and skep joins it again"
+_SECOND_COPY = "it manages a second copy of the Swarm, from before the recovery. Run `docker swarm leave --force` on it"
 
 
 # --- Faults of a host
@@ -195,6 +196,8 @@ def _health(sight: HostSight, address: str, node: Node | None, *, has_joined: bo
         return health
     facts = sight.facts.get(address)
     cause = sight.errors.get(address) or (_engine_trouble(facts) if facts else "")
+    if health.dropped and facts and facts.engine and facts.engine.control and node and facts.node_id == node.id:
+        cause = _SECOND_COPY
     return replace(health, detail="; ".join(filter(None, (health.detail, cause))) or sight.unreachable)
 
 

@@ -87,14 +87,14 @@ class Site:
         self.points, self.kill_at, self.output = [], kill_at, ""
         self.network.changes.clear()
         settings = FolderSettings("prod", {}, {}, self.settings, {KEY_FILE: STORE_KEY})
-        outside = Surroundings(self._connect, self, self, Program(self.version, self.build, self.fetch), "ann")
+        outside = Surroundings(self.connect, self, self, Program(self.version, self.build, self.fetch), "ann")
         return run(Installer(self.folder, settings, outside, Consent(**consent), is_dry=is_dry).run)
 
     def fetch(self, platform: object) -> Path:
         return Path("archive")
 
     @asynccontextmanager
-    async def _connect(self, targets: Mapping[str, SshTarget]) -> AsyncIterator[Mapping[str, FakeHost]]:
+    async def connect(self, targets: Mapping[str, SshTarget]) -> AsyncIterator[Mapping[str, FakeHost]]:
         yield {address: self.hosts[target.host] for address, target in targets.items()}
 
     def show(self, sections: Mapping[str, Sequence[str]], notes: Sequence[str]) -> None:

@@ -1,5 +1,7 @@
 """The `cluster` commands, and `recover`."""
 
+import click
+
 from skep.cli import tables
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
@@ -95,7 +97,7 @@ RECOVER_S = 120.0
 """Managers without a leader block requests for up to 20 s, and the surviving manager must stop its tasks."""
 
 
-def recover(client: Client, name: str, manager: str, confirmed: bool, why: str, form: str) -> None:
+def recover(client: Client, name: str | None, manager: str, confirmed: bool, why: str, form: str) -> None:
     """Recover a Swarm that has lost its quorum.
 
     A Swarm accepts no changes without a majority of its managers, though its containers keep running. If the lost
@@ -105,11 +107,23 @@ def recover(client: Client, name: str, manager: str, confirmed: bool, why: str, 
     created, or waits for your own hosts. Without --yes, it only shows the plan. It fails if the Swarm still has a
     quorum.
 
+    In an installation's folder, CLUSTER is optional, and the command needs no server.
+
     \b
     Examples:
+      skep recover --from 10.20.0.11 --yes
       skep recover managers
       skep recover managers --from 10.20.0.11 --yes
     """
+    if client.installation and name in (None, client.installation):
+        from skep.cli.install.recovery import recover_installation  # noqa: PLC0415 - asyncio and the hosts' scripts
+
+        recover_installation(manager, why, form, confirmed=confirmed)
+        return
+    if name is None:
+        raise click.UsageError(
+            "Missing argument 'CLUSTER'. Name it, or run `skep recover` in an installation's folder."
+        )
     body = {"manager": manager, "confirmed": confirmed, "why": why}
     view = client.post(f"/v1/clusters/{quoted(name)}/recover", body, RECOVER_S)
     emit(view, form, lambda: _recovery(view))

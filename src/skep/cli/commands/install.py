@@ -1,10 +1,7 @@
 """`skep install`: reads an installation's folder, and runs the installer on its hosts."""
 
 import asyncio
-import getpass
 import os
-import signal
-import socket
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from functools import partial
@@ -13,7 +10,7 @@ from pathlib import Path
 from skep import __version__
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
-from skep.cli.install.terminal import Terminal
+from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import say
 from skep.installation.folder import Folder, shown
 from skep.installation.hosts.ssh_host import connected
@@ -50,8 +47,8 @@ def install(path: str | None, dry_run: bool, confirmed: bool, wheels: str | None
     before, wheels = folder.marker, wheels or os.environ.get("SKEP_WHEELS")
     program = Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
     machines = Machines(before.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
-    with closing(ApiLeader(machines, settings, stacks, program.build, allowed.adopt)) as leader, _interruptible():
-        outside = Surroundings(connected, leader, terminal, program, _holder())
+    with closing(ApiLeader(machines, settings, stacks, program.build, allowed.adopt)) as leader, interruptible():
+        outside = Surroundings(connected, leader, terminal, program, lock_holder("install"))
         try:
             has_changes = asyncio.run(Installer(folder, settings, outside, allowed, is_dry=dry_run).run())
         finally:
@@ -83,21 +80,3 @@ def _collecting(faults: list[Fault]) -> Iterator[None]:
         yield
     except InvalidError as error:
         faults += error.faults
-
-
-@contextmanager
-def _interruptible() -> Iterator[None]:
-    """asyncio replaces Python's own handler with one that would let the question and the API's waits run on."""
-    before = signal.signal(signal.SIGINT, partial(signal.default_int_handler))
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGINT, before)
-
-
-def _holder() -> str:
-    try:
-        user = getpass.getuser()
-    except (KeyError, OSError):
-        user = str(os.getuid())
-    return f"`skep install` of {user}@{socket.gethostname()}"

@@ -1,8 +1,14 @@
 """Prints the plan and the progress of an install, and asks its question."""
 
+import getpass
+import os
+import signal
+import socket
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
 
 from skep.cli.errors import Failure
 from skep.cli.output import flush, plain, say, without_controls
@@ -37,3 +43,22 @@ class Terminal:
             self._shown[address] = text
             line = plain(f"{address}: {text}" if address else text)
             print(f"{time.monotonic() - self._began_s:5.1f}s {line}", file=sys.stderr, flush=True)
+
+
+@contextmanager
+def interruptible() -> Iterator[None]:
+    """asyncio replaces Python's own handler with one that would let the question and the API's waits run on."""
+    before = signal.signal(signal.SIGINT, partial(signal.default_int_handler))
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, before)
+
+
+def lock_holder(command: str) -> str:
+    """Names this command, user and computer to others who find a host locked."""
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError):
+        user = str(os.getuid())
+    return f"`skep {command}` of {user}@{socket.gethostname()}"

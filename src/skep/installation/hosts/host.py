@@ -105,3 +105,11 @@ class Host(Protocol):
 
     async def remove(self) -> None:
         """Remove the server, the managers' keys and the stamp. Docker and the Swarm stay as they are."""
+
+    # --- The Swarm
+
+    async def recover_swarm(self, why: str) -> None:
+        """Make this the Swarm's only manager, and note `why` in its journal. The address pool stays.
+
+        Raises RefusedError unless it is a manager without a quorum.
+        """

@@ -515,3 +515,19 @@ rm -rf $top/ssh $top/upload-* $top/builds/*/complete $top/builds $top/setups $to
 
 FORGET = "rm -f $top/authorized_keys $top/moving $top/stamp.json; rmdir $top 2>/dev/null || true"
 """The folder stays if it has other files, such as a checkout of skep."""
+
+# --- The Swarm
+
+RECOVER_SWARM = r"""
+format='{{if .Swarm.ControlAvailable}}{{range .Swarm.RemoteManagers}}'
+own=$(timeout 60 docker info --format "$format"'{{if eq .NodeID $.Swarm.NodeID}}{{.Addr}}{{end}}{{end}}{{end}}')
+[ -n "$own" ] || refuse "it is not a manager"
+! timeout 30 docker node ls >/dev/null 2>&1 || refuse "the Swarm has a quorum"
+printf 'recovering the Swarm for %s\n' "$why" | systemd-cat --identifier skep || true
+body=$(printf '{"ListenAddr":"0.0.0.0:%s","AdvertiseAddr":"%s","ForceNewCluster":true}' "${own##*:}" "$own")
+request='POST /swarm/init HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: %s\r\n\r\n%s'
+told=$(printf "$request" ${#body} "$body" | timeout 300 docker system dial-stdio)
+case $told in "HTTP/1."?" 200 "*) ;; *) fail "$(printf %s "$told" | tail -n 1)" ;; esac
+timeout 60 docker node ls >/dev/null
+"""
+"""Sends the request of `DockerEngine.recover_swarm`, because `docker swarm init` may reset the address pool."""

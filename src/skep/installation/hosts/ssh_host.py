@@ -272,6 +272,9 @@ class SshHost:
     async def remove(self) -> None:
         await self._change("remove skep", scripts.REMOVE_SERVER + scripts.AUTHORIZE + scripts.FORGET, lines="")
 
+    async def recover_swarm(self, why: str) -> None:
+        await self._change("recover the Swarm", scripts.RECOVER_SWARM, why=why)
+
 
 def _variables(setup: Setup) -> dict[str, str]:
     return {"build": setup.build, "digest": setup.settings, "store": setup.store}

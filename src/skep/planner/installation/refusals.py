@@ -1,10 +1,10 @@
 """The reasons to change nothing: a second Swarm, a second or empty store, an old folder, or an unfit host."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
-from skep.model.installation import Database, HostState, Membership, StoreKind
-from skep.planner.installation.survey import Survey, addresses, is_manager, named, platform_of
+from skep.model.installation import Database, HostState, Membership, Stamp, StoreKind
+from skep.planner.installation.survey import Survey, addresses, is_manager, is_split, named, platform_of
 
 _MOVE_STATE = "Remove it. To keep its state, use `skep backup` and `skep restore`, as docs/installation.md shows"
 _TABLES = ("clusters.", "notify.", "repositories.")
@@ -67,20 +67,30 @@ def _succession(survey: Survey) -> Iterator[str]:
 
 def _age(survey: Survey) -> Iterator[str]:
     own = survey.wanted.stamp
-    stamps = [host.stamp for host in survey.hosts if host.stamp and host.stamp.installation == own.installation]
-    if survey.consent.overwrite or not stamps:
+    last = _last_stamp(own, survey.hosts)
+    if survey.consent.overwrite:
         return
-    last = max(stamps, key=lambda stamp: (stamp.serial, stamp.change != own.change))
-    if last.serial > own.serial or (last.serial == own.serial and last.change != own.change):
-        yield (
-            f"another copy of this folder has been installed since: the hosts have its serial {last.serial}, and this "
-            f"copy has {own.serial}. Fetch its changes, as with `git pull`. To undo them, add --overwrite"
-        )
+    yield from old_folder_refusal(own, survey.hosts)
     builds = {host.setup.build for host in survey.hosts if host.setup}
     if release_order(last.version) > release_order(own.version) and builds != {survey.wanted.build}:
         yield (
             f"skep {last.version} has installed these hosts, and this is {own.version}. Upgrade skep on this "
             "computer. To downgrade the servers, add --overwrite"
+        )
+
+
+def _last_stamp(own: Stamp, hosts: Sequence[HostState]) -> Stamp:
+    stamps = [host.stamp for host in hosts if host.stamp and host.stamp.installation == own.installation]
+    return max(stamps, key=lambda stamp: (stamp.serial, stamp.change != own.change), default=own)
+
+
+def old_folder_refusal(own: Stamp, hosts: Sequence[HostState]) -> Iterator[str]:
+    """A reason if the hosts have a change that the folder lacks."""
+    last = _last_stamp(own, hosts)
+    if last.serial > own.serial or (last.serial == own.serial and last.change != own.change):
+        yield (
+            f"another copy of this folder has been installed since: the hosts have its serial {last.serial}, and this "
+            f"copy has {own.serial}. Fetch its changes, as with `git pull`. To undo them, add --overwrite"
         )
 
 
@@ -102,6 +112,8 @@ def _swarm(survey: Survey) -> Iterator[str]:
         for id in sorted(found):
             members = named(host for host in survey.hosts if host.swarm.id == id)
             yield f"  {id}{' (recorded in the folder)' * (id == recorded)}: {members}"
+    elif split := split_refusal(survey.hosts):
+        yield from split
     elif recorded and recorded not in found:
         yield (
             f"the folder records the Swarm {recorded}, but the hosts are in {min(found)}. Check machines.yaml. To take "
@@ -113,6 +125,18 @@ def _swarm(survey: Survey) -> Iterator[str]:
             "them back. If all are gone for good, run `docker swarm leave --force` on the others, and add --new-swarm"
         )
         yield from _silence(survey)
+
+
+def split_refusal(hosts: Sequence[HostState]) -> list[str]:
+    """The lines of a reason if the Swarm runs twice. Only the user knows which copy has the data that counts."""
+    if not is_split(hosts):
+        return []
+    leading = (host for host in hosts if host.swarm.has_quorum)
+    return [
+        "two copies of the Swarm and of skep's store are running, because lost managers have returned after a "
+        "recovery. Run `docker swarm leave --force` on each of those, and then `skep install`. Their volumes stay:",
+        *(f"  {host.address} counts as managers: {', '.join(host.swarm.managers)}" for host in leading),
+    ]
 
 
 def _founding(survey: Survey) -> Iterator[str]:

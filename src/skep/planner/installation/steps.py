@@ -113,7 +113,7 @@ def _server_steps(
         yield from (*_step(Act.CHECK, moving, StoreKind.SWARM), *_step(Act.MOVE, moving, StoreKind.SWARM), *logins)
         return
     new = [host for host in servers if not store_of(host) or host in survey.stranded]
-    old = sorted((host for host in servers if host not in new), key=_leads)
+    old = sorted((host for host in servers if host not in new), key=leads)
     differing = [host for host in old if host.setup != survey.setup(host.address, store)]
     outdated = [host for host in differing if host.is_up or host.foreign]
     broken = [host for host in old if host not in outdated and (not host.is_up or host.is_switching)]
@@ -126,7 +126,8 @@ def _server_steps(
     yield from _step(Act.START, new, store)
 
 
-def _leads(host: HostState) -> bool:
+def leads(host: HostState) -> bool:
+    """Whether the host's server is skep's leader."""
     return host.view is not None and host.view.role == "leader"
 
 
@@ -164,4 +165,4 @@ def _locked_out(survey: Survey) -> list[HostState]:
 def answering(survey: Survey) -> tuple[str, ...]:
     """The hosts whose servers can compare the folder with the store now, the leader first."""
     hosts = (host for host in survey.hosts if not why_not_up(host.view) and host not in survey.stranded)
-    return addresses(sorted(hosts, key=_leads, reverse=True))
+    return addresses(sorted(hosts, key=leads, reverse=True))

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from itertools import permutations
 
 from skep.model.host_platform import Platform
 from skep.model.installation import HostState, Membership, Setup, Stamp, StoreKind
@@ -112,7 +113,7 @@ class Survey:
     @property
     def is_settled(self) -> bool:
         """False during an election or a join. A plan would then take healthy servers for broken ones."""
-        return not any(
+        return not is_split(self.hosts) and not any(
             host.swarm.membership is Membership.UNKNOWN
             or (is_manager(host) and not (host.swarm.has_quorum and (host.is_up or not host.is_running)))
             for host in self.hosts
@@ -166,6 +167,15 @@ def _is_stuck(host: HostState) -> bool:
 def is_manager(host: HostState) -> bool:
     """Whether it is a manager now, whatever the folder says."""
     return host.swarm.membership is Membership.MANAGER
+
+
+def is_split(hosts: Iterable[HostState]) -> bool:
+    """Whether two managers of one Swarm have a quorum, although one of them has dropped the other."""
+    leading = [host for host in hosts if host.swarm.has_quorum and host.swarm.managers]
+    return any(
+        host.swarm.id == other.swarm.id and (other.swarm.address or other.address) not in host.swarm.managers
+        for host, other in permutations(leading, 2)
+    )
 
 
 def store_of(host: HostState) -> StoreKind | None:

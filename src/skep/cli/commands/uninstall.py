@@ -1,0 +1,80 @@
+"""`skep uninstall`: removes an installation's servers and keys from its hosts."""
+
+import asyncio
+import os
+import time
+from contextlib import closing
+from pathlib import Path
+
+from skep.cli.api_requests import path_of
+from skep.cli.client import Client
+from skep.cli.errors import Failure, Refusal
+from skep.cli.find_server import installed_servers
+from skep.cli.install.terminal import Terminal, interruptible, lock_holder
+from skep.cli.output import say
+from skep.installation.folder import Folder
+from skep.installation.hosts.ssh_host import connected
+from skep.installation.uninstaller import Uninstaller
+from skep.installation.visit import Visit
+from skep.specs.endpoints import SshTarget
+from skep.system.folders import absolute, home_folder
+
+
+def uninstall(
+    path: str | None, dry_run: bool, confirmed: bool, backup: str | None, no_backup: bool, force: bool, overwrite: bool
+) -> None:
+    """Remove an installation's servers and keys from its hosts.
+
+    Backups, scheduled jobs and alerts end. The Swarm runs on, with its services and volumes. The command shows a plan,
+    asks, and first saves skep's state on this computer. It can be repeated. Exits 1 if a host was skipped.
+
+    \b
+    Examples:
+      skep uninstall prod
+      skep uninstall --yes --backup ~/prod.db
+    """
+    if no_backup and backup is not None:
+        raise Failure("--backup and --no-backup cannot be combined")
+    folder = Folder.open(path)
+    name, file = folder.marker.name, None if no_backup else _backup_file(folder, backup)
+
+    def ask(server: SshTarget) -> list[str]:
+        with closing(installed_servers([server])) as client:
+            return open_work(client, name)
+
+    visit = Visit(folder, connected, lock_holder("uninstall"), locks=not dry_run)
+    uninstaller = Uninstaller(visit, Terminal(is_confirmed=confirmed), ask, file, force, overwrite, dry_run)
+    with interruptible():
+        has_changes = asyncio.run(uninstaller.run())
+    if not has_changes:
+        say(f"No changes: no host has {name} installed.")
+    else:
+        say("Dry run: nothing was changed." if dry_run else f"{name} is uninstalled.")
+
+
+def _backup_file(folder: Folder, given: str | None) -> Path:
+    usual = f"skep-{folder.marker.name}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.db"
+    file = home_folder("--backup") / usual if given is None else absolute(given)
+    if os.path.lexists(file):
+        raise Failure(f"{file} exists: name a new file with --backup")
+    if not os.access(file.parent, os.W_OK):
+        raise Failure(f"can't write into {file.parent}: name another file with --backup")
+    if file.resolve().is_relative_to(folder.path):
+        raise Failure(f"the backup holds secrets, and could be committed: name a --backup outside {folder.path}")
+    return file
+
+
+def open_work(client: Client, cluster: str) -> list[str]:
+    """The transfers and the patch round that only a server can finish."""
+    work = []
+    try:
+        transfers = (volume.get("transfer") for volume in client.get("/v1/volumes")["volumes"])
+        work += [
+            f"a {transfer['kind']} of volume {transfer['volume']} is running" for transfer in transfers if transfer
+        ]
+        if client.get(f"{path_of('cluster', cluster)}/maintenance")["state"] in ("running", "stopped"):
+            work.append(f"a patch round has not ended: see `skep maintain {cluster}`")
+    except Failure as error:
+        if not (isinstance(error, Refusal) and error.status == 404):
+            work.append(f"cannot tell whether a transfer or a patch round is running: {error}")
+    return work

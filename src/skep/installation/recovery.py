@@ -1,0 +1,61 @@
+"""`skep recover` in an installation: over the user's own logins, because no server leads without a quorum."""
+
+from skep.installation.steps import on_all
+from skep.installation.surroundings import Console
+from skep.installation.visit import Visit
+from skep.model.errors import RejectedError, SkepError
+from skep.planner.installation.recovery import Recovery, plan_recovery
+from skep.planner.installation.survey import addresses
+from skep.system.ssh.login_errors import SshCause, SshError
+
+
+async def recover(visit: Visit, console: Console, wanted: str, why: str, *, is_confirmed: bool) -> Recovery:
+    """Plan the recovery, and carry it out if confirmed. Nothing of the folder is installed, so the serial stays."""
+    async with visit:
+        await visit.add_listed()
+        await visit.add_unlisted()
+        swarm_id = visit.folder.marker.swarm_id or next((host.swarm.id for host in visit.own if host.setup), "")
+        nodes = [host for _, host in sorted(visit.states.items()) if swarm_id and host.swarm.id == swarm_id]
+        denying = [address for address, error in visit.errors.items() if _is_on(error)]
+        plan = plan_recovery(nodes, visit.silent, denying, _address_of(visit, wanted))
+        if is_confirmed:
+            await _carry_out(visit, console, plan, why)
+    return plan
+
+
+def _is_on(error: SkepError) -> bool:
+    if isinstance(error, SshError):
+        return error.cause not in (SshCause.UNREACHABLE, SshCause.TIMEOUT)
+    return isinstance(error, RejectedError)
+
+
+def _address_of(visit: Visit, wanted: str) -> str:
+    """Users also know a host by its name, and by their login to it."""
+    name = wanted.rpartition("@")[2] or wanted
+    found = [address for address, host in visit.states.items() if name in (host.hostname, visit.targets[address].host)]
+    return found[0] if len(found) == 1 else name
+
+
+async def _carry_out(visit: Visit, console: Console, plan: Recovery, why: str) -> None:
+    """The keys go first: lost managers that return together may lead an old copy of the store."""
+
+    async def revoke(address: str) -> None:
+        console.progress(address, "removing the lost managers' keys")
+        keys = visit.states[address].authorized
+        await visit.hosts[address].authorize([key for key in keys if key.address not in plan.lost])
+
+    survivor = visit.hosts[plan.survivor]
+    try:
+        await on_all(addresses(visit.own), revoke)
+        console.progress(plan.survivor, "making it the only manager")
+        await survivor.recover_swarm(why)
+    except SkepError as error:
+        advice = "Run `skep recover` again. If the Swarm has a quorum by then, run `skep install`."
+        raise RejectedError(f"{error}\n{advice}") from error
+    try:
+        if not visit.states[plan.survivor].is_running:
+            raise RejectedError(f"{plan.survivor}: its server does not run")
+        console.progress(plan.survivor, "waiting for its server")
+        await survivor.wait_until_up()
+    except SkepError as error:
+        raise RejectedError(f"{error}\nThe Swarm was recovered. To repair the server, run `skep install`.") from error

@@ -1,0 +1,124 @@
+"""The course of `skep uninstall`: save a backup, and remove the servers and their keys. The Swarm runs on."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from skep.installation.steps import on_all
+from skep.installation.surroundings import Console
+from skep.installation.visit import Visit
+from skep.model.errors import RefusedError, RejectedError, SkepError
+from skep.model.installation import HostState, Stamp, StoreKind
+from skep.planner.installation.refusals import about, old_folder_refusal, split_refusal
+from skep.planner.installation.steps import leads
+from skep.planner.installation.survey import addresses, named, store_of
+from skep.specs.endpoints import SshTarget
+
+CONSEQUENCES = (
+    "Backups, scheduled jobs and alerts end, and so do skep's repairs and patch rounds.",
+    "The Swarm runs on, with its services, volumes and secrets.",
+)
+
+
+@dataclass
+class Uninstaller:
+    """One run. `open_work` asks a server for the work that would stay half done. `backup` is None to save none."""
+
+    visit: Visit
+    console: Console
+    open_work: Callable[[SshTarget], Sequence[str]]
+    backup: Path | None
+    force: bool = False
+    overwrite: bool = False
+    is_dry: bool = False
+
+    async def run(self) -> bool:
+        """Returns whether a host had anything to remove. Raises a SkepError if a host was skipped."""
+        async with self.visit as visit:
+            await visit.add_listed()
+            await visit.add_unlisted()
+            if visit.own:
+                _refuse([*self._obstacles(), *self._work()])
+                self.console.show({"Hosts": list(self._plan())}, [*CONSEQUENCES, *self._remains()])
+            if visit.own and not self.is_dry:
+                self.console.confirm()
+                await self._back_up()
+                _refuse(self._work())  # a schedule may have come due during the question
+                await self._remove()
+        if visit.silent:
+            skipped = (f"skipped {about(address, why)}" for address, why in visit.silent.items())
+            advice = "A skipped host keeps its server and keys. Once it answers, run `skep uninstall` again."
+            raise RejectedError("\n".join([*skipped, advice]))
+        return bool(visit.own)
+
+    @property
+    def _servers(self) -> list[HostState]:
+        """The leader first, then the others that are up."""
+        servers = (host for host in self.visit.own if host.setup)
+        return sorted(servers, key=lambda host: (not leads(host), not host.is_up))
+
+    def _obstacles(self) -> Iterator[str]:
+        hosts, marker = self.visit.own, self.visit.folder.marker
+        if not self.overwrite:
+            yield from old_folder_refusal(Stamp(marker.id, marker.serial, change=marker.change), hosts)
+        yield from split_refusal(hosts)
+        if moving := [host for host in hosts if host.is_moving]:
+            yield f"the store of {named(moving)} is on its way into the Swarm. Finish that with `skep install`"
+        absent = {key.address for host in hosts for key in host.authorized} & self.visit.silent.keys()
+        if self.backup and absent and not self._servers:
+            yield f"no backup can be saved while {', '.join(sorted(absent))} is silent. To go without, add --no-backup"
+
+    def _work(self) -> list[str]:
+        if self.force or not self._servers or not self._servers[0].is_up:
+            return []
+        work = self.open_work(self.visit.targets[self._servers[0].address])
+        return [*work, "Services could stay stopped, or a node drained. Wait, or add --force"] if work else []
+
+    def _plan(self) -> Iterator[str]:
+        if self._servers:
+            yield f"save skep's state on this computer, in {self.backup}" if self.backup else "save no backup"
+            yield f"remove the server, with its key and secrets: {named(self._servers)}"
+        yield f"remove the managers' keys: {named(self.visit.own)}"
+        yield from (f"skip {about(address, why)}" for address, why in self.visit.silent.items())
+
+    def _remains(self) -> Iterator[str]:
+        if keepers := [host for host in self._servers if store_of(host) is StoreKind.SQLITE]:
+            yield f"skep's state stays in /var/lib/skep on {named(keepers)}. `skep install --adopt` continues with it."
+        elif self._servers:
+            yield "skep's state stays in the Swarm. `skep install` continues with it."
+
+    async def _back_up(self) -> None:
+        errors = []
+        for address in addresses(self._servers) if self.backup else ():
+            try:
+                await self.visit.hosts[address].back_up(self.backup)
+            except SkepError as error:
+                errors.append(str(error))
+            else:
+                self.console.progress("", f"saved skep's state in {self.backup}. It holds secrets: do not commit it")
+                return
+        if errors:
+            _refuse([*errors, "To go without a backup, add --no-backup"])
+
+    async def _remove(self) -> None:
+        """The leader's server goes last, so that no other takes over. The keys outlast all servers."""
+
+        async def remove_server(address: str) -> None:
+            self.console.progress(address, "removing the server")
+            await self.visit.hosts[address].remove_server()
+
+        async def release(address: str) -> None:
+            self.console.progress(address, "removing the managers' keys")
+            await self.visit.hosts[address].remove()
+
+        try:
+            await on_all(addresses(self._servers[1:]), remove_server)
+            await on_all(addresses(self._servers[:1]), remove_server)
+            await on_all(addresses(self.visit.own), release)
+        except SkepError as error:
+            raise RejectedError(f"{error}\nTo remove the rest, run `skep uninstall` again.") from error
+
+
+def _refuse(reasons: Sequence[str]) -> None:
+    if reasons:
+        raise RefusedError("\n".join([*reasons, "Nothing was removed."]))

@@ -1,0 +1,68 @@
+"""Finds, locks and examines the hosts of an installation, for one command."""
+
+from collections.abc import Mapping
+from contextlib import AsyncExitStack
+
+from skep.installation.folder import Folder
+from skep.installation.hosts.host import Host
+from skep.installation.steps import on_all
+from skep.installation.surroundings import Connect
+from skep.model.errors import RejectedError, SkepError, UnavailableError
+from skep.model.installation import HostState
+from skep.specs.endpoints import SshTarget
+
+
+class Visit(AsyncExitStack):
+    """Keeps the logins and locks until its block ends. Each address of `targets` has a state or an error."""
+
+    def __init__(self, folder: Folder, connect: Connect, holder: str, *, locks: bool) -> None:
+        super().__init__()
+        self.folder, self._connect, self._holder, self._locks = folder, connect, holder, locks
+        self.targets: dict[str, SshTarget] = {}
+        self.hosts: dict[str, Host] = {}
+        self.states: dict[str, HostState] = {}
+        self.errors: dict[str, SkepError] = {}
+
+    async def add_listed(self) -> None:
+        """Visit the hosts in machines.yaml."""
+        await self._add({host.address: host.target for host in self.folder.hosts()})
+
+    async def add_unlisted(self) -> None:
+        """Visit the hosts that only the marker or the managers know."""
+        await self._add(self.folder.installed_hosts())
+        logins = [login for state in self.states.values() if self._is_current(state) for login in state.logins]
+        await self._add({login.address: SshTarget(login.address, login.user, login.port) for login in logins})
+
+    async def examine_again(self) -> None:
+        await on_all(list(self.states), self._examine)
+
+    @property
+    def own(self) -> list[HostState]:
+        """The hosts that this installation has stamped, in the folder's order."""
+        states = (self.states[address] for address in self.targets if address in self.states)
+        return [state for state in states if state.stamp and state.stamp.installation == self.folder.marker.id]
+
+    @property
+    def silent(self) -> dict[str, str]:
+        """The texts of the errors, in the folder's order."""
+        return {address: str(self.errors[address]) for address in self.targets if address in self.errors}
+
+    async def _add(self, targets: Mapping[str, SshTarget]) -> None:
+        if new := {address: target for address, target in targets.items() if address not in self.targets}:
+            self.targets |= new
+            self.hosts |= await self.enter_async_context(self._connect(new))
+            await on_all(new, lambda address: self._examine(address, locks=self._locks))
+
+    async def _examine(self, address: str, *, locks: bool = False) -> None:
+        try:
+            if locks:
+                await self.enter_async_context(self.hosts[address].lock(self._holder))
+            self.states[address] = await self.hosts[address].examine()
+        except (UnavailableError, RejectedError) as error:
+            self.states.pop(address, None)
+            self.errors[address] = error
+
+    def _is_current(self, state: HostState) -> bool:
+        """A manager that has missed an install may know hosts that have left since."""
+        stamp, marker = state.stamp, self.folder.marker
+        return stamp is not None and stamp.installation == marker.id and stamp.serial >= marker.serial
