@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,6 +11,8 @@ import pytest
 from skep.installation.folder import Folder
 from skep.installation.marker import FORMAT, MARKER_FILE
 from skep.installation.secrets import STORE_KEY, Secrets, previous_files
+from skep.installation.server_settings import read_settings
+from skep.installation.stack_files import read_stacks
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.specs.endpoints import SshTarget
 from tests.installation.folders import make_folder
@@ -37,7 +40,18 @@ def test_the_sample_of_each_format_opens(number: int) -> None:
     secrets = Secrets.unlock(folder, {"XDG_CONFIG_HOME": str(SAMPLES)})
     assert (secrets.names(), secrets.get("password")) == (["password", STORE_KEY], b"new")
     assert [secrets.decrypt(path) for path in previous_files(folder, "password")] == [b"old"]
+    assert read_settings(folder, secrets).server_files("192.0.2.11", is_shared=True).files
+    assert len(read_stacks(folder, secrets)) == 1
     assert secrets.digest(b"text") == "cc599c8a9a90903e0c230342532c0e8cd498401d3150220a53250e38b12c53d2"
+
+
+def test_the_commented_settings_are_valid(tmp_path: Path) -> None:
+    secrets = make_folder(tmp_path)
+    for name in ("alerts", "backup-password", "backup-s3"):
+        secrets.put(name, b"https://example.org/hook")
+    path = secrets.folder.settings_path
+    path.write_text(re.sub(r"(?m)^# (?=\[|\w+ = )", "", path.read_text()))
+    assert len(read_settings(secrets.folder, secrets).repositories) == 1
 
 
 def test_a_saved_marker_is_found_from_below(folder: Folder) -> None:
