@@ -11,6 +11,7 @@ from skep.installation.folder import Folder
 from skep.installation.proxy_stack import PROXY_FILE
 from skep.installation.scaffold import login_text
 from skep.installation.secrets import STORE_KEY, Secrets, key_path
+from skep.installation.server_settings import read_settings
 from tests.cli.shell import PROGRAM, Result, run_skep
 from tests.cli.ssh_host import SshHost, ssh_host
 from tests.cli.terminal import Terminal
@@ -56,7 +57,7 @@ def test_the_first_hosts_become_managers_even_if_logins_fail(flags: str, roles: 
     assert "".join(host.role[0] for host in Folder.open("prod").hosts()) == roles
 
 
-@pytest.mark.parametrize("name", ["null", "1.10"])
+@pytest.mark.parametrize("name", ["null", "1.10", "My_Site"])
 def test_names_ports_and_addresses_survive_the_files(name: str) -> None:
     assert init(f"here --name {name} alias admin@b.example.org:2222=192.0.2.12 admin@2001:db8::1").code == 0
     folder = Folder.open("here")
@@ -65,6 +66,7 @@ def test_names_ports_and_addresses_survive_the_files(name: str) -> None:
         "192.0.2.12": "admin@b.example.org:2222",
         "2001:db8::1": "admin@[2001:db8::1]",
     }
+    read_settings(folder, Secrets.unlock(folder))
     settings = tomllib.loads(folder.settings_path.read_text())
     assert settings == {"clusters": {name: {"doctor": "@daily", "clean_images": True}}}
 
@@ -95,6 +97,12 @@ def test_a_file_in_the_way_stays_and_nothing_is_left(name: str, monkeypatch: pyt
     Path(name).write_text("mine")
     before = contents(Path())
     assert (init("prod admin@192.0.2.11").code, contents(Path())) == (1, before)
+
+
+def test_a_login_over_ipv6_does_not_choose_the_swarms_address(host: SshHost) -> None:
+    host.on_login("export SSH_CONNECTION='2001:db8::2 50000 2001:db8::1 22'")
+    assert "the login used IPv6" in init("prod alias").err
+    assert init("prod alias=192.0.2.11").code == 0
 
 
 @pytest.mark.slow

@@ -111,7 +111,7 @@ def _visited(hosts: Sequence[NewHost]) -> list[NewHost]:
         visit = _visit_with_prompts(host.target) if needs_answer(first.warning) else first
         login, named = login_text(host.target), host.target.host
         address = host.address or (str(ip_address(named)) if is_address(named) else visit.reached)
-        if why := _address_doubt(address, visit):
+        if why := _address_doubt(address, visit, is_given=bool(host.address) or is_address(named)):
             if host.address:
                 Failure(f"warning: {login}: {why}").show()
             else:
@@ -124,9 +124,11 @@ def _visited(hosts: Sequence[NewHost]) -> list[NewHost]:
     return found
 
 
-def _address_doubt(address: str, visit: _Visit) -> str:
+def _address_doubt(address: str, visit: _Visit, *, is_given: bool) -> str:
     if not address:
         return "its IP address is unknown"
+    if ":" in address and not is_given:  # The laptop's network must not decide that the Swarm runs on IPv6.
+        return f"the login used IPv6, and the host's addresses are {', '.join(visit.addresses) or address}"
     if visit.addresses and address not in visit.addresses:
         return f"the Swarm cannot use {address}, because the host's own addresses are {', '.join(visit.addresses)}"
     return address_fault(address)

@@ -65,9 +65,8 @@ def open_page(client: Client, viewer: bool, user: str | None, rotate: bool, prin
 def _on_socket(client: Client) -> Client:
     """The first server that is reached on its socket, here or through ssh."""
     failures = []
-    if not client.is_local:
-        with suppress(Failure):  # finds a server that responds, without waiting for a dead one
-            client.connect(TIMEOUT_S).close()
+    if not client.is_local and len(client.each()) > 1:
+        client.connect(TIMEOUT_S).close()  # finds a server that responds, without waiting for a dead one
     for server in sorted(client.each(), key=lambda server: server.path != client.path):
         try:
             if server.is_local or server.remote_user():
