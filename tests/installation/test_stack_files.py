@@ -98,6 +98,7 @@ def test_the_mark_depends_on_the_key(secrets: Secrets, tmp_path: Path) -> None:
         (with_secret("../../../outside"), "outside the installation's folder"),
         (with_secret("/outside"), "outside the installation's folder"),
         (with_secret("link"), "outside the installation's folder"),
+        (with_secret('"a\\0/b.age"'), "NUL"),
         (with_secret("loop"), "can't read stacks/shop/loop"),
         (with_secret("../../secrets/mail.age"), "skep secret set mail"),
         (with_secret("../../secrets/damaged.age"), "is damaged"),

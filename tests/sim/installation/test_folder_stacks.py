@@ -180,6 +180,18 @@ def test_a_failed_deploy_fails_each_run_until_the_folder_is_mended(laptop: Lapto
     assert (laptop.release(1), laptop.install(), laptop.plan()) == (DEPLOYED, [], "")
 
 
+def test_a_deploy_that_fails_after_a_stop_fails_the_next_run(laptop: Laptop) -> None:
+    laptop.release(1)
+    laptop.post("/v1/stacks/shop/stop", {})
+    laptop.project.sim.world.mark_bad("web:2")
+    assert (laptop.release(2), laptop.install()) == (DEPLOYED, [])
+    assert "unchanged in the folder, but Stopped" in laptop.plan()
+    laptop.post("/v1/stacks/shop/start", {})
+    laptop.run(asyncio.sleep(200))
+    with pytest.raises(Failure, match="stack/shop"):
+        laptop.install()
+
+
 @pytest.mark.parametrize("next_tag", [1, 2])
 def test_a_killed_deploy_is_finished_or_reverted_by_the_next_run(laptop: Laptop, next_tag: int) -> None:
     laptop.release(1)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 from skep.controller.repository.revisions import attribution
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import current_deploy
 from skep.model.delivery import Delivery, DeliveryView
 from skep.model.errors import ConflictError
 from skep.model.spec import Key, Kind
@@ -49,4 +50,7 @@ def _view(document: SpecDocument) -> DeliveryView | None:
         return None
     newest, is_current = document.history[0], contents_hash(document.spec) == delivery.contents
     replaced = "" if is_current else f"generation {newest.generation} {attribution(newest.who, newest.why)}"
-    return DeliveryView(document.key.name, delivery.mark, delivery.confirmed, replaced)
+    # A wait ends before a stopped service has started, and before a service that runs once has exited.
+    deploy = current_deploy(document)
+    has_failed = is_current and (bool(deploy.failed_later) or (deploy.failed and not deploy.succeeded))
+    return DeliveryView(document.key.name, delivery.mark, delivery.confirmed and not has_failed, replaced)
