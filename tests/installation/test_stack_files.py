@@ -37,7 +37,7 @@ def secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Secrets:
     monkeypatch.setenv(KEY_FILE_VARIABLE, str(next(tmp_path.rglob("*.key"))))
     monkeypatch.chdir(secrets.folder.path)
     secrets.put("key", VALUE)
-    secrets.put("env", b"# mail\r\nTOKEN=a$HUNTER${b?hunter} #c\r\nEMPTY=\n")
+    secrets.put("env", b"# mail\rTOKEN=a$HUNTER${b?hunter}#c\r\nEMPTY=\n")
     write(FILE, SHOP)
     return secrets
 
@@ -62,7 +62,7 @@ def test_values_arrive_exactly_and_without_warnings(secrets: Secrets) -> None:
     write(PROXY_FILE, proxy_stack("ann@example.org"))
     proxy, shop = read_stacks(secrets.folder, secrets)
     assert shop.spec.contents.secrets[0].content == VALUE
-    assert container(shop.stack)["Env"] == ["EMPTY=", "TOKEN=a$HUNTER${b?hunter} #c"]
+    assert container(shop.stack)["Env"] == ["EMPTY=", "TOKEN=a$HUNTER${b?hunter}#c"]
     assert (container(shop.stack)["User"], shop.spec.resolve_image, shop.spec.prune) == ("ann", "changed", False)
     assert proxy.stack.warnings == shop.stack.warnings == ()
 
@@ -143,12 +143,13 @@ def test_the_faults_of_all_stacks_come_together(secrets: Secrets) -> None:
     assert read_stacks(secrets.folder, secrets) == ()
 
 
-def test_likely_mistakes_get_warnings(secrets: Secrets) -> None:
+@pytest.mark.parametrize("line", [b'A="hunter2"', b"A=hunter2 # mail", b"A=hunter2 "])
+def test_likely_mistakes_get_warnings(secrets: Secrets, line: bytes) -> None:
     write(FILE, web(f"env_file: {ENV}", "environment: [HOME]"))
     write("stacks/shop/compose.override.yaml", web())
-    secrets.put("env", b'A="hunter2"', replace=True)
+    secrets.put("env", line, replace=True)
     assert list(map(str, read(secrets).stack.warnings)) == [
-        "secrets/env.age:1: the quotes are part of the value; remove them, or give the file `format: raw`",
+        "secrets/env.age:1: quotes, comments and spaces are part of the value; remove them, or add `format: raw`",
         f"{FILE}:5: services.web.environment[0]: has no value, because the stack's .env does not set it",
         f"stacks/shop/compose.override.yaml: is not merged into {FILE}",
     ]

@@ -90,13 +90,13 @@ def parse_secret(text: str, file: str, report: Report, *, is_raw: bool) -> Itera
 
     Plans show names. So a bare password, or base64 with its padding, must not pass for one.
     """
-    for name, value, place in parse_literal(text, file, report, is_secret=True):
+    for name, value, place in parse_literal(text.replace("\r", "\n"), file, report, is_secret=True):
         is_padding = set(value) == {"="} if value else not name.isupper()
         if value is None or is_padding or not _SECRET_NAME.fullmatch(name):
             report.error(place, "expected NAME=VALUE in each line of a secret that is an env_file")
             continue
-        if _QUOTED.fullmatch(value) and not is_raw:
-            report.warn(place, "the quotes are part of the value; remove them, or give the file `format: raw`")
+        if not is_raw and (_QUOTED.fullmatch(value) or _COMMENT.search(value) or value != value.strip()):
+            report.warn(place, "quotes, comments and spaces are part of the value; remove them, or add `format: raw`")
         yield name, value, place
 
 
