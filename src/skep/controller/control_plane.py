@@ -23,6 +23,7 @@ from skep.controller.features.objects import Objects
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler, WorkerPool
 from skep.controller.repository.records import RecordRepository
+from skep.controller.stacks.deliveries import Deliveries
 from skep.model.errors import RefusedError
 from skep.model.spec import Kind
 from skep.store.documents import SpecDocument, spec_of
@@ -60,7 +61,7 @@ class ControlPlane:
         self.maintenance, self.alerts = maintenance.rounds, alerts.alerts
         self.commands, self.dry_runs, self.lifecycle = objects.commands, objects.dry_runs, objects.lifecycle
         self.stacks, self.service_changes, self.clusters = objects.stacks, objects.service_changes, objects.clusters
-        self.deliveries = objects.deliveries
+        self.deliveries = Deliveries(core.catalog, core.observations, backups.restored_keeps)
 
     async def _node_id(self, name: str, cluster: str) -> str:
         return (await self.nodes.find_alive(name, cluster)).id

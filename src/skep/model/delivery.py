@@ -22,9 +22,11 @@ class DeliveryView:
     """The last `mark` that a stack was applied with. `confirmed`: its sender has seen that deploy succeed.
 
     `replaced` describes the stack's newest generation if that has other contents. Otherwise it is empty.
+    `restored`: the store has gone back in time, and the stack's services or retention wait for its current files.
     """
 
     stack: str
     mark: str
     confirmed: bool
     replaced: str
+    restored: bool = False

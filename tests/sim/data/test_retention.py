@@ -77,6 +77,18 @@ def test_a_restored_keep_waits_for_a_deploy_and_a_check(last: int, is_marked: bo
 
 
 @with_repository
+async def test_a_restored_keep_asks_the_folder_for_one_delivery(shop: BackedUp):
+    await begin(shop, last=1)
+    delivery = request(shop.spec()), Caller("ann"), ApplyOptions(marks={"shop": "mark"})
+    await shop.core.commands.apply(*delivery)
+    await restore_store(shop, await shop.sim.store.list(""), is_marked=True)
+    await shop.restart()
+    assert [view.restored for view in await shop.core.deliveries.views()] == [True]
+    await shop.core.commands.apply(*delivery)
+    assert [view.restored for view in await shop.core.deliveries.views()] == [False]
+
+
+@with_repository
 async def test_damage_that_a_restore_finds_ends_retention_for_good(shop: BackedUp):
     await begin(shop, last=1)
     shop.restic.repository.lost_rows, documents = {"row"}, await shop.sim.store.list("")

@@ -23,6 +23,7 @@ from skep.specs.compose.folder import FolderStack
 from skep.system.blocking_http import Request, Response
 from tests.installation.folders import make_folder
 from tests.sim.loop import InlineThreads
+from tests.sim.recovery.test_restored_backups import Copy, either_copy
 from tests.sim.stack_files import request
 from tests.sim.stack_project import Project
 
@@ -96,6 +97,10 @@ class Laptop(Client):
         self.write("shop", web={"image": f"web:{tag}"})
         return self.install()
 
+    def restart_server(self) -> None:
+        self.run(self.project.restart())
+        self.app = create_api(self.project.core)
+
     def roll_back(self) -> None:
         self.post("/v1/stacks/shop/rollback", {})
         self.run(self.project.settle())
@@ -137,8 +142,7 @@ def test_a_stack_follows_its_network_and_a_second_run_does_nothing(laptop: Lapto
     laptop.write("wiki")
     assert laptop.plan().count("1 service created") == 3
     assert laptop.install() == ["deploy proxy", "deploy wiki", "ready proxy", "deploy app", "ready wiki", "ready app"]
-    laptop.run(laptop.project.restart())
-    laptop.app = create_api(laptop.project.core)
+    laptop.restart_server()
     assert laptop.install() == []
     laptop.run(laptop.project.settle())
     assert plan_stacks(laptop, laptop.read()) == StacksPlan([], has_work=False)
@@ -199,6 +203,17 @@ def test_a_killed_deploy_is_finished_or_reverted_by_the_next_run(laptop: Laptop,
     with pytest.raises(KilledError):
         laptop.release(2)
     assert (laptop.release(next_tag), laptop.image()) == (DEPLOYED, f"web:{next_tag}")
+
+
+@either_copy
+def test_a_restored_mark_does_not_hide_a_later_release(laptop: Laptop, take: Copy) -> None:
+    laptop.release(1)
+    copy = laptop.run(take(laptop.project.sim))
+    laptop.release(2)
+    laptop.project.sim.store = copy
+    laptop.restart_server()
+    laptop.run(asyncio.sleep(30))
+    assert (laptop.release(1), laptop.image(), laptop.plan()) == (DEPLOYED, "web:1", "")
 
 
 def test_a_lost_response_deploys_once(laptop: Laptop) -> None:

@@ -29,6 +29,7 @@ _ACTIONS = {
     Verdict.CHANGED: "deploy",
     Verdict.UNCONFIRMED: "deploy again, because no install has seen its deploy succeed",
     Verdict.INCOMPLETE: "deploy again, because parts of it are missing from the Swarm",
+    Verdict.RESTORED: "deploy again, because skep's state was restored. This replaces changes by hand since its backup",
 }
 
 
@@ -46,7 +47,9 @@ class _Comparison:
     def __init__(self, client: Client, stacks: Sequence[FolderStack]) -> None:
         self._stacks = {stack.spec.name: stack for stack in stacks}
         self._last = {
-            view["stack"]: DeliveryView(view["stack"], view["mark"], view["confirmed"], view["replaced"])
+            view["stack"]: DeliveryView(
+                view["stack"], view["mark"], view["confirmed"], view["replaced"], view["restored"]
+            )
             for view in client.get("/v1/deliveries")
         }
         self._views = {view["key"]: view for view in objects(client.get("/v1/status")) if not view["removed"]}

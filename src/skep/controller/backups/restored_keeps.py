@@ -50,6 +50,11 @@ class RestoredKeeps:
             if upkeep.has_gone_back(record, covered, documents, state.backups_s):
                 await self.hold()
 
+    def awaits(self, spec: Spec) -> bool:
+        """Whether applying this spec would end a hold."""
+        held = [record for record in self.documents.known.values() if record.restored_keeps]
+        return any(keep in record.restored_keeps for record in held for keep in _keeps_of([spec]).get(record.name, ()))
+
     async def confirm(self, specs: Sequence[Spec]) -> None:
         """Call this with the specs that a user has applied, even if they are unchanged."""
         for record in [record for record in self.documents.known.values() if record.restored_keeps]:

@@ -29,7 +29,6 @@ from skep.controller.kinds.workload import WorkloadKind
 from skep.controller.loop.backend import Backend
 from skep.controller.loop.late_calls import LateCalls
 from skep.controller.runs.guard import RunGuard
-from skep.controller.stacks.deliveries import Deliveries
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
@@ -73,7 +72,6 @@ class Objects:
         core.kinds[Kind.WORKLOAD] = WorkloadKind(parts, self._workload_backend)
         core.kinds[Kind.STACK] = stacks = self._stack_kind(core, world, parts)
         self.stacks, self.service_changes = stacks.requests, ServiceChanges(catalog)
-        self.deliveries = Deliveries(catalog)
         intake = Intake(core.kinds, checks, core.hosts, core.status.second_names)
         writer = SpecWriter(catalog, event_log, observations, predictor, clock, world.rng, core.status.spec_changed)
         self.commands = Commands(intake, writer, core.homes, drains.volumes)

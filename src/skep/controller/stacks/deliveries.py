@@ -4,9 +4,12 @@ import hashlib
 import json
 from dataclasses import dataclass, replace
 
+from skep.controller.backups.restored_keeps import RestoredKeeps
+from skep.controller.loop.observations import Observations
 from skep.controller.repository.revisions import attribution
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import current_deploy
+from skep.controller.repository.stack_history import current_deploy, stack_of
+from skep.controller.repository.stack_workloads import workload_key
 from skep.model.delivery import Delivery, DeliveryView
 from skep.model.errors import ConflictError
 from skep.model.spec import Key, Kind
@@ -27,10 +30,18 @@ class Deliveries:
     """An apply stores a mark together with its spec. The sender confirms it after its wait."""
 
     catalog: SpecCatalog
+    observations: Observations
+    restored_keeps: RestoredKeeps
 
     async def views(self) -> tuple[DeliveryView, ...]:
         """The deliveries of the stacks that have one."""
-        return tuple(filter(None, map(_view, await self.catalog.list(Kind.STACK))))
+        found = ((document, _view(document)) for document in await self.catalog.list(Kind.STACK))
+        return tuple(replace(view, restored=self._awaits_files(document)) for document, view in found if view)
+
+    def _awaits_files(self, document: SpecDocument) -> bool:
+        spec = stack_of(document.spec)
+        seen = (self.observations.seen(workload_key(spec.name, service.name)) for service in spec.contents.services)
+        return self.restored_keeps.awaits(spec) or any(workload and workload.differs_from_backup for workload in seen)
 
     async def confirm(self, stack: str, mark: str) -> DeliveryView:
         """Note a success. Raises ConflictError unless the stack still has the content with this mark."""

@@ -19,6 +19,8 @@ class Verdict(Enum):
     """Its deploy has failed, or nobody waited for the end."""
     INCOMPLETE = auto()
     """The cluster has lost its services, or an object that only a deploy can bring back."""
+    RESTORED = auto()
+    """The store has gone back in time, so its mark may not be the last one."""
     DELIVERED = auto()
     REPLACED = auto()
     """A user has deployed or rolled back since. That stays."""
@@ -27,7 +29,7 @@ class Verdict(Enum):
 
     @property
     def deploys(self) -> bool:
-        return self in (Verdict.CHANGED, Verdict.UNCONFIRMED, Verdict.INCOMPLETE)
+        return self in (Verdict.CHANGED, Verdict.UNCONFIRMED, Verdict.INCOMPLETE, Verdict.RESTORED)
 
 
 def judge(mark: str, last: DeliveryView | None, reasons: Collection[str]) -> Verdict:
@@ -38,6 +40,8 @@ def judge(mark: str, last: DeliveryView | None, reasons: Collection[str]) -> Ver
         return Verdict.REPLACED if last.confirmed else Verdict.ABANDONED
     if not last.confirmed:
         return Verdict.UNCONFIRMED
+    if last.restored:
+        return Verdict.RESTORED
     return Verdict.INCOMPLETE if STACK_REMOVED in reasons or "ObjectMissing" in reasons else Verdict.DELIVERED
 
 

@@ -138,6 +138,7 @@ export interface DeliveryView {
   mark: string;
   confirmed: boolean;
   replaced: string;
+  restored: boolean;
 }
 
 export interface DescriptionView {
