@@ -175,7 +175,7 @@ def test_a_process_is_stopped_by_its_pid_file(tmp_path: Path) -> None:
 
 
 FOR_TESTS = (
-    "need docker.io client iptables iproute2 busybox-static curl git openssl shellcheck openssh-server etcd-server"
+    "need docker.io client iptables iproute2 busybox-static age curl git openssl shellcheck openssh-server etcd-server"
 )
 FOR_PARTS = (
     "mmdebstrap vagrant chromium fonts-inter fonts-dejavu-core libnss3-tools pebble npm docker-registry postgresql"

@@ -496,3 +496,25 @@ def test_the_login_of_a_node_is_by_ssh_and_leads_to_that_node(template: str, err
                 assert await core.node_engines.login_of("prod", node) == f"ssh://{B}"
 
     run(main)
+
+
+def test_a_dropped_manager_that_has_a_quorum_of_its_own_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(site: Site) -> None:
+        await five(site)
+        plugin = site.sim.more["instance-ssh"]
+        examine, leading = plugin.examine, await plugin.examine(f"sim://{B}")
+        site.switch(B, on=False)
+        site.switch(C, on=False)
+        await site.sim.clock.sleep(60)
+        site.swarm.recover_from(site.hosts[A].engine)
+        await site.sim.clock.sleep(300)
+        assert "second copy" not in str(await problems(site))
+
+        async def examine_with_b_back(endpoint: str) -> object:
+            return leading if B in endpoint else await examine(endpoint)
+
+        monkeypatch.setattr(plugin, "examine", examine_with_b_back)
+        await site.sim.clock.sleep(300)
+        assert [who for _, who, error in await problems(site) if "second copy" in error] == [Attention.NEEDS_YOU]
+
+    on_hosts(body)
