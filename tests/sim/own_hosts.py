@@ -35,7 +35,7 @@ class SimHosts(SshInstances):
     """The real plugin's properties, on hosts that are named after their addresses."""
 
     def __init__(self, site: "Site") -> None:
-        self._site = site
+        self._site, self._is_installed = site, False
 
     def host(self, properties: RawJson, address: str) -> HostSpec:
         name = json.loads(properties).get("Hosts", {}).get(address, address)
