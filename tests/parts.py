@@ -43,7 +43,7 @@ PARTS = (
     Part("hosts", "People's own hosts, over SSH", "engines/test_ssh_hosts.py contract/test_host_control.py"),
     Part("installation", "The folder, its secrets, and skep install", "installation planner/installation"),
     Part("releases", "Rollouts, rollbacks, images and drift"),
-    Part("stacks", "Stack files and their deploys", "specs/compose planner/stacks"),
+    Part("stacks", "Stack files and their deploys", "specs/compose planner/stacks contract/test_url_probes.py"),
     Part("jobs", "Runs and schedules", "planner/runs"),
     Part("data", "Pins, backups, restores and moves", "planner/backups contract/test_restic.py"),
     Part("operations", "Logs, shells, drains, problems and alerts", "planner/alerts notify"),

@@ -38,6 +38,7 @@ from skep.model.maintenance import PortReply
 from skep.model.spec import Allocation
 from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectRef
 from skep.model.state import ClusterState, Desired, Entry, Member, Observed, Phase, Role
+from skep.model.urls import UrlCheck, UrlReply
 
 Advance = Callable[[Phase], Awaitable[None]]
 """Stores the phase that is about to start. Raises StaleTermError if this controller may no longer act."""
@@ -716,6 +717,15 @@ class Senders(Protocol):
     async def send(self, receiver: Receiver, message: Message) -> ReceiverAnswer: ...
     async def ping(self, receiver: Receiver) -> ReceiverAnswer:
         """Send a heartbeat."""
+
+
+# --- URLs of services
+
+
+class UrlProbes(Protocol):
+    """Each call is one GET with a time limit, and a failure is a reply. No reply repeats the URL's query."""
+
+    async def probe(self, check: UrlCheck) -> UrlReply: ...
 
 
 # --- Optional interfaces

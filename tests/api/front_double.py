@@ -24,6 +24,7 @@ from skep.model.nodes import DrainMove
 from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import Condition, ConditionType, Event
+from skep.model.urls import UrlView
 from skep.model.views import (
     ActionView,
     ApplyOptions,
@@ -193,6 +194,7 @@ class FrontDouble:
         self.processes: list[EchoProcess] = []
         self.containers = LogCluster()
         self.volumes, self.transfers = VolumesDouble(), TransfersDouble()
+        self.urls = SimpleNamespace(probe=self.probe_urls)
         self.doctor, self.checkup = SimpleNamespace(examine=self.examine), Checkup("managers", 0.0, True, ())
         self.disks, self.cleaned = SimpleNamespace(clean=self.clean), tuple[NodeCleaningView, ...]()
         self.maintenance = MaintenanceDouble()
@@ -210,6 +212,10 @@ class FrontDouble:
 
     def second_names(self) -> dict[str, str]:
         return {name: view.name for view in self.known_clusters for name in view.second_names}
+
+    async def probe_urls(self, names: Sequence[str]) -> tuple[UrlView, ...]:
+        self._ask()
+        return tuple(UrlView(name, "https://shop.test/") for name in names)
 
     async def examine(self, cluster: str) -> Checkup:
         self._ask()

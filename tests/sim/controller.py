@@ -33,6 +33,7 @@ from skep.store.memory import MemoryStore
 from tests.fakes.host_control import System
 from tests.fakes.kernel import Faults
 from tests.fakes.senders import FakeSenders
+from tests.fakes.url_probes import FakeUrlProbes
 from tests.sim.faults import Gate, GatedClock, GatedEngines, GatedStore, gated_host_control, gated_instances
 from tests.sim.loop import SimClock
 from tests.sim.world import World, keeps_quorum, one_init
@@ -116,6 +117,7 @@ class Simulation:
     installed: Installed | None = None
     ask_server: AskServer = no_other_server
     senders: FakeSenders = field(default_factory=FakeSenders)
+    url_probes: FakeUrlProbes = field(default_factory=FakeUrlProbes)
     systems: defaultdict[str, System] = field(default_factory=lambda: defaultdict(System))
 
     def begin(self, crash_at: int = 0) -> Life:
@@ -147,6 +149,7 @@ class Simulation:
             clusters=clusters,
             wakeups=wakeups,
             senders=self.senders,
+            url_probes=self.url_probes,
             node_endpoints=self.node_endpoints,
             shared_volumes=self.shared_volumes,
             logins=self.logins,

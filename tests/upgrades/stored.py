@@ -30,6 +30,7 @@ from skep.model.spec import Key, Kind
 from skep.model.state import AdoptedContainers, ClusterState, Event, Record
 from skep.model.transfers import StoredTransfers
 from skep.model.upkeep import UpkeepRecord
+from skep.model.urls import UrlRecord
 from skep.model.volumes import Pin
 from skep.store import documents
 from skep.store.state_dir import KEY_DOCUMENT, PEERS_DOCUMENT
@@ -57,6 +58,7 @@ KINDS: Mapping[str, type | None] = {
     documents.EXPECTED_SERVERS_PATH: ExpectedServers,
     documents.UPKEEP_PATH: UpkeepRecord,
     documents.CHECKUPS_PATH: CheckupRecord,
+    documents.URLS_PATH: UrlRecord,
     documents.MAINTENANCE_PATH: Maintenance,
     documents.DATA_DRAINS_PATH: DataDrain,
     documents.OUTBOXES_PATH: Outbox,

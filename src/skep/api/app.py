@@ -42,6 +42,7 @@ from skep.api.routes.stacks import deliveries_router, deploy_router, services_ro
 from skep.api.routes.state_manager import reference_status_router, submit_router
 from skep.api.routes.status import images_router, status_router
 from skep.api.routes.transfers import transfers_router
+from skep.api.routes.urls import urls_router
 from skep.api.routes.volumes import volumes_router
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import Fault, InvalidError
@@ -113,6 +114,7 @@ def _routers(
     yield "/v1/clusters", doctor_router(plane.doctor)
     yield "/v1/clusters", cleaning_router(plane.disks)
     yield "/v1/clusters", maintenance_router(plane.maintenance)
+    yield "/v1/urls", urls_router(plane.urls)
     yield "/v1/nodes", nodes_router(plane.nodes)
     yield "/v1/jobs", jobs_router(plane.schedules)
     yield "/v1/volumes", volumes_router(plane.volumes)

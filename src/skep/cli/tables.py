@@ -212,7 +212,21 @@ def _detail(view: View) -> str:
         return "; ".join(filter(None, (shown_state(view).detail, hint)))
     nodes = [f"{one['node']} is {word}" for one in view["members"] if (word := _unavailable(one))]
     remark = ", ".join(nodes) if view["kind"] == "group" else "Completed" if _has_completed(view) else ""
-    return "; ".join(filter(None, (shown_state(view).detail, remark)))
+    return "; ".join(filter(None, (shown_state(view).detail, remark, url_text(view.get("url")))))
+
+
+def url_text(url: View | None) -> str:
+    """A service's URL with its last result. Older servers report none."""
+    if not url:
+        return ""
+    result = {
+        "answering": "answers",
+        "failing": "does not answer",
+        "stopped": "is down while a service is stopped",
+        "halted": "is down during a backup, restore or move",
+    }
+    detail = "" if url["state"] in ("answering", "unknown") else url["detail"]
+    return _words(plain(f"{url['url']} {result.get(url['state'], 'is not probed yet')}"), detail)
 
 
 def _has_completed(view: View) -> bool:
@@ -377,6 +391,7 @@ def facts(view: View, advice: str) -> list[str]:
         ("Generation", _generation(view)),
         ("Observed", f"{age(view['observedAgeSeconds'])} ago" if view["observedAgeSeconds"] >= 0 else "not yet"),
         ("Endpoints", ", ".join(view["endpoints"])),
+        ("URL", url_text(view.get("url"))),
         ("State", state.word + (f": {state.detail}" if state.detail else "")),
         ("Paused", view["paused"]),
         *schedule_facts(view.get("schedule")),

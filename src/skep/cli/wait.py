@@ -30,6 +30,7 @@ from skep.cli.tables import (
     stopped_services,
     troubled_services,
 )
+from skep.cli.url_wait import UrlWait
 from skep.model.durations import duration_text
 
 Revision = Mapping[str, Any]
@@ -222,30 +223,39 @@ def goals(changes: Sequence[Mapping[str, Any]], count: bool = False) -> tuple[Go
 
 def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bool = False) -> None:
     """Return once all goals are met. Raises Failure if a goal fails or the time runs out."""
-    began_s, rivals = time.monotonic(), CompetingChanges(client)
+    began_s, rivals, urls = time.monotonic(), CompetingChanges(client), UrlWait(client)
     rows: list[Line] = []
     client.on_stale = reject_stale  # for the histories too
+
+    def look() -> tuple[dict[str, View], list[Line]]:
+        views = _views(client)
+        waited_s = time.monotonic() - began_s if timeout_s else math.inf
+        lines = [
+            _superseded(goal, views.get(goal.key), rivals) or judge(goal, views.get(goal.key), waited_s)
+            for goal in wanted
+        ]
+        is_rolled_out = all(line.done for line in lines)  # one of the objects may be the proxy
+        urls.probe([goal.key for goal in wanted if is_rolled_out and not goal.gone], views)
+        return views, [_with_urls(line, urls) for line in lines]
+
     with open_progress(quiet) as progress:
         polls = poll(
             client,
-            lambda: _views(client),
+            look,
             progress.say,
             _advice(wanted),
             deadline_s=began_s + timeout_s,
             pause_s=lambda: poll_pause_s(len(rows)),
         )
-        for views in polls:
-            waited_s = time.monotonic() - began_s if timeout_s else math.inf
-            lines = [
-                _superseded(goal, views.get(goal.key), rivals) or judge(goal, views.get(goal.key), waited_s)
-                for goal in wanted
-            ]
+        for views, lines in polls:
             rows = [row for line in lines for row in _with_services(line, views.get(line.key))]
             progress.show(rows)
             if all(line.done for line in lines):
                 break
             if any(line.failed for line in lines):
                 raise _with_output(client, wanted, views, {line: _failure(line) for line in lines if line.failed})
+            if urls.is_late:
+                raise Failure(urls.failure())
         else:
             late = f"not done after {duration_text(timeout_s)}"
             messages = {
@@ -254,6 +264,12 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
             raise _with_output(client, wanted, views, messages)
     _warn_if_degraded(views[goal.key] for goal in wanted if not goal.gone)
     _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))
+
+
+def _with_urls(line: Line, urls: UrlWait) -> Line:
+    if line.key not in urls.pending:
+        return line
+    return replace(line, word="Waiting", detail=urls.progress(line.key), done=False)
 
 
 def poll_pause_s(awaited: int) -> float:

@@ -20,6 +20,7 @@ from skep.controller.features.drains import DrainFeature
 from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.maintenance import MaintenanceFeature
 from skep.controller.features.objects import Objects
+from skep.controller.features.urls import UrlFeature
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler, WorkerPool
 from skep.controller.repository.records import RecordRepository
@@ -38,11 +39,12 @@ class ControlPlane:
         backups = BackupFeature(core, self._node_id)
         drains = DrainFeature(core, backups)
         checkups = CheckupFeature(core)
-        maintenance = MaintenanceFeature(core, drains)
+        urls = UrlFeature(core)
+        maintenance = MaintenanceFeature(core, drains, urls.urls)
         alerts = AlertFeature(core)
         self._objects = objects = Objects(core, drains)
         objects.commands.on_applied.append(backups.restored_keeps.confirm)
-        self._features: tuple[Feature, ...] = (core, alerts, backups, drains, checkups, maintenance)
+        self._features: tuple[Feature, ...] = (core, alerts, backups, drains, checkups, maintenance, urls)
         """They start in this order, on which the seeds of the simulation depend."""
         self.installed = own = options.installed
         self.installation = InstallationFeature(core, backups, own) if own else None
@@ -58,7 +60,7 @@ class ControlPlane:
         self.transfers, self.restic_jobs = backups.transfers, backups.jobs
         self.nodes, self.volumes = drains.nodes, drains.volumes
         self.doctor, self.disks = checkups.doctor, checkups.disks
-        self.maintenance, self.alerts = maintenance.rounds, alerts.alerts
+        self.maintenance, self.alerts, self.urls = maintenance.rounds, alerts.alerts, urls.urls
         self.commands, self.dry_runs, self.lifecycle = objects.commands, objects.dry_runs, objects.lifecycle
         self.stacks, self.service_changes, self.clusters = objects.stacks, objects.service_changes, objects.clusters
         self.deliveries = Deliveries(core.catalog, core.observations, backups.restored_keeps)

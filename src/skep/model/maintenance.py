@@ -203,7 +203,7 @@ class Visit:
     attempt: the number of the command's attempts that have failed.
     boot_id: the boot that is to end. It is stored before the reboot is requested.
     reboot_reason: why the host still needs a reboot after its turn.
-    has_tried_ports: the published ports have answered in the present step.
+    has_tried_ports: the published ports and the URLs have answered in the present step.
     dependants: the names of the services whose runs would fail while the node is out.
     has_awaited_runs: those that were due just before the turn have had a moment to show their tasks.
     """
@@ -277,13 +277,17 @@ class PublishedPort:
 
 @dataclass(frozen=True, slots=True)
 class StoredRound:
-    """`unmoved` are the IDs of the services that are spread no further. `ports` are as they were before the turns."""
+    """`unmoved` are the IDs of the services that are spread no further. `ports` are as they were before the turns.
+
+    urls: the names of the services whose URLs have answered before a turn.
+    """
 
     round: Round
     visit: Visit = Visit()
     move: Move | None = None
     unmoved: tuple[str, ...] = ()
     ports: tuple[PublishedPort, ...] = ()
+    urls: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

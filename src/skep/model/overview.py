@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from skep.model.schedules import ScheduleView
+from skep.model.urls import UrlView
 from skep.model.views import UnmanagedStackView
 
 
@@ -157,7 +158,7 @@ class ServiceSummary:
 
     `previousImage` is set while replicas of an earlier release with another image are running.
     `stack` names the stack that it belongs to, if any. `build` and `previousBuild` are as in KeyView.
-    `stopped` says who stopped it and why, or is empty. `schedule` is null unless it has one.
+    `stopped` says who stopped it and why, or is empty. `schedule` and `url` are null unless it has one.
     """
 
     id: str
@@ -173,6 +174,7 @@ class ServiceSummary:
     build: str = ""
     previous_build: str = ""
     schedule: ScheduleView | None = None
+    url: UrlView | None = None
 
 
 @dataclass(frozen=True, slots=True)

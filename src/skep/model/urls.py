@@ -88,14 +88,12 @@ class UrlView:
 class UrlRecord:
     """What the next leader must know of a service's URL. It changes rarely. Times are wall times, or 0.
 
-    check: a digest of the settings to which the record applies.
     labels: a digest of the service's labels with which the URL was last confirmed.
     harmless: the IDs of the present disruptions during which it has answered.
     failure: the reply that is reported as a problem. The failures began at `failed_s`.
     expiring_s: the end of the certificate, if that is near.
     """
 
-    check: str = ""
     labels: str = ""
     harmless: tuple[str, ...] = ()
     failure: UrlReply | None = None

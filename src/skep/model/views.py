@@ -11,6 +11,7 @@ from skep.model.nodes import DrainMove
 from skep.model.schedules import ScheduleView
 from skep.model.spec import Kind
 from skep.model.state import Condition
+from skep.model.urls import UrlView
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +70,7 @@ class KeyView:
     `doing` describes the actions in progress. `waiting` describes postponed work, with reasons.
     `completed` counts a job's successful containers. They count as ready even after they are removed.
     `observedAgeSeconds` is the age of the last observation; negative before the first one.
-    `schedule` is null unless it is a workload with a schedule.
+    `schedule` is null unless it is a workload with a schedule, and `url` unless it is a service with a URL.
     `stack` names the stack that a workload belongs to, if any.
     `build` is the start of the digest or ID of the `image` that runs. `previousBuild` is that of an earlier release
     that still runs. Both are empty if no such replica runs, or if its build is unknown.
@@ -104,6 +105,7 @@ class KeyView:
     build: str = ""
     previous_build: str = ""
     schedule: ScheduleView | None = None
+    url: UrlView | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,8 +3,6 @@
 import base64
 import hmac
 import json
-import os
-import ssl
 from dataclasses import asdict
 from http import HTTPStatus
 from typing import Any
@@ -14,7 +12,7 @@ import aiohttp
 from skep import __version__
 from skep.model.alerts import Message, Receiver, ReceiverAnswer
 from skep.planner.alerts.text import text_of, title_of
-from skep.system.http_client import KIB, read_start, system_tls_context
+from skep.system.http_client import KIB, connection_cause, read_start, system_tls_context
 
 TIMEOUT_S = 15.0
 """For a whole request. Standard Webhooks recommends 15 to 30 s."""
@@ -78,14 +76,8 @@ async def _request(method: str, url: str, headers: dict[str, str], body: bytes |
     except TimeoutError:
         return 0, ReceiverAnswer(False, f"no response within {TIMEOUT_S:g} s")
     except aiohttp.ClientConnectorError as error:
-        return 0, ReceiverAnswer(False, f"cannot connect: {_cause(error.os_error)}")
+        return 0, ReceiverAnswer(False, f"cannot connect: {connection_cause(error.os_error)}")
     except (aiohttp.ClientError, OSError) as error:
         return 0, ReceiverAnswer(False, f"no valid response: {type(error).__name__}", str(error))
     hint = ", a redirect, which skep does not follow" if 300 <= response.status < 400 else ""
     return response.status, ReceiverAnswer(200 <= response.status < 300, f"HTTP {response.status}{hint}", detail)
-
-
-def _cause(error: OSError) -> str:
-    """asyncio words a refused connection as `Connect call failed`."""
-    is_system = error.errno and error.errno > 0 and not isinstance(error, ssl.SSLError)
-    return os.strerror(error.errno or 0) if is_system else error.strerror or str(error)

@@ -43,6 +43,7 @@ from skep.system.logs import log
 from skep.system.ssh.connections import Ssh, SshLogins
 from skep.system.ssh.host_control import SshHostControl
 from skep.system.ssh.keys import MachineKeys
+from skep.system.url_probes import HttpProbes
 
 # --- This host's engine
 
@@ -170,6 +171,7 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
         static=static,
         clusters=clusters,
         wakeups=wakeups,
+        url_probes=HttpProbes(),
         senders=UrlSenders(clock, access.fence),
         mark_of_login=Logins(_docker_folder(settings), clock).mark,
         node_endpoints=_node_endpoints(settings),

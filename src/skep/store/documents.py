@@ -30,6 +30,7 @@ from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Re
 from skep.model.text_cache import while_kept
 from skep.model.transfers import StoredTransfers
 from skep.model.upkeep import UpkeepRecord
+from skep.model.urls import UrlRecord
 from skep.model.volumes import Pin
 from skep.ports import Store
 from skep.specs.canonical import from_json, to_json
@@ -253,6 +254,9 @@ DOCTOR_SCHEDULES_PATH = "doctor-schedule/"
 CHECKUPS_PATH = "checkup/"
 """Followed by the name of a cluster that has such a schedule. The document is its `CheckupRecord`."""
 
+URLS_PATH = "url/"
+"""Followed by the name of a workload that has a URL. The document is its `UrlRecord`."""
+
 PROBES_PATH = "probes/"
 """Followed by the name of a cluster. The empty document says that probes of a checkup may exist there."""
 
@@ -351,6 +355,7 @@ Document = (
     SpecDocument
     | AdoptedContainers
     | CheckupRecord
+    | UrlRecord
     | ClusterState
     | HelperDigest
     | Event

@@ -1,6 +1,7 @@
 """Shared HTTP client code: TLS trust, fetching text by URL, and reading responses with a size limit."""
 
 import asyncio
+import os
 import ssl
 from functools import lru_cache
 from pathlib import Path
@@ -14,12 +15,12 @@ from skep.specs.endpoints import shown_url
 # --- TLS trust
 
 
-def trusting(ca: str = "") -> ssl.SSLContext:
-    """A client context that trusts the CAs in a file, or the system's CAs.
+def trusting(ca: str = "", *, pem: str = "") -> ssl.SSLContext:
+    """A client context that trusts the CAs in a file or in `pem`, or else the system's CAs.
 
     Strict mode is off: from Python 3.13 it rejects CAs without a key usage, such as those from Docker's guide.
     """
-    context = ssl.create_default_context(cafile=ca or None)
+    context = ssl.create_default_context(cafile=ca or None, cadata=pem or None)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context
 
@@ -115,6 +116,12 @@ def _check_status(shown: str, status: int) -> None:
         raise UnavailableError(f"could not fetch {shown}: HTTP {status}")
     if status >= 300:
         raise RejectedError(f"could not fetch {shown}: HTTP {status}")
+
+
+def connection_cause(error: OSError) -> str:
+    """asyncio words a refused connection as `Connect call failed`."""
+    is_system = error.errno and error.errno > 0 and not isinstance(error, ssl.SSLError)
+    return os.strerror(error.errno or 0) if is_system else error.strerror or str(error)
 
 
 # --- Size limits, because a server may send without end

@@ -13,6 +13,7 @@ from skep.cli.top.screen import Action, Screen, complete_frame
 from skep.cli.top.symbols import GLYPHS, glyphs
 from skep.cli.top.text import SELECTED, countdown, text_of, to_ascii
 from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, Overview, RemovedItems, ReplicaState
+from skep.model.urls import UrlState, UrlView
 from tests.cli.shell import check_golden
 from tests.cli.top.overviews import (
     EMPTY,
@@ -304,3 +305,10 @@ def test_a_search_matches_part_of_an_id(query: str, found: bool) -> None:
     user = User(healthy())
     user.receive(change(nodes=(replace(healthy().nodes[0], machine="skep-a-db12ab34", node_id="x7k2p9"),)))
     assert state.Search(user.state.overview, query).nodes == (["mgr-1"] if found else [])
+
+
+@pytest.mark.parametrize("workers", [2, 37])
+def test_a_url_stands_below_its_service(workers: int) -> None:
+    url = UrlView("api", "http://a.io", UrlState.FAILING, "HTTP 502")
+    text = User(replace(healthy(workers), services=(replace(service("api", 6), url=url),)), 120, 40).text
+    assert text.index("api") < text.index("http://a.io") < text.index("502")

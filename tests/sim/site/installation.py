@@ -8,12 +8,14 @@ from typing import Any
 
 from skep.model.alerts import Alert, AlertState, Receiver, ReceiverKind
 from skep.model.errors import UnavailableError
+from skep.model.stack import ServiceOptions
 from skep.model.transfers import Transfer, TransferKind, TransferRequest
 from skep.store.memory import MemoryStore
 from tests.fakes.restic import REPOSITORY, Content, writers
 from tests.sim.loop import run
-from tests.sim.maintenance.maintained import DB, HOSTS, WEB, Fleet
+from tests.sim.maintenance.maintained import ANN, DB, HOSTS, WEB, Fleet
 from tests.sim.own_hosts import A, B, C, D, E, managers, workers
+from tests.sim.stack_files import request, service, shop
 
 CLUSTER, VOLUME = "managers", "data"
 JOB_S, BACKUP_S = 300, 600
@@ -22,8 +24,13 @@ OPS = Receiver("ops", ReceiverKind.WEBHOOK, "https://example.org/ops", update_s=
 ALIVE = Receiver("alive", ReceiverKind.HEARTBEAT, "https://example.org/ping", on=())
 
 POLICY = {"To": REPOSITORY.name, "Schedule": f"@every {BACKUP_S}s", "Keep": {"Last": 3}}
-SAVED_DB = DB | {"Mounts": [{"Source": VOLUME, "Target": "/data", "Backup": POLICY}]}
+SAVED_DB = DB | {"Networks": ["shop_default"], "Mounts": [{"Source": VOLUME, "Target": "/data", "Backup": POLICY}]}
 JOB = {"Name": "job", "Image": "web:1", "Args": ["exit 0"], "Schedule": f"@every {JOB_S}s"}
+
+URL = "https://shop.test/health"
+SHOP = shop(replace(service("front", replicas=2, Healthcheck=WEB["HealthCheck"]), options=ServiceOptions(url=URL)))
+NETWORK = {**SHOP.contents.networks[0], "IPAM": {"Config": [{"Subnet": "10.90.0.0/24"}]}}
+SHOP = replace(SHOP, contents=replace(SHOP.contents, networks=(NETWORK,)))
 
 
 class Disk(MemoryStore):
@@ -38,7 +45,7 @@ class Disk(MemoryStore):
 
 
 class Installation(Fleet):
-    """`rows` are the acknowledged ones."""
+    """`rows` are the acknowledged ones. `status` is that of `URL` while the shop and the database run."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
@@ -47,12 +54,19 @@ class Installation(Fleet):
         sim.receivers, sim.doctor, sim.disk_check_s = (OPS, ALIVE), {CLUSTER: "@every 15m"}, 300
         sim.repositories = {REPOSITORY.name: replace(REPOSITORY, check="@every 20m")}
         sim.clean_images = frozenset({CLUSTER})
+        self.status, sim.url_probes.sites[URL] = 200, self._respond
+
+    def _respond(self) -> int:
+        is_up = all(self.site.swarm.services.find(name) and self.replicas(name) for name in ("shop_front", "db"))
+        return self.status if is_up else 503
 
     async def open(self, *documents: object) -> None:
         await self.begin()
         await self.site.apply(managers(A, B, C), workers(D, E))
         await self.sim.converged(300)
         self.restic.add_secret(self.site.swarm)
+        await self.core.commands.apply(request(SHOP), ANN)
+        await self.sim.converged(300)
         await self.site.apply(WEB, SAVED_DB, JOB)
         await self.sim.converged(300)
 

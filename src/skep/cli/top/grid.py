@@ -6,6 +6,7 @@ from itertools import groupby
 from operator import itemgetter
 
 from skep.cli.output import cells
+from skep.cli.tables import url_text
 from skep.cli.top.pane import Row
 from skep.cli.top.state import Item, Search
 from skep.cli.top.symbols import RESOURCES, Resource, glyphs, idle_note, node_status, ready_count, sign
@@ -56,6 +57,12 @@ class Grid:
         first = spread(line, [ready_count(self._overview, subject)], self.label_width)
         return [first, *([("", "  "), *more] for more in rest)]
 
+    def _url(self, service: Item, width: int) -> list[Line]:
+        if not (url := service.get("url")):  # an older server reports none
+            return []
+        text = [(BOLD if url["state"] == "failing" else GREY, url_text(url))]
+        return [[("", "    "), *line] for line in wrap(text, max(1, width - 4))]
+
     def _unplaced(self, replicas: list[Item], width: int) -> list[Line]:
         unplaced = [one for one in replicas if one["node"] not in self._overview.nodes]
         label = "   no node"
@@ -99,7 +106,7 @@ class Matrix(Grid):
             by_node[replica["node"]].append(replica)
         columns = [glyphs(by_node[id], self._column) or [[(GREY, "·")]] for id in self.search.nodes]
         lines = self._row(self._label(service, selected), columns)
-        return self._heading(row) + lines + self._unplaced(replicas, self.width)
+        return self._heading(row) + lines + self._unplaced(replicas, self.width) + self._url(service, self.width)
 
     def draw_nodes(self, row: int, selected: str, brief: bool = False) -> list[Line]:
         """The head of the matrix. If `brief`, only the names."""
@@ -149,7 +156,13 @@ class Fleet(Grid):
         service, note = self._services[row], idle_note(self._services[row], now_s)
         below = [[("", "    "), *line] for line in wrap(note, max(1, self.label_width - 4))] if note else []
         unplaced = self._unplaced(self.search.replicas_of(("workload", service["id"])), self.label_width)
-        return self._heading(row) + self._label(service, selected) + below + unplaced
+        return (
+            self._heading(row)
+            + self._label(service, selected)
+            + below
+            + unplaced
+            + self._url(service, self.label_width)
+        )
 
     def draw_nodes(self, row: int, selected: str, highlight: str = "") -> list[Line]:
         """A row of tiles, in which the replicas of the service `highlight` stand out."""

@@ -18,6 +18,7 @@ from skep.model.installed import Installed, ServerReply
 from skep.model.leadership import Host
 from skep.model.restic import HELPER_IMAGE, Repository
 from skep.model.state import Limits
+from skep.model.urls import UrlCheck, UrlFault, UrlReply
 from skep.model.views import (
     Info,
 )
@@ -34,6 +35,7 @@ from skep.ports import (
     Secrets,
     Senders,
     Store,
+    UrlProbes,
     no_fence,
 )
 
@@ -109,6 +111,13 @@ class _NoSenders:
         return ReceiverAnswer(False, "this program sends no alerts")
 
 
+class _NoUrlProbes:
+    """For a control plane without stacks."""
+
+    async def probe(self, check: UrlCheck) -> UrlReply:
+        return UrlReply("this program probes no URLs", fault=UrlFault.RESPONSE)
+
+
 @dataclass(frozen=True, slots=True)
 class Dependencies:
     """The external dependencies of the control plane.
@@ -142,6 +151,7 @@ class Dependencies:
     shared_volumes: frozenset[str] = frozenset()
     server: Server = field(default_factory=Server)
     senders: Senders = field(default_factory=_NoSenders)
+    url_probes: UrlProbes = field(default_factory=_NoUrlProbes)
     host_control: HostControl | None = None
     log_files: LogFiles | None = None
     ask_server: AskServer = no_other_server

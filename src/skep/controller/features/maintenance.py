@@ -7,13 +7,14 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.controller.maintenance.problems import MaintenanceProblems
 from skep.controller.maintenance.rounds import Rounds
 from skep.controller.maintenance.sight import MaintenanceParts
+from skep.controller.urls import Urls
 from skep.controller.workloads.swarm.group_readiness import GroupReadiness
 
 
 class MaintenanceFeature(Feature):
     """Rounds start on request, or by a group's schedule."""
 
-    def __init__(self, core: Core, drains: DrainFeature) -> None:
+    def __init__(self, core: Core, drains: DrainFeature, urls: Urls) -> None:
         world, clock = core.world, core.clock
         parts = MaintenanceParts(
             core.catalog,
@@ -28,6 +29,7 @@ class MaintenanceFeature(Feature):
             GroupReadiness(core.topology, core.observations, clock),
             core.drain_scope,
             core.node_facts,
+            urls,
             clock,
             world.rng,
             core.supervisor,

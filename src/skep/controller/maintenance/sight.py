@@ -17,6 +17,7 @@ from skep.controller.operations.node_engines import NodeEngines
 from skep.controller.operations.nodes import LIST_S
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.transfers import TransferRecords
+from skep.controller.urls import Urls
 from skep.controller.workloads.swarm.group_readiness import Readiness
 from skep.model.engine import ALIVE, LIVE, Node
 from skep.model.errors import RefusedError, SkepError, StaleTermError, UnavailableError, shortened
@@ -27,7 +28,7 @@ from skep.model.service_drain import is_updating
 from skep.model.spec import Kind
 from skep.node_drain import NodeDrain
 from skep.planner.explain.object_problems import listing
-from skep.planner.maintenance.steps import Facts, command_id, ports_to_try
+from skep.planner.maintenance.steps import Facts, command_id, needs_urls, ports_to_try
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, Engines, HostControl
 from skep.system.logs import log
@@ -54,6 +55,7 @@ class MaintenanceParts:
     groups: Readiness
     scope: Callable[[str], Awaitable[DrainScope]]
     node_facts: NodeFacts
+    urls: Urls
     clock: Clock
     rng: Random
     supervisor: Supervisor
@@ -92,7 +94,7 @@ def error_text(error: SkepError | TimeoutError) -> str:
 async def observe(parts: MaintenanceParts, stored: StoredRound) -> Facts:
     """The host may respond while the managers do not, and the reverse. The Swarm comes later, so it is fresh."""
     facts = Facts(0.0)
-    for read in (_of_host, _of_swarm, _of_ports):
+    for read in (_of_host, _of_swarm, _of_ports, _of_urls):
         try:
             async with asyncio.timeout(HOST_S):
                 facts = await read(parts, stored, facts)
@@ -162,6 +164,11 @@ async def _of_ports(parts: MaintenanceParts, stored: StoredRound, facts: Facts) 
             replies = await _try_ports(parts, stored.round.cluster, node, {port.number for port in ports}, peers)
             tried += [replace(port, reply=replies[port.number]) for port in ports]
     return replace(facts, ports=tried)
+
+
+async def _of_urls(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -> Facts:
+    is_needed = facts.swarm and needs_urls(stored, facts.swarm)
+    return replace(facts, urls=await parts.urls.probe_cluster(stored.round.cluster)) if is_needed else facts
 
 
 async def _try_ports(

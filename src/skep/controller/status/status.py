@@ -22,6 +22,7 @@ from skep.model.errors import NotReadyError
 from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import ClusterState, Event
+from skep.model.urls import UrlView
 from skep.model.views import ClusterView, KeyView, Listed, RevisionView, UnmanagedStackView
 from skep.ports import Engines, Secrets, Store
 from skep.store.documents import SpecDocument, runs_path
@@ -51,6 +52,7 @@ class Status:
         schedules: ScheduleViews,
     ) -> None:
         self._schedules = schedules
+        self.url_of: Callable[[Key], UrlView | None] = lambda key: None
         self._store, self._catalog, self._observations, self._kinds = store, catalog, observations, kinds
         self._event_log, self._engines, self._secrets, self._wakeups = event_log, engines, secrets, wakeups
         self._clusters, self._static, self._clock = sources.clusters, sources.static, sources.clock
@@ -76,10 +78,11 @@ class Status:
 
     async def _summary(self, document: SpecDocument) -> tuple[KeyView, float | None]:
         view, at_s = await self._kinds[document.key.kind].summary(document)
-        return await self._with_schedule(view, document), at_s
+        return await self._completed(view, document), at_s
 
-    async def _with_schedule(self, view: KeyView, document: SpecDocument) -> KeyView:
-        return replace(view, schedule=schedule) if (schedule := await self._schedules.of(document)) else view
+    async def _completed(self, view: KeyView, document: SpecDocument) -> KeyView:
+        schedule, url = await self._schedules.of(document), self.url_of(document.key)
+        return replace(view, schedule=schedule, url=url) if schedule or url else view
 
     async def _catch_up(self) -> None:
         """On a follower, invalidate the views and summaries of the objects that the leader has written since."""
@@ -125,7 +128,7 @@ class Status:
         """The fresh, detailed status of one object."""
         await self._catch_up()
         document = await self._refreshed(key)
-        return await self._with_schedule(await self._kinds[key.kind].describe(document), document)
+        return await self._completed(await self._kinds[key.kind].describe(document), document)
 
     async def summary(self, key: Key) -> KeyView:
         """The fresh status, without the details that `view` adds."""

@@ -28,6 +28,7 @@ from skep.model.maintenance import (
 )
 from skep.model.nodes import drain_of, is_maintained, serves
 from skep.model.service_drain import nodes_left
+from skep.model.urls import UrlState, UrlView
 from skep.planner.explain.object_problems import listing
 from skep.planner.maintenance import checks, published_ports, spreading
 from skep.planner.maintenance.checks import rank_of
@@ -50,7 +51,7 @@ REPLICAS_S = 600.0
 """The time for replicas to start, which is the default progress deadline."""
 
 PORTS_S = 300.0
-"""The time for a published port to answer again. Without a health check, a task runs before its program listens."""
+"""The time for a port or URL to answer again. Without a health check, a task runs before its program listens."""
 
 TURN_S = 3600.0
 """The longest wait for jobs, transfers, releases and other drains. A drain has shorter limits of its own."""
@@ -86,6 +87,7 @@ class Facts:
     transfers: describes the transfer that needs a node, by the node's ID.
     trouble: the progress or failure of the node's drain, or the failure of a move.
     ports: those of `ports_to_try`, with their replies.
+    urls: those of the cluster, just probed.
     """
 
     now_s: float
@@ -103,6 +105,7 @@ class Facts:
     engine: EngineInfo | None = None
     network: Finding | None = None
     ports: Sequence[PublishedPort] | None = None
+    urls: Sequence[UrlView] | None = None
 
 
 Next = StoredRound | Wait
@@ -153,6 +156,15 @@ def ports_to_try(stored: StoredRound, swarm: SwarmData) -> list[PublishedPort]:
     if round.step in (Step.SETTLE, Step.SPREAD) and not (visit.is_forced or _short(stored, swarm)):
         return published_ports.after_turn(swarm, round.ignored, stored.ports)
     return []
+
+
+def needs_urls(stored: StoredRound, swarm: SwarmData) -> bool:
+    """URLs are probed before a drain, and once the node is active again: it may hold their proxy or database."""
+    round, visit = stored.round, stored.visit
+    if round.step is Step.DRAIN:
+        return not visit.endpoint
+    is_awaited = round.step in (Step.SETTLE, Step.SPREAD) and bool(stored.urls)
+    return is_awaited and not (visit.has_tried_ports or visit.is_forced or round.cancelled_by or _short(stored, swarm))
 
 
 # --- Changes of the state
@@ -373,24 +385,41 @@ def _drain(stored: StoredRound, facts: Facts) -> Next:
 
 
 def _prepare(stored: StoredRound, facts: Facts) -> Next:
-    """Note the host's login, and the replies of its ports."""
-    if facts.ports is None:
+    """Note the host's login, the replies of its ports, and the URLs that answer, or did until a backup."""
+    if facts.ports is None or facts.urls is None:
         return _unseen(facts)
-    noted = _noted(replace(stored, ports=(*stored.ports, *facts.ports)), endpoint=facts.endpoint)
+    up = (
+        url for url in facts.urls if url.state is UrlState.ANSWERING or (url.state is UrlState.HALTED and url.confirmed)
+    )
+    urls = tuple(sorted({*stored.urls, *(url.service for url in up)}))
+    noted = _noted(replace(stored, ports=(*stored.ports, *facts.ports), urls=urls), endpoint=facts.endpoint)
     if not facts.ports or any(port.reply.rank for port in noted.ports if port.node_id == stored.round.node_id):
         return noted
     return _warned(noted, f"skep reaches no published port of node {_name(stored)} from outside, so it tests none")
 
 
-def _await_ports(stored: StoredRound, facts: Facts, swarm: SwarmData) -> Next | None:
-    if not ports_to_try(stored, swarm):
+def _await_answers(stored: StoredRound, facts: Facts, swarm: SwarmData) -> Next | None:
+    if not (ports_to_try(stored, swarm) or needs_urls(stored, swarm)):
         return None
     if facts.ports is None:
         return _unseen(facts)
     if fault := published_ports.fault(swarm, stored.ports, facts.ports):
         error = f"{fault}. Check the host's firewall, and run `skep doctor {stored.round.cluster}`"
         return Wait(fault, PORTS_S, then=stopped(stored, error, facts.now_s))
-    return _noted(stored, has_tried_ports=True)
+    return _await_urls(stored, facts) or _noted(stored, has_tried_ports=True)
+
+
+def _await_urls(stored: StoredRound, facts: Facts) -> Wait | None:
+    """A URL that a user has stopped or removed since is not awaited."""
+    if facts.urls is None:
+        return _unseen(facts) if stored.urls else None
+    awaited = [url for url in facts.urls if url.service in stored.urls]
+    if lost := [f"{url.url} ({url.detail})" for url in awaited if url.state in (UrlState.FAILING, UrlState.UNKNOWN)]:
+        return Wait(f"{listing(lost)} no longer {'answer' if lost[1:] else 'answers'}", PORTS_S)
+    halted = [url.url for url in awaited if url.state is UrlState.HALTED]
+    return (
+        Wait(f"waiting for the backup, restore or move that has stopped {listing(halted)}", TURN_S) if halted else None
+    )
 
 
 def _await_replacements(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> Next:
@@ -586,19 +615,20 @@ def _test(stored: StoredRound, facts: Facts) -> Next:
 
 
 def _settle(stored: StoredRound, facts: Facts) -> Next:
-    """The services that waited for the node must run again, and its ports answer, before the next node goes."""
+    """The services that waited for the node must run again, and ports and URLs answer, before the next node goes."""
     round = stored.round
     done = _done(stored, round.node.note if round.node else "")
     if round.cancelled_by or stored.visit.is_forced:
-        untested = f"the published ports have not passed their test after node {_name(stored)}"
-        is_untested = stored.ports and not stored.visit.has_tried_ports
-        return _warned(replace(done, ports=()), untested) if is_untested else done
+        awaited = " and ".join(["published ports"] * bool(stored.ports) + ["URLs"] * bool(stored.urls))
+        untested = f"the {awaited} have not passed their test after node {_name(stored)}"
+        is_untested = awaited and not stored.visit.has_tried_ports
+        return _warned(replace(done, ports=(), urls=()), untested) if is_untested else done
     if facts.swarm is None:
         return _unseen(facts)
     if short := _short(stored, facts.swarm):
         return Wait(f"{listing(short)} lacks replicas since node {_name(stored)} is back", REPLICAS_S)
     steady = Wait(f"checking the services of node {_name(stored)}", STEADY_S, then=done)
-    return _await_ports(stored, facts, facts.swarm) or steady
+    return _await_answers(stored, facts, facts.swarm) or steady
 
 
 # --- Spreading
@@ -611,7 +641,7 @@ def _spread(stored: StoredRound, facts: Facts) -> Next:
         return ended(stored, facts.now_s)
     if facts.swarm is None:
         return _unseen(facts)
-    return _await_ports(stored, facts, facts.swarm) or _choose_move(stored, facts, facts.swarm, emptied)
+    return _await_answers(stored, facts, facts.swarm) or _choose_move(stored, facts, facts.swarm, emptied)
 
 
 def _choose_move(stored: StoredRound, facts: Facts, swarm: SwarmData, emptied: Sequence[str]) -> Next:

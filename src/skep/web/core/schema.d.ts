@@ -171,6 +171,7 @@ export interface DescriptionView {
   build: string;
   previousBuild: string;
   schedule: ScheduleView | null;
+  url: UrlView | null;
   volumes: Array<VolumeView>;
 }
 
@@ -350,6 +351,7 @@ export interface KeyView {
   build: string;
   previousBuild: string;
   schedule: ScheduleView | null;
+  url: UrlView | null;
 }
 
 export interface LeaderView {
@@ -863,6 +865,7 @@ export interface ServiceSummary {
   build: string;
   previousBuild: string;
   schedule: ScheduleView | null;
+  url: UrlView | null;
 }
 
 export interface Session {
@@ -1061,6 +1064,17 @@ export interface UnmanagedStackView {
   services: number;
   id: string;
   command: string;
+}
+
+export type UrlState = "unknown" | "answering" | "failing" | "stopped" | "halted";
+
+export interface UrlView {
+  service: string;
+  url: string;
+  state: UrlState;
+  detail: string;
+  advice: string;
+  confirmed: boolean;
 }
 
 export interface VolumeChangeView {

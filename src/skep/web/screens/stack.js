@@ -7,8 +7,9 @@ import { builds, readyCount } from "../core/parts.js";
 import { href } from "../core/router.js";
 import { scheduleLine } from "../core/runs.js";
 import { store } from "../core/store.js";
+import { urlLine } from "../core/urls.js";
 import { Description, Resource } from "./details/description.js";
-import { Pager, portList, Table } from "./details/lists.js";
+import { Pager, portList, section, Table } from "./details/lists.js";
 import { revisionList } from "./details/revisions.js";
 import { DetailScreen } from "./details/screen.js";
 import { objectPanel, problemNotes, readiness } from "./details/status.js";
@@ -79,6 +80,7 @@ export function render(name, signal) {
         status: objectPanel(description, { ...readiness(count, "service"), cluster, events }),
         main: table.draw(rows),
         side: [
+          urlList(rows),
           volumeList(view?.volumes, pagers.volumes),
           portList(ports(published.value ?? []), pagers.ports),
           revisionList(description, pagers.deploys),
@@ -100,6 +102,12 @@ function serviceRows(stack, view) {
     const member = members.get(id);
     return { id, name: member?.slot ?? id.slice(stack.length + 1), service: store.services.get(id), member };
   });
+}
+
+/** @param {Row[]} rows */
+function urlList(rows) {
+  const items = rows.flatMap(({ service }) => (service?.url ? [h("li", null, urlLine(service.url))] : []));
+  return items.length > 0 && section("URLs", null, h("ul", { class: "port-list" }, items));
 }
 
 /** @param {StackServiceView[]} services */

@@ -108,6 +108,7 @@ def _service(state: ObjectState, spec: WorkloadSpec, replicas: Sequence[ReplicaS
         build=view.build,
         previous_build=view.previous_build,
         schedule=view.schedule,
+        url=view.url,
     )
 
 

@@ -1,0 +1,20 @@
+"""Builds the part that probes the URLs of services."""
+
+from skep.controller.features.core import Core, Feature
+from skep.controller.loop.supervisor import Supervisor
+from skep.controller.urls import URLS, Urls
+
+
+class UrlFeature(Feature):
+    """A follower shows the URLs, but probes none."""
+
+    def __init__(self, core: Core) -> None:
+        probes, status = core.world.url_probes, core.status
+        self.urls = Urls(probes, core.store, core.catalog, core.observations, status, core.supervisor, core.clock)
+        status.url_of = self.urls.view
+
+    async def begin(self, *, is_restored: bool) -> None:
+        await self.urls.begin()
+
+    def start(self, supervisor: Supervisor) -> None:
+        supervisor.start(URLS, self.urls.run)

@@ -1,0 +1,1 @@
+"""Decisions about the URLs at which services must answer."""

@@ -1,0 +1,123 @@
+"""Asks for a service's URL as a new visitor would: on a new connection, and with a check of the certificate."""
+
+import asyncio
+import socket
+import ssl
+from concurrent.futures import ThreadPoolExecutor
+
+import aiohttp
+from aiohttp.abc import AbstractResolver, ResolveResult
+from aiohttp.connector import Connection
+from yarl import URL
+
+from skep import __version__
+from skep.model.errors import shortened
+from skep.model.urls import PROBE_S, UrlCheck, UrlFault, UrlReply
+from skep.system.http_client import connection_cause, system_tls_context, trusting
+
+REDIRECTS_MAX = 5
+
+ORIGIN_MAX = 300
+"""Characters of a redirect's target in a message. No real host name is longer."""
+
+_LOOKUPS = ThreadPoolExecutor(8, "url-lookup")
+"""A silent name server blocks these threads, and so leaves those of the event loop to the rest of the server."""
+
+
+class HttpProbes:
+    """Implements ports.UrlProbes. It reads no body, and uses no proxy or login from the environment."""
+
+    def __init__(self, timeout_s: float = PROBE_S) -> None:
+        self._timeout_s = timeout_s
+
+    async def probe(self, check: UrlCheck) -> UrlReply:
+        try:
+            async with asyncio.timeout(self._timeout_s), _session(check) as session:
+                return await _follow(session, check)
+        except TimeoutError:
+            return UrlReply(f"no response within {self._timeout_s:g} s", fault=UrlFault.CONNECTION)
+        except (aiohttp.ClientError, OSError, ValueError) as error:
+            return _failure(error)
+
+
+def _session(check: UrlCheck) -> aiohttp.ClientSession:
+    tls = trusting(pem=check.ca) if check.ca else system_tls_context()
+    return aiohttp.ClientSession(
+        connector=aiohttp.TCPConnector(ssl=tls, resolver=_Resolver(), use_dns_cache=False, force_close=True),
+        headers={"User-Agent": f"skep/{__version__}"},
+        cookie_jar=aiohttp.CookieJar(unsafe=True),  # also keeps the cookies of an IP address, for a redirect
+        response_class=_Response,
+        auto_decompress=False,
+    )
+
+
+async def _follow(session: aiohttp.ClientSession, check: UrlCheck) -> UrlReply:
+    """A redirect to another origin is no answer: a proxy sends those to HTTPS or to a login without the service."""
+    url, remark = URL(check.url), f", after {REDIRECTS_MAX} redirects"
+    for _ in range(REDIRECTS_MAX + 1):
+        response = await _get(session, url, check.connect_to)
+        location = response.headers.get("Location")
+        if check.accepts(response.status) or not (location and 300 <= response.status < 400):
+            remark = ""
+            break
+        target = url.join(URL(location))
+        if (target.scheme, target.raw_host, target.port) != (url.scheme, url.raw_host, url.port):
+            remark = f", a redirect to {shortened(ascii(str(target.origin()))[1:-1], ORIGIN_MAX)}"
+            break
+        url = target.with_user(None)
+    return UrlReply(f"HTTP {response.status}{remark}", response.status, valid_s=response.valid_s)
+
+
+async def _get(session: aiohttp.ClientSession, url: URL, connect_to: str) -> "_Response":
+    peer = URL(f"//{connect_to}") if connect_to else url
+    async with session.get(
+        url.with_host(peer.raw_host or "").with_port(peer.explicit_port or url.port),
+        headers={"Host": url.host_port_subcomponent or ""},
+        server_hostname=(url.raw_host or "").rstrip(".") if url.scheme == "https" else None,
+        allow_redirects=False,
+    ) as response:
+        assert isinstance(response, _Response)
+        return response
+
+
+def _failure(error: Exception) -> UrlReply:
+    """The texts of the library's errors repeat the URL, with its query."""
+    match error:
+        case aiohttp.ClientConnectorCertificateError():
+            why = getattr(error.certificate_error, "verify_message", "it is invalid").rstrip(".")
+            return UrlReply(f"untrusted certificate: {why}", fault=UrlFault.CERTIFICATE)
+        case aiohttp.ClientSSLError():
+            why = getattr(error.os_error, "reason", None) or "unknown error"
+            return UrlReply(f"the TLS handshake failed: {why.lower().replace('_', ' ')}", fault=UrlFault.CERTIFICATE)
+        case aiohttp.ClientConnectorDNSError():
+            return UrlReply(f"cannot resolve {error.host}: {error.os_error.strerror}", fault=UrlFault.NAME)
+        case aiohttp.ClientConnectorError():
+            why = connection_cause(error.os_error) or "the connection was closed"
+            return UrlReply(f"cannot connect to port {error.port} of {error.host}: {why}", fault=UrlFault.CONNECTION)
+    return UrlReply(f"no valid response ({type(error).__name__})", fault=UrlFault.RESPONSE)
+
+
+class _Response(aiohttp.ClientResponse):
+    """Notes the certificate first, because a short response gives up its connection at once."""
+
+    valid_s: tuple[float, float] | None = None
+
+    async def start(self, connection: Connection) -> aiohttp.ClientResponse:
+        if certificate := connection.transport and connection.transport.get_extra_info("peercert"):
+            start_s, end_s = (ssl.cert_time_to_seconds(certificate[name]) for name in ("notBefore", "notAfter"))
+            self.valid_s = float(start_s), float(end_s)
+        return await super().start(connection)
+
+
+class _Resolver(AbstractResolver):
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
+    ) -> list[ResolveResult]:
+        found = await asyncio.wrap_future(_LOOKUPS.submit(socket.getaddrinfo, host, port, family, socket.SOCK_STREAM))
+        return [
+            ResolveResult(hostname=host, host=str(address[0]), port=port, family=kind, proto=proto, flags=0)
+            for kind, _, proto, _, address in found
+        ]
+
+    async def close(self) -> None:
+        return

@@ -1,0 +1,157 @@
+"""Probes of URLs: the fake, and the real adapter against HTTP and TLS servers on the loopback address."""
+
+import asyncio
+import socket
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, closing, suppress
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import pytest
+import trustme
+
+from skep.model.urls import UrlCheck, UrlFault, UrlReply
+from skep.system.url_probes import HttpProbes
+from tests.fakes.url_probes import FakeUrlProbes
+
+NAME, CA = "shop.test", trustme.CA()
+NOW, DAY = datetime.now(UTC).replace(microsecond=0), timedelta(days=1)
+VALID_S = (NOW - 2 * DAY).timestamp(), (NOW + DAY).timestamp()
+SILENCE_S = 0.1
+
+
+def response(status: int, location: str = "") -> str:
+    return f"HTTP/1.1 {status} X\r\nContent-Length: 0\r\nLocation: {location}\r\n\r\n"
+
+
+class Real:
+    def __init__(self, stack: AsyncExitStack) -> None:
+        self.stack, self.requests, self.names = stack, list[str](), list[str | None]()
+
+    async def serve(self, *responses: str, scheme: str = "https", name: str = NAME, left: timedelta = DAY) -> UrlCheck:
+        """The last response repeats. Each connection stays open until the client closes it."""
+
+        async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            with closing(writer), suppress(OSError):
+                self.requests.append((await reader.read(65536)).decode("latin-1"))
+                writer.write(responses[: len(self.requests)][-1].encode())
+                await reader.read()
+
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.sni_callback = lambda connection, name, context: self.names.append(name)
+        CA.issue_cert(name, not_before=NOW - 2 * DAY, not_after=NOW + left).configure_cert(tls)
+        self.server = await asyncio.start_server(answer, "127.0.0.1", 0, ssl=tls if scheme == "https" else None)
+        self.stack.callback(self.server.close)
+        self.port = self.server.sockets[0].getsockname()[1]
+        return UrlCheck(f"{scheme}://{NAME}/up?token=hunter2", f"127.0.0.1:{self.port}", CA.cert_pem.bytes().decode())
+
+    async def reply(self, status: int | None, scheme: str, *, is_up: bool = True, is_trusted: bool = True) -> UrlReply:
+        check = await self.serve(response(status) if status else "", scheme=scheme)
+        if not is_up:
+            unused = self.stack.enter_context(socket.socket())
+            unused.bind(("127.0.0.1", 0))
+            check = replace(check, connect_to=f"127.0.0.1:{unused.getsockname()[1]}")
+        return await probe(check if is_trusted else replace(check, ca=""), 60 if status else SILENCE_S)
+
+
+class Fake:
+    async def reply(self, status: int | None, scheme: str, *, is_up: bool = True, is_trusted: bool = True) -> UrlReply:
+        url = f"{scheme}://{NAME}/up"
+        probes = FakeUrlProbes({url: lambda: status} if is_up else {}, VALID_S, is_trusted, SILENCE_S)
+        return await probes.probe(UrlCheck(url))
+
+
+async def probe(check: UrlCheck, timeout_s: float = 60) -> UrlReply:
+    reply = await HttpProbes(timeout_s).probe(check)
+    assert "hunter2" not in reply.detail
+    return reply
+
+
+@pytest.fixture
+async def real() -> AsyncIterator[Real]:
+    async with AsyncExitStack() as stack:
+        yield Real(stack)
+
+
+@pytest.fixture(params=["fake", "real"])
+def site(request: pytest.FixtureRequest, real: Real) -> Real | Fake:
+    return real if request.param == "real" else Fake()
+
+
+@pytest.mark.parametrize("status", [200, 204, 401, 502])
+@pytest.mark.parametrize(("scheme", "valid_s"), [("http", None), ("https", VALID_S)])
+async def test_a_reply_has_the_status_and_the_certificate(site: Real, status: int, scheme: str, valid_s: Any) -> None:
+    assert await site.reply(status, scheme) == UrlReply(f"HTTP {status}", status, None, valid_s)
+
+
+async def test_silence_is_a_reply(site: Real) -> None:
+    assert await site.reply(None, "http") == UrlReply("no response within 0.1 s", fault=UrlFault.CONNECTION)
+
+
+async def test_a_closed_port_is_a_reply(site: Real) -> None:
+    reply = await site.reply(200, "https", is_up=False)
+    assert (reply.status, reply.fault, reply.detail.endswith(": Connection refused")) == (0, UrlFault.CONNECTION, True)
+
+
+async def test_a_private_ca_is_not_trusted_by_itself(site: Real) -> None:
+    expected = UrlReply("untrusted certificate: unable to get local issuer certificate", fault=UrlFault.CERTIFICATE)
+    assert await site.reply(200, "https", is_trusted=False) == expected
+
+
+# --- Only the real adapter
+
+
+@pytest.mark.parametrize(("written", "sent"), [(NAME, NAME), ("Bücher.test", "xn--bcher-kva.test")])
+async def test_another_address_keeps_the_name_and_the_port(real: Real, written: str, sent: str) -> None:
+    check = await real.serve(response(200), name=sent)
+    reply = await probe(replace(check, url=f"https://{written}:{real.port}/up?a=b", connect_to="127.0.0.1"))
+    assert (reply.status, real.names) == (200, [sent])
+    assert real.requests[0].startswith(f"GET /up?a=b HTTP/1.1\r\nHost: {sent}:{real.port}\r\n")
+
+
+async def test_a_name_is_looked_up(real: Real, monkeypatch: pytest.MonkeyPatch) -> None:
+    check = await real.serve(response(200))
+
+    def look_up(host: str, port: int, *_: object) -> list[Any]:
+        if host != NAME:
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", ("127.0.0.1", port))]
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    assert (await probe(UrlCheck(f"https://{NAME}:{real.port}", ca=check.ca))).status == 200
+    expected = UrlReply("cannot resolve typo.test: Name or service not known", fault=UrlFault.NAME)
+    assert await probe(UrlCheck("https://typo.test")) == expected
+
+
+@pytest.mark.parametrize(
+    ("server", "cause"),
+    [({"name": "other.test"}, "Hostname mismatch"), ({"left": -DAY}, "has expired"), ({"scheme": "http"}, "handshake")],
+)
+async def test_a_bad_certificate_is_named(real: Real, server: dict[str, Any], cause: str) -> None:
+    reply = await probe(replace(await real.serve(response(200), **server), url=f"https://{NAME}"))
+    assert (reply.fault, cause in reply.detail) == (UrlFault.CERTIFICATE, True), reply
+
+
+@pytest.mark.parametrize(
+    ("responses", "detail"),
+    [
+        ([response(302, "/a"), response(301, f"https://{NAME}:443/b"), response(200)], "HTTP 200"),
+        ([response(302, "/a"), response(502)], "HTTP 502"),
+        ([response(302, "/a")] * 6, "HTTP 302, after 5 redirects"),
+        ([response(302, "https://login.test/?hunter2")], "HTTP 302, a redirect to https://login.test"),
+        ([response(308, f"http://{NAME}/")], f"HTTP 308, a redirect to http://{NAME}"),
+        ([response(302, "https://[")], "no valid response (ValueError)"),
+        ([response(304)], "HTTP 304"),
+        (["HTTP/1.1 200 OK\r\n\r\na body without end"], "HTTP 200"),
+        (["SSH-2.0-OpenSSH\r\n\r\n"], "no valid response (ClientResponseError)"),
+    ],
+)
+async def test_only_redirects_within_the_origin_are_followed(real: Real, responses: list[str], detail: str) -> None:
+    assert ((await probe(await real.serve(*responses))).detail, len(real.requests)) == (detail, len(responses))
+
+
+async def test_an_expected_redirect_is_not_followed(real: Real) -> None:
+    check = await real.serve(response(302, "/login"), response(200))
+    assert (await probe(replace(check, expect_status=302))).status == 302

@@ -1,0 +1,82 @@
+"""A service's URL behind a real Traefik, which reads the labels at its default pace."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import trustme
+
+from tests.e2e.proxied import IMAGE, ProxiedSkep
+from tests.e2e.waiting import eventually
+from tests.engines import conda
+from tests.engines.host import host_engine
+
+pytestmark = [pytest.mark.docker, pytest.mark.slow]
+
+URL = "https://shop.test/"
+
+
+@pytest.fixture
+def skep() -> Iterator[ProxiedSkep]:
+    """A Swarm of one node. The server runs in its network, where the proxy's port is."""
+    with host_engine() as engine:
+        engine.docker("swarm", "init", "--advertise-addr", "127.0.0.1")
+        engine.import_program("traefik:3", conda.program("traefik"))
+        enter = "nsenter", "--net", f"--target={engine.pid}"
+        skep = ProxiedSkep(engine, "", clusters={"prod": [engine.endpoint]}, enter=enter)
+        try:
+            skep.start()
+            skep.run("image", "example")
+            yield skep
+        finally:
+            engine.docker("swarm", "leave", "--force")
+            skep.remove()
+
+
+def traefik(skep: ProxiedSkep, folder: Path) -> dict[str, object]:
+    """Its certificate is from the CA in ca.pem."""
+    ca, pair = trustme.CA(), {"certFile": "/tls/shop.pem", "keyFile": "/tls/shop.pem"}
+    ca.cert_pem.write_to_path(folder / "ca.pem")
+    ca.issue_cert("shop.test").private_key_and_cert_chain_pem.write_to_path(folder / "shop.pem")
+    (folder / "tls.yml").write_text(json.dumps({"tls": {"certificates": [pair]}}))
+    return {
+        "image": "traefik:3",
+        "command": "--entryPoints.https.address=:443 --entryPoints.https.http.tls=true --global.checkNewVersion=false "
+        "--providers.swarm.exposedByDefault=false --providers.file.filename=/tls/tls.yml",
+        "ports": [{"target": 443, "published": 443, "mode": "host"}],
+        "volumes": [f"{folder}:/tls:ro", f"{skep.engine.folder}/docker.sock:/var/run/docker.sock:ro"],
+        "deploy": {"endpoint_mode": "dnsrr"},
+    }
+
+
+def test_a_wrong_port_in_a_label_fails_the_wait(skep: ProxiedSkep, tmp_path: Path) -> None:
+    proxy, file = traefik(skep, tmp_path), tmp_path / "stack.yml"
+
+    def deploy(port: int, **settings: str) -> tuple[str, ...]:
+        labels = [
+            "traefik.enable=true",
+            "traefik.http.routers.shop.rule=Host(`shop.test`)",
+            f"traefik.http.services.shop.loadbalancer.server.port={port}",
+        ]
+        web = {"image": IMAGE, "deploy": {"endpoint_mode": "dnsrr", "labels": labels}, "x-skep": settings}
+        file.write_text(json.dumps({"services": {"proxy": proxy, "web": web}}))
+        return "stack", "deploy", "-c", str(file), "--resolve-image=never", "--rollback-on-failure", "--wait", "shop"
+
+    def problems() -> list[tuple[str, str]]:
+        return [(problem["reason"], problem["error"]) for problem in skep.read("status")["problems"]]
+
+    settings = {"url": URL, "connect_to": "127.0.0.1", "ca_file": "ca.pem"}
+    skep.run(*deploy(8080))
+    containers = skep.engine.docker("ps", "--quiet")
+    skep.run(*deploy(8080, **settings))
+    assert f"{URL} answers" in skep.run("status")
+
+    failed = skep.call(*deploy(8081, **settings))
+    print(failed.stderr, skep.run("status"))
+    assert (failed.returncode, f"shop_web: {URL} does not answer: HTTP 502" in failed.stderr) == (1, True)
+    eventually(problems, [("UrlFailing", "HTTP 502")])
+    assert '"8081"' in skep.engine.docker("service", "inspect", "--format={{json .Spec.Labels}}", "shop_web")
+
+    skep.run(*deploy(8080, **settings))
+    assert (problems(), skep.engine.docker("ps", "--quiet")) == ([], containers)
