@@ -2,14 +2,14 @@
 
 import asyncio
 import hashlib
-from dataclasses import replace
 
 from skep.installation.folder import Folder
 from skep.installation.server_settings import FolderSettings
-from skep.installation.steps import POLL_S, Steps
+from skep.installation.steps import POLL_S, Steps, logins_to_record
 from skep.installation.surroundings import Preview, Surroundings
 from skep.installation.visit import Visit
 from skep.model.errors import RefusedError, RejectedError, SkepError
+from skep.model.hosts import Install
 from skep.model.installation import HostState, Stamp, StoreKind
 from skep.model.state import Role
 from skep.planner.installation.refusals import refusals
@@ -62,6 +62,7 @@ class Installer:
             controller=marker.controller,
             managers=tuple(host.address for host in self._listed if host.role is Role.MANAGER),
             workers=tuple(host.address for host in self._listed if host.role is not Role.MANAGER),
+            need_docker=frozenset(host.address for host in self._listed if host.install is Install.NONE),
             build=program.build,
             digest=digest,
             settings=settings.names,
@@ -101,11 +102,12 @@ class Installer:
             servers = [self._targets[address] for address in answering(survey)]
             is_final = not plan.hosts_of(Act.GRANT, *STARTS)
             preview = self._outside.leader.preview(servers, survey.skipped, self._targets, is_final=is_final)
-            plan = plan_install(
-                survey, machines_differ=preview.machines_differ, content_differs=preview.content_differs
-            )
-        preview = replace(preview, sections={"Hosts": plan_lines(survey, plan), **preview.sections})
-        self._outside.console.show(preview.sections, list(plan_notes(survey, plan)))
+            marker = self._folder.marker
+            must_stamp = preview.content_differs or marker.hosts != logins_to_record(marker, survey, self._targets)
+            plan = plan_install(survey, machines_differ=preview.machines_differ, must_stamp=must_stamp)
+        self._outside.console.show(
+            {"Hosts": plan_lines(survey, plan), **preview.sections}, list(plan_notes(survey, plan))
+        )
         return plan
 
     async def _carry_out(self, survey: Survey, plan: Plan) -> None:
@@ -125,4 +127,4 @@ class Installer:
             managers = addresses(survey.managers)
             servers = dict.fromkeys(address for address in (*answering(survey), *managers) if address in managers)
             digests = {address: survey.setup(address, plan.store).settings for address in survey.wanted.managers}
-            outside.leader.deliver([self._targets[address] for address in servers], digests)
+            outside.leader.deliver([self._targets[address] for address in servers], survey.skipped, digests)

@@ -74,7 +74,7 @@ class FolderSettings:
     def names(self) -> frozenset[str]:
         """The settings and tables that the folder or the install decides, such as `resync_s` and `notify.team`."""
         tables = (f"{kind}.{name}" for kind, value in self.document.items() for name, _ in _tables(value))
-        return frozenset((*self.document, *tables, *_DECIDED, "clusters", f"clusters.{self.name}"))
+        return frozenset((*self.document, *tables, *_DECIDED, "cluster", "clusters", f"clusters.{self.name}"))
 
     def server_files(self, address: str, *, is_shared: bool, controller: str = "skep") -> ServerFiles:
         """`address` is the host's IP address in the Swarm. A shared store is in the Swarm, and any other in SQLite."""

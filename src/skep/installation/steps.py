@@ -10,6 +10,7 @@ from pathlib import Path
 
 from skep.installation.folder import Folder
 from skep.installation.hosts.host import Host
+from skep.installation.marker import Marker
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Surroundings
 from skep.model.errors import RejectedError, SkepError
@@ -35,6 +36,12 @@ async def on_all(hosts: Iterable[str], act: Callable[[str], Awaitable[None]]) ->
             raise error
     if errors:
         raise RejectedError("\n".join(map(str, errors)))
+
+
+def logins_to_record(marker: Marker, survey: Survey, targets: Mapping[str, SshTarget]) -> dict[str, str]:
+    """The marker's `hosts`. A host that has never answered has nothing of skep's."""
+    touched = {*addresses(survey.hosts), *(survey.silent.keys() & marker.hosts.keys())}
+    return {address: ssh_endpoint(target) for address, target in targets.items() if address in touched}
 
 
 @dataclass
@@ -97,7 +104,6 @@ class Steps:
         marker, survey = self.folder.marker, self.survey
         serial = max(marker.serial, *(host.stamp.serial if host.stamp else 0 for host in survey.hosts)) + 1
         stamp = Stamp(marker.id, serial, survey.wanted.stamp.version, change=secrets.token_hex(4))
-        touched = [address for address in self._known if address in step.hosts or address in marker.hosts]
         self.folder.save_marker(
             replace(
                 marker,
@@ -105,15 +111,15 @@ class Steps:
                 change=stamp.change,
                 swarm_id="" if survey.founds else marker.swarm_id,
                 controller=survey.controller,
-                hosts={address: ssh_endpoint(self.targets[address]) for address in touched},
+                hosts=logins_to_record(marker, survey, self.targets),
             )
         )
         await on_all(step.hosts, lambda address: self.hosts[address].stamp(stamp))
 
-    async def _record_swarm(self, servers: Collection[str]) -> None:
+    async def _record_swarm(self) -> None:
         if not self.folder.marker.swarm_id:
-            await on_all(servers, self._examine)
-            found = max(self._states[address].swarm.id for address in servers)
+            await on_all(addresses(self.survey.managers), self._examine)
+            found = max(state.swarm.id for state in self._states.values())
             self.folder.save_marker(replace(self.folder.marker, swarm_id=found))
 
     # --- Keys
@@ -206,7 +212,7 @@ class Steps:
         await self.hosts[address].wait_until_up()
 
     async def _reset(self, _: Step, address: str) -> None:
-        self._tell(address, "removing the server of the lost Swarm")
+        self._tell(address, "removing the server, which has no Swarm")
         if folder := await self.hosts[address].set_state_aside():
             self._tell(address, f"its state and backups are now in {folder}")
         await self.hosts[address].remove_server()
@@ -225,12 +231,13 @@ class Steps:
                 self.outside.leader.apply_machines(servers, survey.skipped, staying)
             except SkepError:
                 with suppress(SkepError):
-                    await self._record_swarm(step.hosts)
+                    await self._record_swarm()
                 raise
-            await self._record_swarm(step.hosts)
+            await self._record_swarm()
             await on_all(waiting, self._examine)
             if not (waiting := [address for address in waiting if not self._is_placed(address)]):
                 return
+            self._tell("", f"waiting for the leader to place {', '.join(waiting)}")
             await asyncio.sleep(POLL_S)
         raise RejectedError(f"the Swarm has not given {', '.join(waiting)} the listed role. See `skep status`")
 

@@ -48,8 +48,8 @@ class Leader(Protocol):
     def apply_machines(self, servers: Sequence[SshTarget], skipped: Collection[str], staying: Collection[str]) -> None:
         """Apply the groups, with `staying` as further managers, and wait for them."""
 
-    def deliver(self, servers: Sequence[SshTarget], digests: Mapping[str, str]) -> None:
-        """Name the expected servers by the digests of their settings. Then deliver the content, and wait for it."""
+    def deliver(self, servers: Sequence[SshTarget], skipped: Collection[str], digests: Mapping[str, str]) -> None:
+        """Name the expected servers by the digests of their settings. Deliver the content, and wait for all."""
 
 
 class Console(Protocol):

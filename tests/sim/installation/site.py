@@ -1,4 +1,4 @@
-"""A real folder and the real installer, on fake hosts with a stand-in for their leader.
+"""The real installer, on fake hosts with a stand-in for their leader.
 
 The invariants are checked before and after each operation, and an install can be killed at each of these points.
 """
@@ -74,6 +74,7 @@ class Site:
         self.version, self.build, self.settings, self.stack = "1.0.0", "first", dict[str, object](), "shop:1"
         self.swarm_id, self.stores, self.founded, self.home, self.deployed = "", tuple[str, ...](), 0, "", ""
         self.points: list[tuple[str, str, str]] = []
+        self._managed: set[str] = set()
         self.kill_at: int | None = None
         self.agrees, self.output, self.expected = True, "", dict[str, str]()
 
@@ -198,10 +199,9 @@ class Site:
         self.point("", "apply", "before")
         self._leader(servers)
         self.applied = self._groups(skipped) | dict.fromkeys(staying, MANAGER)
-        for address, role in (dict.fromkeys(self.nodes, Membership.NONE) | self.applied).items():
-            if role is MANAGER:
-                self._reconcile(servers, address, role, skipped)
-        for address, role in (dict.fromkeys(self.nodes, Membership.NONE) | self.applied).items():
+        self._managed |= self.applied.keys()
+        roles = {address: Membership.NONE for address in self.nodes if address in self._managed} | self.applied
+        for address, role in sorted(roles.items(), key=lambda item: item[1] is not MANAGER):
             self._reconcile(servers, address, role, skipped)
         self.point("", "apply", "after")
 
@@ -220,7 +220,7 @@ class Site:
         self.place(address, role)
         self.point(address, "place", "after")
 
-    def deliver(self, servers: Sequence[SshTarget], digests: Mapping[str, str]) -> None:
+    def deliver(self, servers: Sequence[SshTarget], skipped: Collection[str], digests: Mapping[str, str]) -> None:
         self.point("", "deliver", "before")
         self._leader(servers)
         self.expected, self.deployed = dict(digests), self.stack

@@ -189,6 +189,15 @@ def test_a_lost_store_is_replaced_only_with_adopt() -> None:
         assert "start with an empty one" in site.output
 
 
+def test_a_first_server_can_be_dropped_before_it_has_founded() -> None:
+    site = Site().list([A, B])
+    site.network.broken.add("first")
+    assert f"Mend the cause on {A}" in failure(site)
+    site.network.broken.clear()
+    site.list([B]).install()
+    site.check_installed()
+
+
 def test_two_stores_are_refused() -> None:
     site = formed_by_hand()
     for address in (A, B):
@@ -227,7 +236,7 @@ def test_an_old_program_needs_overwrite() -> None:
 
 def test_releases_sort_by_number() -> None:
     versions = ["0.9.0", "0.10.0.dev0", "0.10.0", "0.10.1rc1", "0.10.1+local", "1.0.0"]
-    assert sorted(reversed(versions), key=release_order) == versions
+    assert sorted([*versions[3:], *versions[2::-1]], key=release_order) == versions
 
 
 def test_one_locked_host_refuses_the_install() -> None:

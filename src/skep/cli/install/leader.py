@@ -63,7 +63,7 @@ class ApiLeader:
     def apply_machines(self, servers: Sequence[SshTarget], skipped: Collection[str], staying: Collection[str]) -> None:
         self.machines.apply(self._client(servers), skipped, staying)
 
-    def deliver(self, servers: Sequence[SshTarget], digests: Mapping[str, str]) -> None:
+    def deliver(self, servers: Sequence[SshTarget], skipped: Collection[str], digests: Mapping[str, str]) -> None:
         client = self._client(servers)
         expect_servers(client, self.build, digests)
         unopened, failures = deliver_repositories(client, self.settings), []
@@ -76,5 +76,6 @@ class ApiLeader:
         except Failure as error:
             failures.append(str(error))
         failures += deliver_repositories(client, self.settings) if unopened else []
+        failures += self.machines.unready(client, skipped)
         if failures:
             raise Failure("\n".join(failures))

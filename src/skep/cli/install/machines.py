@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from skep.cli.changes import details
-from skep.cli.client import Client
+from skep.cli.client import NOTICE_S, Client
 from skep.cli.errors import Failure
 from skep.cli.output import INDENT, plain
 from skep.cli.polling import poll
@@ -47,6 +47,11 @@ class Machines:
                 f"the server calls this Swarm {min(clusters)}, and its stacks and backups carry that name. Make the "
                 f"folder with `skep init --name {min(clusters)}`"
             )
+        views = _views(client).values() if self._adopt else ()
+        if others := [view["key"] for view in views if view["cluster"] not in ("", self._name)]:
+            raise RefusedError(
+                f"an installation has one cluster, and would stop managing {', '.join(others)}. Free them first"
+            )
         if lacking := sorted({node["group"] for node in nodes} - {"", *(group.id for group in self._groups)}):
             raise RefusedError(
                 f"{self._file.name} lacks the group {', '.join(lacking)}, which has hosts. To move or remove them, "
@@ -70,7 +75,20 @@ class Machines:
         for change in changes:
             for note in change["notes"] if change["change"] != "unchanged" else ():
                 self._tell(change["key"], note)
-        self._wait(client, goals(changes), skipped)
+        if faults := self._wait(client, goals(changes), skipped):
+            raise Failure(
+                "\n".join([*faults, "The server keeps trying. Mend the cause, and run `skep install` again."])
+            )
+
+    def unready(self, client: Client, skipped: Collection[str]) -> list[str]:
+        """The faults of the groups that stay unready. A host may answer this computer, but not its Swarm."""
+        try:
+            views = next(self._poll(client, lambda: _views(client), OUTAGE_S))
+            keys = [str(group.key) for group in self._groups]
+            late = [Goal(key, 0) for key in keys if not (key in views and views[key]["converged"])]
+            return self._wait(client, late, skipped) if late else []
+        except Failure as error:
+            return [str(error)]
 
     def _files(self, client: Client, skipped: Collection[str], staying: Collection[str]) -> list[File]:
         """The file as written, unless a new host is dead, or an old manager has to stay for now."""
@@ -87,7 +105,8 @@ class Machines:
         deadline_s = time.monotonic() + limit_s
         return poll(client, read, lambda text: self._tell("", text), outage_s=OUTAGE_S, deadline_s=deadline_s)
 
-    def _wait(self, client: Client, wanted: Sequence[Goal], skipped: Collection[str]) -> None:
+    def _wait(self, client: Client, wanted: Sequence[Goal], skipped: Collection[str]) -> list[str]:
+        """Returns the faults of the groups that did not get ready."""
         began_s = active_s = time.monotonic()
         faults: list[str] = []
         for views in self._poll(client, lambda: _views(client), WAIT_S):
@@ -100,13 +119,15 @@ class Machines:
                 if not (judge(goal, view, now_s - began_s).done or lacks_only(view, skipped)):
                     late.append(view)
             if not late:
-                return
+                return []
             faults = [f"{view['key']} is {state_of(view).word}: {state_of(view).detail}" for view in late]
             if any(view["doing"] and state_of(view).word != "Failing" for view in late):
                 active_s = now_s
+            elif now_s - active_s > NOTICE_S:
+                self._tell("", f"waiting for {late[0]['key']}, which is {state_of(late[0]).word}")
             if now_s - active_s > STALL_S or any(state_of(view).final for view in late):
                 break
-        raise Failure("\n".join([*faults, "The server keeps trying. Mend the cause, and run `skep install` again."]))
+        return faults
 
     def _show(self, view: View, skipped: Collection[str]) -> None:
         for member in view["members"] if view["observedGeneration"] >= view["generation"] else ():

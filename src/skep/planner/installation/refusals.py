@@ -7,6 +7,7 @@ from skep.model.installation import Database, HostState, Membership, Stamp, Stor
 from skep.planner.installation.survey import Survey, addresses, is_manager, is_split, named, platform_of
 
 _MOVE_STATE = "Remove it. To keep its state, use `skep backup` and `skep restore`, as docs/installation.md shows"
+_GIVE_UP = "To give up a host's store, run `systemctl disable --now skep` there, and rename /opt/skep and /var/lib/skep"
 _TABLES = ("clusters.", "notify.", "repositories.")
 
 
@@ -37,6 +38,8 @@ def _host_faults(survey: Survey, host: HostState) -> Iterator[str]:
     namesakes = [other for other in survey.listed if other is not host and other.hostname == host.hostname]
     if namesakes and not host.swarm.id:
         yield f"it is called {host.hostname}, like {named(namesakes)}. Rename it with `hostnamectl set-hostname`"
+    if host.address in survey.wanted.need_docker and not host.has_docker:
+        yield "Docker is not installed. Install it, or set Install: distribution"
     if host.address in survey.wanted.managers:
         if not host.has_systemd:
             yield "a manager needs systemd"
@@ -147,7 +150,9 @@ def _founding(survey: Survey) -> Iterator[str]:
         yield "skep founds a Swarm only if all hosts answer, because any of them may be in one:"
         yield from _silence(survey)
         yield from (f"  {host.address}: its Docker is not ready: {host.swarm.error}" for host in unknown)
-    if (survey.wanted.swarm_id or survey.stranded) and not survey.consent.new_swarm:
+    if not survey.had_swarm and survey.silent.keys() - set(survey.wanted.listed):
+        yield "To forget the hosts that machines.yaml no longer lists, add --new-swarm"
+    if survey.had_swarm and not survey.consent.new_swarm:
         yield (
             "this installation has had a Swarm, but no host that answers is in it. Check machines.yaml. If that Swarm "
             "is gone for good, add --new-swarm: the new one starts without its services and history"
@@ -205,10 +210,11 @@ def _store(survey: Survey) -> Iterator[str]:
     keepers = survey.keepers
     if len(keepers) > 1 or (keepers and survey.sharing):
         places = [f"in SQLite on {host.address}" for host in keepers] + ["in the Swarm"] * bool(survey.sharing)
-        yield (
-            f"there are several stores: {' and '.join(places)}. On a host whose store is obsolete, run "
-            "`systemctl disable --now skep`, and move /opt/skep and /var/lib/skep away"
-        )
+        yield f"there are several stores: {' and '.join(places)}. {_GIVE_UP}"
+    elif keepers and keepers[0] in survey.retiring and not is_manager(keepers[0]):
+        yield f"{named(keepers)} keeps the store, and can hand it over only as a manager. List it as one. {_GIVE_UP}"
+    elif survey.has_quorum and not (keepers or survey.old_managers or any(map(is_manager, survey.managers))):
+        yield f"no server can run on a listed manager. List {named(filter(is_manager, survey.hosts))} as one for now"
     elif not (survey.founds or keepers or survey.sharing) and (survey.skipped or survey.swarm_stores is None):
         yield "the store cannot be read, or is on a host that does not answer. skep starts no empty one in its place"
         yield from _silence(survey)

@@ -62,8 +62,8 @@ STARTS = (Act.REVIVE, Act.REPAIR, Act.UPDATE, Act.START, Act.MOVE)
 """The acts that start a server."""
 
 
-def plan_install(survey: Survey, *, machines_differ: bool = False, content_differs: bool = False) -> Plan:
-    """For a survey without refusals. The flags tell whether the leader has other groups, or other stacks or secrets."""
+def plan_install(survey: Survey, *, machines_differ: bool = False, must_stamp: bool = False) -> Plan:
+    """For a survey without refusals. `must_stamp`: there is a change without a step, such as a stack."""
     servers = _present_servers(survey)
     store = StoreKind.SWARM if survey.is_shared else StoreKind.SQLITE
     if not survey.founds and not survey.has_quorum:
@@ -71,7 +71,7 @@ def plan_install(survey: Survey, *, machines_differ: bool = False, content_diffe
         work = [*_step(Act.CHECK, stopped, store), *_step(Act.REVIVE, stopped, store)]
         return Plan(_prepared(survey, work, store), store, is_partial=True)
     added = [host for host in survey.managers if host not in servers]
-    staying = [host for host in survey.retiring if host.setup and is_manager(host)] if added else []
+    staying = survey.old_managers if added else []
     last = StoreKind.SWARM if added or any(host.is_moving for host in servers) else store
     must_join = machines_differ or bool(survey.misplaced) or not survey.wanted.swarm_id
     has_leavers = bool(survey.retiring or survey.unlisted or survey.silent.keys() - set(survey.wanted.listed))
@@ -87,7 +87,7 @@ def plan_install(survey: Survey, *, machines_differ: bool = False, content_diffe
         work.append(Step(Act.RELEASE, addresses(survey.unlisted), last))
     if has_leavers or any(step.act in STARTS for step in work):
         work += _step(Act.VERIFY, survey.managers, last)
-    return Plan(_prepared(survey, work, last, must_stamp=content_differs), last, addresses(staying))
+    return Plan(_prepared(survey, work, last, must_stamp=must_stamp), last, addresses(staying))
 
 
 def _step(act: Act, hosts: Iterable[HostState], store: StoreKind) -> list[Step]:
@@ -100,7 +100,7 @@ def _present_servers(survey: Survey) -> list[HostState]:
     """The hosts that can serve the store before any host joins. Old managers count only if no other can."""
     members = list(filter(is_manager, survey.managers))
     if survey.is_shared:
-        return members or list(filter(is_manager, survey.retiring))
+        return members or survey.old_managers
     return survey.keepers or (members or survey.managers)[:1]
 
 

@@ -23,6 +23,7 @@ class Wanted:
 
     stamp: the folder's last change, with this program's version.
     swarm_id, controller: as the folder records them.
+    need_docker: the hosts on which skep may not install it.
     digest: of the settings for an address, a kind of store and a controller name.
     settings: the names of the folder's settings, as in `ForeignSkep`.
     """
@@ -32,6 +33,7 @@ class Wanted:
     controller: str
     managers: tuple[str, ...]
     workers: tuple[str, ...]
+    need_docker: frozenset[str]
     build: str
     digest: Callable[[str, StoreKind, str], str]
     settings: frozenset[str]
@@ -73,6 +75,11 @@ class Survey:
         return [host for host in others if host.setup or host.key or host.builds]
 
     @property
+    def old_managers(self) -> list[HostState]:
+        """The retiring hosts that can still serve."""
+        return [host for host in self.retiring if host.setup and is_manager(host)]
+
+    @property
     def skipped(self) -> dict[str, str]:
         """The reasons by address. A node whose Engine fails still gets the managers' keys."""
         stuck = filter(_is_stuck, self.hosts)
@@ -102,6 +109,10 @@ class Survey:
         return not self.swarm_ids
 
     @property
+    def had_swarm(self) -> bool:
+        return bool(self.wanted.swarm_id or self.sharing)
+
+    @property
     def has_quorum(self) -> bool:
         return any(host.swarm.has_quorum for host in self.hosts)
 
@@ -128,10 +139,9 @@ class Survey:
 
     @property
     def stranded(self) -> list[HostState]:
-        """The servers of a Swarm that is gone. In a new one, they would lead a second store."""
-        if not self.founds or not (self.wanted.swarm_id or self.sharing):
-            return []
-        return [host for host in self.hosts if host.setup]
+        """The servers of a Swarm that is gone, or that forms without them. They would lead a second store."""
+        candidates = self.hosts if self.had_swarm else self.retiring
+        return [host for host in candidates if host.setup and self.founds]
 
     @property
     def sharing(self) -> list[HostState]:

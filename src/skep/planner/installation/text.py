@@ -13,7 +13,7 @@ NO_QUORUM = (
 )
 
 _TEXTS = {
-    Act.RESET: "remove the server of the lost Swarm, and set its state aside",
+    Act.RESET: "remove the server that has no Swarm, and set its state aside",
     Act.GRANT: "update the managers' SSH keys and logins",
     Act.TRY_BACKUP: "back up skep's state, if it can be read",
     Act.BACK_UP: "back up skep's state",
@@ -32,7 +32,7 @@ def plan_lines(survey: Survey, plan: Plan) -> list[str]:
         for address, text in _changes(survey, plan, step):
             hosts_by_text.setdefault(text, []).append(address)
         lines += [f"{text}: {', '.join(hosts)}" for text, hosts in hosts_by_text.items()]
-    return lines
+    return lines or [f"raise the serial: {', '.join(step.hosts)}" for step in plan.steps if step.act is Act.STAMP]
 
 
 def _changes(survey: Survey, plan: Plan, step: Step) -> Iterator[tuple[str, str]]:
