@@ -9,6 +9,7 @@ from skep.model.alerts import Message, Outbox, Receiver, ReceiverAnswer, Receive
 from skep.model.leadership import LeaderView
 from skep.planner.alerts.lost_store import lost_store_problem, next_outbox
 from skep.planner.alerts.outbox import retry_after_s
+from skep.planner.explain.installed_problems import in_installation
 from skep.ports import Clock, Senders
 from skep.server.local_document import LocalDocument
 from skep.settings import Settings
@@ -67,6 +68,7 @@ class StoreAlerts:
         if self._lost_s is not None:
             since_s = now_s - (self._clock.monotonic_s() - self._lost_s)
             problem = lost_store_problem(self._view(), settings.store.kind, since_s)
+            problem = in_installation(problem) if settings.installation else problem
         outbox = self._outboxes.value.get(receiver.name, Outbox())
         return next_outbox(outbox, receiver, problem, settings.controller, now_s)
 

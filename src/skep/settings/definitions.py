@@ -420,6 +420,42 @@ class Settings:
 
 _PAGE: Final = """# Settings
 
+Put the settings into `skep.toml` in the folder of your [installation](installation.md), and run `skep install`. It
+reports all faults before it changes anything, and restarts the servers one by one. That restarts no container.
+
+    resync_s = 60
+
+    [clusters.prod]
+    doctor = "@daily"
+
+    [notify.ops]
+    url_file = "secrets/alerts.age"
+
+A changed comment restarts no server, and neither does the secret of a stack or a repository.
+
+| In an installation | Rule |
+|---|---|
+| `url_file`, `heartbeat_file`, `tls_cert`, `tls_client_ca` | A path inside the folder. `secrets/NAME.age` is \
+[decrypted](secrets.md). Each manager gets a copy that only root reads. |
+| `secret_file`, `password_file`, `tls_key` | The same, but it must be a secret. |
+| `tls_listen` | All servers get the same value, so write `":PORT"`. The certificate must name every manager. |
+| `[clusters.NAME]` | Only the installation's own cluster, with `doctor`, `clean_images` and `shared_volumes` |
+| `state_dir`, `config`, `socket`, `engine`, `controller`, `store`, `store_tls`, `store_key`, `server_name`, \
+`peer_listen`, `advertise` | Refused, because `skep install` decides them |
+
+## Registries
+
+For private images, store the password or token with `skep secret set ghcr`, and add:
+
+    [registries."ghcr.io"]                # as in the images' names; "docker.io" for Docker Hub
+    username = "ann"
+    password_file = "secrets/ghcr.age"
+
+The servers use the login to look up tags, and pass it to the Swarm for stacks, workloads and jobs. Without any such
+table, and outside an installation, a server uses the `docker login` of its own user.
+
+## Without an installation
+
 Put the settings of `skep serve` into `skep.toml` in the state directory (STATE), and validate them with
 `skep config check`:
 
@@ -504,7 +540,8 @@ Swarm, and `{hostname}` is its name in `docker node ls`. skep rejects values tha
 | Key | Value |
 |---|---|
 | `url` | restic's address of the repository, without a password. An absolute path must be a folder on each node. |
-| `secrets` | On a Swarm: restic's variables, each with the name of a secret from `docker secret create`. |
+| `secrets` | On a Swarm: restic's variables, each with the name of a secret from `skep secret set`. Without an \
+installation, it is from `docker secret create`. |
 | `files` | On a plain Engine: the same variables, each with an absolute path on the engine's host. |
 | `env` | Variables that are not secret. `docker inspect` shows them, so passwords and keys are refused. |
 | `network` | The Docker network of the jobs, for a repository that runs in the cluster. |
@@ -513,7 +550,7 @@ A damaged repository is checked daily in any case. |
 | `check_percent` | The share of the data that each check reads. The default is 5. |
 
 A variable that ends with `_FILE`, `_CACERT`, `_CLIENT_CERT` or `_CREDENTIALS` gets the path of its secret. Any other
-variable gets the content. skep itself reads neither.
+variable gets the content. An install [tests new secrets](backups.md#change-a-password-or-an-address) first.
 
 | For | Add to `secrets` or `files` |
 |---|---|

@@ -28,6 +28,7 @@ pytestmark = [pytest.mark.docker, pytest.mark.slow]
 ROOT = Path(__file__).parents[3]
 GUIDE = (ROOT / "docs" / "backups.md").read_text()
 FIRST = "Back up, restore and move volumes"
+BY_HAND = "Without an installation"
 FOUND = ("swarm", "init", "--advertise-addr", "127.0.0.1", "--listen-addr", "127.0.0.1")
 S3 = "s3:https://s3.example.org/backups"
 
@@ -94,7 +95,7 @@ def reader(tmp_path: Path) -> Iterator[Reader]:
 
 def back_up_and_restore(reader: Reader) -> None:
     """Afterwards the database has the row 1, and the row 2 is only in a saved snapshot."""
-    deploy, rest = commands(FIRST)[1].split("\n", 1)
+    deploy, rest = commands(BY_HAND)[1].split("\n", 1)
     reader.shell(deploy)
     reader.sql("INSERT INTO rows VALUES (1)")
     reader.shell(rest)
@@ -105,7 +106,7 @@ def back_up_and_restore(reader: Reader) -> None:
 
 
 def test_on_a_plain_engine(reader: Reader) -> None:
-    reader.shell(commands(FIRST)[0].splitlines()[0] + "; touch backup-s3")
+    reader.shell(commands(BY_HAND)[0].splitlines()[0] + "; touch backup-s3")
     reader.serve(snippet("Plain Engines", "toml"))
     back_up_and_restore(reader)
 
@@ -118,7 +119,7 @@ def test_on_a_plain_engine(reader: Reader) -> None:
 def test_on_a_swarm(reader: Reader) -> None:
     skep, engine = reader.skep, reader.skep.engine
     engine.docker(*FOUND)
-    reader.shell("KEY_ID=id SECRET_KEY=key\n" + commands(FIRST)[0])
+    reader.shell("KEY_ID=id SECRET_KEY=key\n" + commands(BY_HAND)[0])
     reader.serve(snippet(FIRST, "toml") + snippet("The smallest repository", "toml"))
     back_up_and_restore(reader)
 
@@ -160,7 +161,7 @@ def rebuild(reader: Reader) -> str:
 def test_after_the_loss_of_the_whole_swarm(reader: Reader) -> None:
     skep, engine = reader.skep, reader.skep.engine
     secrets = "docker secret create backup-password backup-password; echo [default] | docker secret create backup-s3 -"
-    deploy, back_up = commands(FIRST)[1].split("\n", 1)
+    deploy, back_up = commands(BY_HAND)[1].split("\n", 1)
     engine.docker(*FOUND)
     reader.serve(snippet(FIRST, "toml"))
     assert "earlier backups" not in reader.shell(f"echo secret >backup-password; {secrets}; {deploy} 2>&1")

@@ -6,6 +6,7 @@ import pytest
 
 from skep.model.maintenance import Step
 from skep.planner.explain.installed_problems import INSTALL_S
+from tests.fakes.host_control import Outcome
 from tests.sim.installation.served_site import CURRENT, EXPECTED, SILENT, ServedSite, served
 from tests.sim.own_hosts import A, B, C
 
@@ -80,7 +81,7 @@ def test_a_dead_host_is_one_alert_that_names_the_install():
 def test_a_server_may_be_away_during_its_hosts_turn_in_a_round():
     async def body(site: ServedSite) -> None:
         await site.core.installation.servers.expect(EXPECTED)
-        site.systems[B].run_s = 500
+        site.systems[B].outcome = Outcome(takes_s=500)
         await site.start()
         await site.reach(Step.RUN, B)
         site.replies[B] = SILENT

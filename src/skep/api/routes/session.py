@@ -66,6 +66,8 @@ def session_router(
         if not getattr(request.state, "on_unix_socket", False):
             raise RefusedError("links are available only on the Unix socket: run `skep open` on the server")
         if web is None:
+            if plane.installed:
+                raise RefusedError("the web page is turned off: remove web_listen in skep.toml, and run `skep install`")
             raise RefusedError(f"the web page is turned off: set {FLAG} or SKEP_WEB_LISTEN, and restart the server")
         if body.rotate:
             web.rotate()

@@ -50,7 +50,8 @@ def policy_faults(spec: WorkloadSpec, cluster: ClusterFacts, repositories: Colle
 
 
 def _choices(repositories: Collection[str]) -> str:
-    return f"; repositories: {', '.join(repositories)}" if repositories else ". Add it, and restart the server"
+    advice = ". Add it to skep.toml, and run `skep install`, or restart a server that you started yourself"
+    return f"; repositories: {', '.join(repositories)}" if repositories else advice
 
 
 def access_fault(repository: Repository, cluster: str, secrets: Collection[str], networks: Collection[str]) -> str:

@@ -63,6 +63,19 @@ def login_error(target: SshTarget, log: str) -> SshError:
     return SshError(SshCause.UNREACHABLE, f"cannot log in to {target.host}: {one_line(log)}")
 
 
+def installed_login_error(target: SshTarget, log: str) -> SshError:
+    """Like `login_error`, for a server whose key and known hosts come from `skep install`."""
+    error = login_error(target, log)
+    if target.machine or error.cause is SshCause.UNREACHABLE:
+        return error
+    texts = {
+        SshCause.LOGIN_DENIED: "refuses the key of this server, as a rebuilt host does. Run",
+        SshCause.UNKNOWN_HOST_KEY: "has a host key that the servers do not know. List it in machines.yaml, and run",
+        SshCause.CHANGED_HOST_KEY: "has a new host key. If it was rebuilt, let your own ssh trust that key, and run",
+    }
+    return SshError(error.cause, f"{target.host} {texts[error.cause]} `skep install`")
+
+
 def _host_key_error(target: SshTarget, log: str) -> SshError:
     offered = _last(r"Server host (?:key|certificate): (\S+ [^\s,]+)", log) or "a key"
     if target.machine:
