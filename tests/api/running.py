@@ -115,6 +115,7 @@ class _SharedApi:
     """
 
     front: ControlPlane
+    installed = installation = None
 
     def __getattr__(self, part: str) -> _Forward:
         return _Forward(lambda: getattr(self.front, part))

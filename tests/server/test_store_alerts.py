@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from skep.model.alerts import Receiver, ReceiverKind, Topic
+from skep.model.installed import Installed
 from skep.model.leadership import LeaderView
 from skep.server.store_alerts import OUTBOXES_FILE, StoreAlerts
 from skep.settings import load
@@ -17,9 +18,11 @@ OPS = Receiver("ops", ReceiverKind.WEBHOOK, "")
 VIEW = LeaderView("a", "follower", "", "", 1, "etcd://db", None, "it has no quorum")
 
 
-def told(folder: Path, story: str, receiver: Receiver = OPS) -> list[str]:
+def told(folder: Path, story: str, receiver: Receiver = OPS, installed: Installed | None = None) -> list[str]:
     """The story's steps are `led:SECONDS`, `lost:SECONDS`, `restart`, and `mute:SECONDS`: lost, with ops down."""
-    settings = replace(load({"state_dir": str(folder), "store": "etcd://db"}, {}), notify=(receiver,))
+    settings = replace(
+        load({"state_dir": str(folder), "store": "etcd://db"}, {}), notify=(receiver,), installation=installed
+    )
     senders = FakeSenders()
 
     async def main() -> None:
@@ -39,6 +42,7 @@ def told(folder: Path, story: str, receiver: Receiver = OPS) -> list[str]:
     run(main)
     alerts = [alert for message in senders.accepted("ops") for alert in message.problems]
     assert {(alert.reason, alert.error) for alert in alerts} <= {("NoLeader", "it has no quorum")}
+    assert all(("skep recover --from" in alert.advice) == bool(installed) for alert in alerts)
     return [alert.state for alert in alerts]
 
 
@@ -78,3 +82,7 @@ def test_the_settings_of_a_receiver_hold(tmp_path: Path, receiver: Receiver, sta
 def test_a_damaged_or_unwritable_outbox_stops_no_alert(tmp_path: Path) -> None:
     (tmp_path / OUTBOXES_FILE).write_text("{")
     assert told(tmp_path, "lost:200") == told(tmp_path / "missing", "lost:200") == ["new"]
+
+
+def test_an_installed_server_advises_the_recovery_from_the_folder(tmp_path: Path) -> None:
+    assert told(tmp_path, "lost:66", installed=Installed("prod", "", "")) == ["new"]

@@ -221,6 +221,19 @@ async def test_an_untrusted_host_key_is_shown_with_the_way_to_trust_it(server: S
     assert (server.folder / "known").read_text() == ""
 
 
+async def test_an_installed_server_leaves_failed_logins_to_the_install(server: Sshd) -> None:
+    async def refused(command: tuple[str, ...], words: str) -> None:
+        ssh = Ssh(command, is_installed=True)
+        with pytest.raises(SshError, match=f"{words}.* `skep install`$"):
+            await ssh.run(at(server), "true", timeout_s=30)
+        await ssh.close()
+
+    await refused(server.stranger, "refuses the key")
+    await refused(server.mistrusting, "new host key")
+    (server.folder / "known").write_text("")
+    await refused(server.ssh, "machines.yaml")
+
+
 async def test_a_jump_host_is_used_and_named_when_at_fault(server: Sshd, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SHELL", "/usr/sbin/nologin")
     with (server.folder / "client").open("a") as config:

@@ -66,11 +66,6 @@ class FolderSettings:
     files: Mapping[str, bytes] = field(repr=False)
 
     @property
-    def docker_config(self) -> str:
-        """The logins to registries as the text of Docker's config.json, or "" if there are none."""
-        return self.files.get(LOGINS_FILE, b"").decode()
-
-    @property
     def names(self) -> frozenset[str]:
         """The settings and tables that the folder or the install decides, such as `resync_s` and `notify.team`."""
         tables = (f"{kind}.{name}" for kind, value in self.document.items() for name, _ in _tables(value))
@@ -109,7 +104,7 @@ class _Reader:
     """No message quotes a value, because any of them may be a misplaced password."""
 
     def __init__(self, folder: Folder, secrets: Secrets) -> None:
-        self._name, self._secrets, self._config = folder.marker.name, secrets, folder.path / CONFIG_FILE
+        self._name, self._secrets, self._config = folder.marker.name, secrets, folder.settings_path
         self._document, self._faults = read_document(self._config, named=True)
 
     def read(self) -> FolderSettings:

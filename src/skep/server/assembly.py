@@ -143,7 +143,8 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
     """Does no I/O. `stack` closes the connections."""
     keys = MachineKeys(access.store, access.secrets.ssh_seed())
     is_installed = settings.installation is not None
-    ssh = Ssh(("ssh", "-F", SSH_CONFIG) if is_installed else ("ssh",), fence=access.fence, keys=keys)
+    command = ("ssh", "-F", SSH_CONFIG) if is_installed else ("ssh",)
+    ssh = Ssh(command, fence=access.fence, keys=keys, is_installed=is_installed)
     stack.push_async_callback(ssh.close)
     engines, wakeups, clock = engines_of(settings, access.fence, ssh), Wakeups(), SystemClock()
     stack.push_async_callback(engines.close)

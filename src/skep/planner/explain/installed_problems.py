@@ -22,11 +22,12 @@ ADVICE = {
     "ClusterUnreachable": "Start the missing managers, or `docker swarm unlock` locked ones. If a login fails, run "
     f"`{INSTALL}`. {_RECOVER} If the Swarm is lost, run `{INSTALL} --new-swarm`.",
     "StackRemoved": f"Run `{INSTALL}` to deploy it again. Or remove the stack, and its folder in stacks/.",
+    "RetentionHeld": f"{{advice}} `{INSTALL}` does that, except for a stack that was changed by hand.",
     "ImagePullFailed": f'{{advice}} A login goes into [registries."HOST"] of skep.toml, followed by `{INSTALL}`.',
     **dict.fromkeys(("RolloutFailed", "DeployFailed", "RevisionFailed", "RollFailed", "Unplaceable"), _CHANGED),
     **dict.fromkeys(("ProgressDeadlineExceeded", "PromotedByHand"), _CHANGED),
     **dict.fromkeys(("ReceiverFailed", "CheckFailed", "RetentionFailed"), _CHANGED),
-    **dict.fromkeys(("DeployedElsewhere", "RemovedElsewhere", "ImageUnresolved", "RetentionHeld"), _UNCHANGED),
+    **dict.fromkeys(("DeployedElsewhere", "RemovedElsewhere", "ImageUnresolved"), _UNCHANGED),
 }
 """By reason. `{advice}` stands for the usual advice."""
 

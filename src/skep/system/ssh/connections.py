@@ -24,7 +24,7 @@ from skep.model.errors import SkepError
 from skep.ports import Fence, no_fence
 from skep.specs.endpoints import SshTarget, ssh_target
 from skep.system.ssh.keys import MachineKeys
-from skep.system.ssh.login_errors import SshCause, SshError, login_error, one_line, was_dropped
+from skep.system.ssh.login_errors import SshCause, SshError, installed_login_error, login_error, one_line, was_dropped
 
 __all__ = [
     "ALIVE_INTERVAL_S",
@@ -315,13 +315,20 @@ class Ssh:
     """The SSH connections of one server. Closed by its owner."""
 
     def __init__(
-        self, command: Sequence[str] = ("ssh",), *, fence: Fence = no_fence, keys: MachineKeys | None = None
+        self,
+        command: Sequence[str] = ("ssh",),
+        *,
+        fence: Fence = no_fence,
+        keys: MachineKeys | None = None,
+        is_installed: bool = False,
     ) -> None:
         """`command` is the OpenSSH client with any extra options. `fence` is called before each script.
 
         `keys` are used for the targets that name a machine, and for no others.
+        `is_installed`: `skep install` has set up the logins, and so mends them.
         """
         self._command, self._fence, self._keys = tuple(command), fence, keys
+        self._login_error = installed_login_error if is_installed else login_error
         self._hosts: dict[SshTarget, _Host] = {}
         self._running: set[asyncio.Task[None]] = set()
         self._is_closed = False
@@ -463,7 +470,7 @@ class Ssh:
                     self._track(master.child.ended)
             if not was_dropped(log):
                 break
-        error = login_error(target, log or "")
+        error = self._login_error(target, log or "")
         if error.cause is not SshCause.LOGIN_DENIED or target.machine or not await self._user_has_master(target):
             raise error
         master = _Master()
