@@ -66,6 +66,8 @@ def _read(folder: Folder) -> tuple[FolderSettings, Sequence[FolderStack]]:
     with _collecting(faults):
         folder.hosts()
     with _collecting(faults):
+        folder.installed_hosts()
+    with _collecting(faults):
         settings = read_settings(folder, secrets)
     with _collecting(faults):
         stacks = read_stacks(folder, secrets, settings.repositories if settings else None)

@@ -72,7 +72,7 @@ class Machines:
             return post_files(client, "/v1/apply", {"files": files, "adopt": self._adopt, "why": WHY})
 
         changes = next(self._poll(client, send, OUTAGE_S))
-        for change in changes:
+        for change in () if staying else changes:  # the notes on an interim list would mislead
             for note in change["notes"] if change["change"] != "unchanged" else ():
                 self._tell(change["key"], note)
         if faults := self._wait(client, goals(changes), skipped):

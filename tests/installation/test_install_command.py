@@ -1,0 +1,165 @@
+"""The parts of `skep install` on this computer: its input, its question, and its requests for the groups."""
+
+import itertools
+import json
+import os
+import sys
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.install.leader import ApiLeader
+from skep.cli.install.machines import Machines
+from skep.cli.install.terminal import Terminal
+from skep.installation.folder import Folder
+from skep.installation.server_settings import FolderSettings
+from skep.model.errors import RefusedError
+from tests.cli.shell import run_skep
+from tests.installation.folders import contents, make_folder, use_home
+from tests.sim.installation.site import MANAGER, WORKER, A, B, C, machines_file
+
+
+@pytest.fixture
+def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Folder:
+    """No ssh can be found."""
+    use_home(tmp_path, monkeypatch)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    return make_folder(tmp_path).folder
+
+
+def refusal(folder: Folder) -> str:
+    before, result = contents(folder.path), run_skep("install", "prod", "--yes")
+    assert (result.code, result.out, contents(folder.path)) == (1, "", before)
+    return result.err
+
+
+def test_the_faults_of_all_files_come_at_once(folder: Folder) -> None:
+    (folder.stacks_path / "shop").mkdir(parents=True)
+    files = ["machines.yaml", "skep.toml", "stacks/shop/compose.yaml"]
+    for name in files:
+        (folder.path / name).write_text("[")
+    text = refusal(folder)
+    assert [name for name in files if name in text] == files
+
+
+@pytest.mark.parametrize("hosts", [None, [A], {A: 7}, {A: "ssh://"}, {A: "ssh://-oX"}, {"web": f"ssh://{A}"}])
+def test_damaged_hosts_in_the_marker_are_named(folder: Folder, hosts: object) -> None:
+    folder.save_marker(replace(folder.marker, hosts=hosts))
+    assert "installation.json: hosts: missing or invalid" in refusal(folder)
+
+
+def test_a_computer_without_ssh_is_told_so(folder: Folder) -> None:
+    assert "install the OpenSSH client" in refusal(folder)
+
+
+def test_only_a_yes_on_a_terminal_confirms(monkeypatch: pytest.MonkeyPatch) -> None:
+    keyboard, terminal = os.openpty()
+    with os.fdopen(keyboard, "wb", 0) as keys, os.fdopen(terminal) as stdin:
+        monkeypatch.setattr(sys, "stdin", stdin)
+        for answer in (b"\n", b"no\n", b"\xff\n", b"\x04"):
+            keys.write(answer)
+            with pytest.raises(Failure, match="nothing was changed"):
+                Terminal(is_confirmed=False).confirm()
+        keys.write(b" Yes\n")
+        Terminal(is_confirmed=False).confirm()
+
+
+# --- The groups
+
+
+def group(name: str, healths: Mapping[str, str], **fields: object) -> dict[str, Any]:
+    usual = {"current": True, "doing": "", "lastError": "", "life": "running"}
+    ready = [*healths.values()].count("healthy")
+    return {
+        "key": f"group/{name}",
+        "kind": "group",
+        "name": name,
+        "cluster": "prod",
+        "role": "",
+        "removed": False,
+        "generation": 1,
+        "observedGeneration": 1,
+        "observedAgeSeconds": 0,
+        "unprovenSeconds": 0,
+        "stopped": "",
+        "conditions": [],
+        "doing": [],
+        "waiting": ["a host is down"],
+        "desired": len(healths),
+        "ready": ready,
+        "converged": ready == len(healths),
+        "members": [{"slot": address, "health": health, **usual} for address, health in healths.items()],
+        **fields,
+    }
+
+
+class Server(Client):
+    """Responds with fixed groups, and keeps the lists that were applied."""
+
+    def __init__(self, *groups: Mapping[str, Any], node: tuple[str, str] = ("prod", "prod")) -> None:
+        super().__init__("")
+        self.sent: list[dict[str, Any]] = []
+        self.responses = {
+            "/v1/status?fresh=true": {"groups": groups, "stacks": [], "workloads": []},
+            "/v1/nodes": {"nodes": [{"address": A, "cluster": node[0], "group": node[1]}]},
+            "/v1/apply": [{**view, "change": "unchanged"} for view in groups],
+        }
+
+    def _call(self, method: str, path: str, body: Any, timeout_s: float) -> Any:
+        if path == "/v1/apply":
+            self.sent = [json.loads(file["text"]) for file in body["files"]]
+        return self.responses[path]
+
+
+@pytest.fixture
+def machines(monkeypatch: pytest.MonkeyPatch) -> Machines:
+    """Their waits take no time."""
+    monkeypatch.setattr("time.monotonic", itertools.count().__next__)
+    monkeypatch.setattr("time.sleep", lambda _: None)
+    return Machines("prod", machines_file({A: MANAGER, B: WORKER, C: WORKER}), lambda *_: None, adopt=True)
+
+
+@pytest.mark.parametrize(("skipped", "staying", "lists"), [([B, C], [], [[A], [B]]), ([B], [C], [[A, C], [B]])])
+def test_a_dead_member_and_an_old_manager_stay_listed(
+    machines: Machines, skipped: list[str], staying: list[str], lists: list[list[str]]
+) -> None:
+    server = Server(group("prod", {A: "healthy"}), group("workers", {B: "unhealthy"}))
+    machines.apply(server, skipped, staying)
+    assert [spec["Properties"]["Allocation"]["LogicalIDs"] for spec in server.sent] == lists
+
+
+def test_only_skipped_hosts_may_stay_unhealthy(machines: Machines) -> None:
+    server = Server(group("prod", {A: "healthy"}), group("workers", {B: "unhealthy", C: "unhealthy"}))
+    assert machines.unready(server, [B, C]) == []
+    assert machines.unready(server, [B]) == ["group/workers is Progressing: a host is down"]
+    with pytest.raises(Failure, match="a host is down"):
+        machines.apply(server, [B], [])
+
+
+@pytest.mark.parametrize(
+    ("server", "told"),
+    [
+        (Server(node=("edge", "")), "skep init --name edge"),
+        (Server(node=("prod", "gpus")), "lacks the group gpus"),
+        (Server(group("test", {}, cluster="staging")), "would stop managing group/test"),
+    ],
+)
+def test_other_names_in_the_store_are_refused(machines: Machines, server: Server, told: str) -> None:
+    with pytest.raises(RefusedError, match=told):
+        machines.check_names(server, [A])
+
+
+def test_no_stack_is_deployed_while_a_repository_stays_closed(machines: Machines) -> None:
+    server = Server()
+    server.responses |= {
+        "/v1/installation/servers": {},
+        "/v1/installation/repositories": [{"name": "offsite", "change": "failed", "errors": ["wrong password"]}],
+    }
+    leader = ApiLeader(machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", False, {frozenset(): server})
+    with pytest.raises(Failure, match="wrong password\nNo stack was deployed"):
+        leader.deliver([], [], {})
