@@ -1,4 +1,4 @@
-# Container images of skep (docs/production.md). scripts/image fills build/wheels, and can build a base without a registry.
+# Container images of skep (docs/own-server.md). scripts/image fills build/wheels, and can build a base without a registry.
 # BASE needs Python 3.11 or newer as python3, venv and a shell. The build needs a network only if BASE lacks ssh.
 ARG BASE=python:3.11-slim-bookworm
 

@@ -468,7 +468,7 @@ Put the settings of `skep serve` into `skep.toml` in the state directory (STATE)
 An empty variable counts as unset. The server does not start if any setting is unknown or invalid.
 
 The server reads the file when it starts, so restart it after a change: `systemctl restart skep` with the
-[systemd unit](production.md). That restarts no container. For the quickstart, run `scripts/up`, which also
+[systemd unit](own-server.md). That restarts no container. For the quickstart, run `scripts/up`, which also
 [restores the example](first-steps.md#start-the-example).
 
 `state_dir` and `config` cannot be set in the file. Relative paths of TLS files and of the store start at the file's
