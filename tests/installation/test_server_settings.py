@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import trustme
 
 from skep.docker.registry_auth import credentials
 from skep.installation.secrets import STORE_KEY, Secrets
@@ -17,7 +18,10 @@ from skep.server.stores import store_managers
 from skep.settings import Settings, load
 from tests.installation.folders import make_folder
 
+AUTHORITY = trustme.CA()
+CERTIFICATE = AUTHORITY.cert_pem.bytes()
 VALUES = {
+    "key": AUTHORITY.private_key_pem.bytes(),
     "hook": b"https://hooks.example.org/hunter2\n",
     "signing": b"hunter2-hunter2-hunter2",
     "backup": b"hunter2-backup",
@@ -31,7 +35,7 @@ resync_s = 1e2
 tls_listen = ":2476"
 tls_cert = "certs/cert.pem"
 tls_client_ca = "./certs/cert.pem"
-tls_key = "secrets/binary.age"
+tls_key = "secrets/key.age"
 
 [clusters.prod]
 doctor = "@daily"
@@ -61,7 +65,7 @@ def secrets(tmp_path: Path) -> Secrets:
     for name, value in VALUES.items():
         made.put(name, value)
     (made.folder.path / "certs").mkdir()
-    (made.folder.path / "certs/cert.pem").write_text("a certificate")
+    (made.folder.path / "certs/cert.pem").write_bytes(CERTIFICATE)
     return made
 
 
@@ -83,7 +87,7 @@ async def test_a_server_reads_the_values_and_secrets_of_the_folder(secrets, tmp_
     assert settings.repositories["offsite"].url == '/srv/"bäck\\ups" 🐝'
     assert (settings.resync_s, settings.doctor, settings.clean_images) == (100, {"prod": "@daily"}, ("prod",))
     delivered = [files.files[Path(path).name] for path in (settings.tls_cert, settings.tls_key, settings.store_key)]
-    assert delivered == [b"a certificate", VALUES["binary"], secrets.get(STORE_KEY)]
+    assert delivered == [CERTIFICATE, VALUES["key"], secrets.get(STORE_KEY)]
     assert (settings.installation.digest, settings.installation.has_logins) == (files.digest, True)
     login = json.loads(base64.urlsafe_b64decode((await credentials(tmp_path, "ann/shop:1")).header))
     assert (login["username"], login["password"]) == ("ann", "hunter2 registry")
@@ -174,6 +178,21 @@ def test_each_fault_is_reported_once_with_its_place_and_no_value(secrets):
 def test_a_value_of_the_wrong_shape_is_a_fault(tmp_path, key, value):
     with pytest.raises(InvalidError):
         files_of(make_folder(tmp_path), f"{key} = {value}")
+
+
+def test_tls_files_that_no_server_could_use_are_faults(secrets):
+    secrets.put("key", trustme.CA().private_key_pem.bytes(), replace=True)
+    with pytest.raises(InvalidError, match=r"(?s)tls_client_ca: must be a certificate.*tls_key: is not the key"):
+        files_of(secrets, FULL.replace("./certs/cert.pem", "machines.yaml"))
+    with pytest.raises(InvalidError, match="tls_key: must be a key"):
+        files_of(secrets, FULL.replace("key.age", "binary.age"))
+
+
+@pytest.mark.slow
+def test_apprise_checks_a_url_from_a_secret(secrets):
+    secrets.put("chat", b"nosuchservice://hunter2")
+    with pytest.raises(InvalidError, match=r"notify\.chat: Apprise does not accept"):
+        files_of(secrets, 'notify.chat.url_file = "secrets/chat.age"')
 
 
 def test_a_missing_store_key_and_a_damaged_secret_are_both_reported(secrets):

@@ -15,6 +15,10 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+from cryptography.x509 import load_pem_x509_certificates
+
 from skep.docker.registry_auth import DOCKER_HUB
 from skep.installation.folder import Folder
 from skep.installation.secrets import STORE_KEY, Secrets
@@ -115,6 +119,7 @@ class _Reader:
         repository_secrets = self._repository_secrets()
         named = list(self._named_files())
         files |= {place: self._file(place, table[key]) for place, table, key in named}
+        self._check_tls(files)
         self._check_as_server({self._config.parent / str(table[key]): files[place] for place, table, key in named})
         if self._faults:
             raise InvalidError(self._faults)
@@ -141,6 +146,19 @@ class _Reader:
                 apprise_process.check(receivers, str(self._config))
         except InvalidError as error:
             self._faults += error.faults
+
+    def _check_tls(self, files: Mapping[str, bytes]) -> None:
+        public: dict[str, object] = {}
+        unread = {fault.path for fault in self._faults}
+        for name in (name for name in TLS_FILES if name in files and name not in unread):
+            is_key, pem = name == "tls_key", files[name]
+            try:
+                parsed = load_pem_private_key(pem, None) if is_key else load_pem_x509_certificates(pem)[0]
+                public[name] = parsed.public_key()
+            except (ValueError, TypeError, UnsupportedAlgorithm):
+                self._fault(name, f"must be {'a key without a passphrase' if is_key else 'a certificate'}, in PEM")
+        if {"tls_cert", "tls_key"} <= public.keys() and public["tls_cert"] != public["tls_key"]:
+            self._fault("tls_key", "is not the key of tls_cert")
 
     # --- Settings that an installation cannot have
 
