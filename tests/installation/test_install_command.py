@@ -99,16 +99,21 @@ def group(name: str, healths: Mapping[str, str], **fields: object) -> dict[str, 
 
 
 class Server(Client):
-    """Responds with fixed groups, and keeps the lists that were applied."""
+    """Responds with fixed groups, whose list shows no members, as on a new leader. Keeps the applied specs."""
 
     def __init__(self, *groups: Mapping[str, Any], node: tuple[str, str] = ("prod", "prod")) -> None:
         super().__init__("")
         self.sent: list[dict[str, Any]] = []
         self.responses = {
-            "/v1/status?fresh=true": {"groups": groups, "stacks": [], "workloads": []},
+            "/v1/groups": [{**view, "members": []} for view in groups],
+            "/v1/groups?fresh=true": [{**view, "members": []} for view in groups],
+            "/v1/status": {"groups": groups, "stacks": [], "workloads": []},
             "/v1/nodes": {"nodes": [{"address": A, "cluster": node[0], "group": node[1]}]},
             "/v1/apply": [{**view, "change": "unchanged"} for view in groups],
         }
+        for view in groups:
+            path, listed = f"/v1/groups/{view['name']}", [member["slot"] for member in view["members"]]
+            self.responses |= {path: view, f"{path}/spec": {"Properties": {"Allocation": {"LogicalIDs": listed}}}}
 
     def _call(self, method: str, path: str, body: Any, timeout_s: float) -> Any:
         if path == "/v1/apply":

@@ -58,6 +58,13 @@ def begin_with_one_manager(laptop: Laptop, first: SshHost, second: SshHost, _: S
     assert (stores(laptop), process(first)) == (["/var/lib/skep/skep.db"], before)
 
 
+def survive_settings_that_do_not_start(laptop: Laptop, *_: SshHost) -> None:
+    settings = (laptop.folder / "skep.toml").read_text()
+    laptop.write("skep.toml", f'web_listen = "127.0.0.1:22"\n{settings}')
+    assert "is back on its previous program and settings" in laptop.install(exits=1)
+    laptop.write("skep.toml", settings)
+
+
 def replace_the_only_manager(laptop: Laptop, first: SshHost, second: SshHost, third: SshHost) -> None:
     list_hosts(laptop, [third], [second])
     laptop.install()
@@ -96,6 +103,14 @@ def shrink_to_one(laptop: Laptop, first: SshHost, second: SshHost, third: SshHos
     assert "No changes" in laptop.install()
 
 
+def restore_a_backup(laptop: Laptop, *hosts: SshHost) -> None:
+    hosts[2].run("skep backup /root/skep.db; systemctl stop skep")
+    hosts[2].run("docker config rm $(docker config ls --quiet --filter label=skep.store)")
+    assert "skep's store is gone" in laptop.install(exits=1)
+    hosts[2].run("skep restore --force /root/skep.db")
+    laptop.install()
+
+
 def start_over(laptop: Laptop, _: SshHost, second: SshHost, third: SshHost) -> None:
     for host in (second, third):
         host.docker("swarm", "leave", "--force")
@@ -108,7 +123,14 @@ def test_managers_come_and_go(laptop: Laptop) -> None:
     hosts = laptop.boot(3)
     begin_with_one_manager(laptop, *hosts)
     assert all(before := lasting(laptop))
-    for change in (replace_the_only_manager, grow_to_three, repair_beside_a_dead_host, shrink_to_one):
+    for change in (
+        survive_settings_that_do_not_start,
+        replace_the_only_manager,
+        grow_to_three,
+        repair_beside_a_dead_host,
+        shrink_to_one,
+        restore_a_backup,
+    ):
         change(laptop, *hosts)
         assert lasting(laptop) == before, change.__name__
     start_over(laptop, *hosts)

@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from skep.cli.api_requests import quoted
 from skep.cli.changes import details
 from skep.cli.client import NOTICE_S, Client
 from skep.cli.errors import Failure
@@ -47,7 +48,7 @@ class Machines:
                 f"the server calls this Swarm {min(clusters)}, and its stacks and backups carry that name. Make the "
                 f"folder with `skep init --name {min(clusters)}`"
             )
-        views = _views(client).values() if self._adopt else ()
+        views = objects(client.get("/v1/status")) if self._adopt else ()
         if others := [view["key"] for view in views if view["cluster"] not in ("", self._name)]:
             raise RefusedError(
                 f"an installation has one cluster, and would stop managing {', '.join(others)}. Free them first"
@@ -92,8 +93,7 @@ class Machines:
 
     def _files(self, client: Client, skipped: Collection[str], staying: Collection[str]) -> list[File]:
         """The file as written, unless a new host is dead, or an old manager has to stay for now."""
-        stored = [view for view in _views(client).values() if view["kind"] == "group"] if skipped else []
-        absent = set(skipped) - {member["slot"] for view in stored for member in view["members"]}
+        absent = set(skipped) - _stored_hosts(client) if skipped else ()
         groups = [
             _relisted(group, {*absent, *staying}, staying if group.id == self._name else ()) for group in self._groups
         ]
@@ -116,7 +116,7 @@ class Machines:
                 if view is None:
                     raise Failure(f"{goal.key} has been deleted meanwhile. Run `skep install` again")
                 self._show(view, skipped)
-                if not (judge(goal, view, now_s - began_s).done or lacks_only(view, skipped)):
+                if not (judge(goal, view, now_s - began_s).done or _lacks_only(view, skipped)):
                     late.append(view)
             if not late:
                 return []
@@ -137,7 +137,7 @@ class Machines:
                 self._tell(member["slot"] or view["key"], text)
 
 
-def lacks_only(view: View, skipped: Collection[str]) -> bool:
+def _lacks_only(view: View, skipped: Collection[str]) -> bool:
     """Whether the group would be ready but for listed hosts that are skipped."""
     members = view["members"]
     dead = [member for member in members if member["slot"] in skipped and member["health"] != "healthy"]
@@ -151,7 +151,19 @@ def lacks_only(view: View, skipped: Collection[str]) -> bool:
 
 
 def _views(client: Client) -> Mapping[str, View]:
-    return {view["key"]: view for view in objects(client.get("/v1/status?fresh=true"))}
+    """The groups by key. Only a group's own route has rows for the hosts that have yet to join."""
+    views = client.get("/v1/groups?fresh=true")
+    return {view["key"]: view if view["converged"] else client.get(_path(view)) for view in views}
+
+
+def _stored_hosts(client: Client) -> set[str]:
+    """From the specs, because a new leader shows no members yet. A host that is left out would be drained."""
+    specs = (client.get(f"{_path(view)}/spec") for view in client.get("/v1/groups"))
+    return {address for spec in specs for address in spec["Properties"]["Allocation"].get("LogicalIDs") or ()}
+
+
+def _path(view: View) -> str:
+    return f"/v1/groups/{quoted(view['name'])}"
 
 
 def _relisted(group: GroupSpec, removed: Collection[str], added: Collection[str]) -> GroupSpec:
