@@ -12,7 +12,7 @@ from tests.engines.host_systems import BARE_SYSTEMD
 from tests.installation.host_beds import EXITING, FIRST, INVALID, SECOND, SHARED, FakeBed, RealBed, real_bed
 
 Bed = FakeBed | RealBed
-STAMP = Stamp("installation", 7, "1.0", "swarm", "change")
+STAMP = Stamp("installation", 7, "1.0", "change")
 
 
 @pytest.fixture(params=["fake", pytest.param("real", marks=[pytest.mark.docker, pytest.mark.slow])])
@@ -145,6 +145,8 @@ async def keep_the_only_store(bed: Bed) -> None:
     assert state.foreign and not state.foreign.obstacle
     await bed.prepare(SECOND)
     await host.back_up()
+    assert (await host.set_state_aside()).startswith("/var/lib/skep.")
+    assert (await host.set_state_aside(), (await host.examine()).database) == ("", Database.ABSENT)
     await host.switch(SECOND)
     await host.wait_until_up()
 

@@ -39,7 +39,6 @@ class Stamp:
     installation: str
     serial: int
     version: str = ""
-    swarm_id: str = ""
     change: str = ""
 
 

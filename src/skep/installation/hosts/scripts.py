@@ -264,8 +264,9 @@ set_lines() {
     before=$(sha256sum <"$1") draft=$1.skep-new
     rm -f "$draft"
     trap 'rm -f "$draft"' EXIT
-    (set -C; { grep -av " $mark\$" "$1" || [ $? = 1 ]; [ -z "$2" ] || printf '%s\n' "$2"; } >"$draft")
-    cp --attributes-only --preserve=all --no-preserve=timestamps "$1" "$draft"
+    cp -a "$1" "$draft"
+    grep -av " $mark\$" "$1" >"$draft" || [ $? = 1 ]
+    [ -z "$2" ] || printf '%s\n' "$2" >>"$draft"
     [ "$(stat -c %u:%g:%a "$1")" = "$(stat -c %u:%g:%a "$draft")" ] || fail "cannot keep the owner and mode of $1"
     sync "$draft"
     [ "$(sha256sum <"$1")" = "$before" ] || refuse "another program is changing $1. Run the command again"

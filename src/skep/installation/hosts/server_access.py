@@ -41,7 +41,7 @@ def ssh_files(own_address: str, logins: Collection[Login]) -> dict[str, bytes]:
     config = (
         "# Written by `skep install`.\n"
         + "".join(_host_block(own_address, login) for login in logins)
-        + "# Hosts of other clusters use root's own settings.\n"
+        + "# Other names, such as an adopted server's aliases, use root's own settings.\n"
         + f"Host *{''.join(f' !{login.address}' for login in logins)}\n"
         + "    Include /root/.ssh/config /etc/ssh/ssh_config\n"
     )

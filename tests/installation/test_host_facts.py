@@ -1,0 +1,91 @@
+"""Conclusions from a host's output, and the texts that go back to the hosts."""
+
+import json
+import subprocess
+from collections import defaultdict
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from skep.installation.hosts import facts, scripts
+from skep.installation.hosts.server_access import authorized_in, authorized_lines, ssh_files
+from skep.model.errors import RefusedError
+from skep.model.installation import HostState, Login, ManagerKey, Membership, Stamp, SwarmState, keys_of, logins_of
+
+KEY = ManagerKey("192.0.2.11", "ssh-ed25519 AAAA")
+LOGIN = Login("192.0.2.11", "admin", 22, ("ssh-ed25519 BBBB",))
+MANAGER = '/var/lib/docker\n{"LocalNodeState":"active","ControlAvailable":true}'
+
+
+@pytest.mark.parametrize(
+    ("told", "membership", "stores"),
+    [
+        ({}, Membership.NONE, None),
+        ({"certificate": "left behind"}, Membership.UNKNOWN, None),
+        ({"engine": "docker info did not respond"}, Membership.UNKNOWN, None),
+        ({"engine": '{"LocalNodeState":"locked"}'}, Membership.UNKNOWN, None),
+        ({"engine": '{"LocalNodeState":"pending"}'}, Membership.UNKNOWN, None),
+        ({"engine": MANAGER, "stores": ""}, Membership.MANAGER, None),
+        ({"engine": MANAGER, "stores": "124"}, Membership.MANAGER, None),
+        ({"engine": MANAGER, "stores": "0"}, Membership.MANAGER, ()),
+        ({"engine": MANAGER, "stores": "WARNING: old\nstore a\nstore a\n0"}, Membership.MANAGER, ("a",)),
+    ],
+)
+def test_an_unknown_swarm_or_store_is_not_absent(told: dict[str, str], membership: Membership, stores: object) -> None:
+    swarm = facts.swarm_state(defaultdict(str, told))
+    assert (swarm.membership, swarm.stores) == (membership, stores)
+
+
+@pytest.mark.parametrize(
+    ("unit", "settings", "obstacle"),
+    [
+        ("", {}, ""),
+        ("User=ann", {}, "it runs as ann"),
+        ("", {"state_dir": "/srv/skep"}, "its state directory is /srv/skep"),
+        ("", {"socket": "/run/skep.sock"}, "its socket is /run/skep.sock"),
+        ("", {"store": "etcd://a:2379/skep"}, "its store is etcd://a:2379/skep"),
+        ("", {"store": "swarm://a"}, ""),
+        ("", {"store": "swarm://a", "controller": "blue"}, "this host's Swarm does not show swarm://a"),
+    ],
+)
+def test_only_roots_usual_unit_can_be_adopted(unit: str, settings: dict[str, str], obstacle: str) -> None:
+    usual = {"state_dir": "/var/lib/skep", "socket": "/var/lib/skep/skep.sock", "controller": "skep"}
+    rows = [{"name": name, "value": value, "from": "default"} for name, value in (usual | settings).items()]
+    told = defaultdict(str, unit=f"MainPID=9\nFragmentPath=/etc/systemd/system/skep.service\n{unit}")
+    told["unit_settings"] = json.dumps({"settings": rows})
+    foreign = facts.foreign_skep(told, SwarmState(stores=("skep",)))
+    assert foreign and foreign.obstacle == obstacle
+
+
+def test_an_edited_line_of_skeps_counts_as_a_difference() -> None:
+    line = authorized_lines([KEY])
+    assert authorized_in(line) == {KEY}
+    assert authorized_in(f"{line}\n{line.replace(KEY.address, '*')}") != {KEY}
+
+
+@pytest.mark.parametrize("fields", [{"user": "a\nPort 1"}, {"address": "*"}, {"host_keys": ("a A\n* b B",)}])
+def test_a_hosts_text_becomes_no_ssh_option(fields: dict) -> None:
+    with pytest.raises(RefusedError):
+        ssh_files(LOGIN.address, [replace(LOGIN, **fields)])
+
+
+def test_a_dead_manager_keeps_its_newest_key_and_login() -> None:
+    def host(serial: int, own_key: str, key: ManagerKey, *logins: Login) -> HostState:
+        state = HostState(replace(LOGIN, address=f"192.0.2.{serial}"), stamp=Stamp("id", serial), key=own_key)
+        return replace(state, authorized=frozenset([key]), logins=frozenset(logins))
+
+    other = replace(KEY, key="ssh-ed25519 CCCC")
+    worker, outdated = host(3, "", other), host(1, "key", other, replace(LOGIN, port=1))
+    states = [host(2, "key", KEY, LOGIN), outdated, worker]
+    assert (keys_of([KEY.address], states), logins_of([KEY.address], states)) == ({KEY}, {LOGIN})
+    assert not keys_of([KEY.address], [*states, HostState(LOGIN)]), "a rebuilt manager has lost its key"
+
+
+def test_files_arrive_unchanged_and_private(tmp_path: Path) -> None:
+    files = {"it's $HOME/a b": bytes(range(256)) * 1000, "empty": b""}
+    script = scripts.script(scripts.writer_of(files) + 'write_files "$folder"', folder=tmp_path / "$x y")
+    subprocess.run(["sh", "-e"], input=script, text=True, check=True, timeout=60)
+    for name, content in files.items():
+        file = tmp_path / "$x y" / name
+        assert (file.read_bytes(), file.stat().st_mode & 0o777) == (content, 0o600)
