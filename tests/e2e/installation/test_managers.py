@@ -4,6 +4,7 @@ import json
 from collections.abc import Sequence
 
 import pytest
+import trustme
 
 from tests.e2e.laptop import Laptop
 from tests.engines.ssh_hosts import SshHost
@@ -11,6 +12,12 @@ from tests.sim.installation.site import MANAGER, WORKER, machines_file
 
 pytestmark = [pytest.mark.docker, pytest.mark.timeout(1800)]
 
+ON_THE_PORT_OF_SSHD = """
+tls_listen = ":22"
+tls_cert = "cert.pem"
+tls_key = "secrets/tls.age"
+tls_client_ca = "ca.pem"
+"""
 STACK = """
 services:
   web:
@@ -60,7 +67,12 @@ def begin_with_one_manager(laptop: Laptop, first: SshHost, second: SshHost, _: S
 
 def survive_settings_that_do_not_start(laptop: Laptop, *_: SshHost) -> None:
     settings = (laptop.folder / "skep.toml").read_text()
-    laptop.write("skep.toml", f'web_listen = "127.0.0.1:22"\n{settings}')
+    authority = trustme.CA()
+    server = authority.issue_cert("host1")
+    laptop.write("ca.pem", authority.cert_pem.bytes().decode())
+    laptop.write("cert.pem", server.cert_chain_pems[0].bytes().decode())
+    laptop.skep("secret", "set", "tls", text=server.private_key_pem.bytes().decode())
+    laptop.write("skep.toml", ON_THE_PORT_OF_SSHD + settings)
     assert "is back on its previous program and settings" in laptop.install(exits=1)
     laptop.write("skep.toml", settings)
 

@@ -213,7 +213,7 @@ class Site:
             return
         if not host.is_dead and not self._leader(servers).can_log_in(address):
             raise RejectedError(f"the leader cannot log in to {address}")
-        assert self.swarm_id or not any(other.state.swarm.id for other in self.hosts.values()), "a second Swarm"
+        assert not self.swarm_id or self.nodes.keys() & self._managed, "a second Swarm: the leader knows no node"
         if role is not MANAGER and host.state.swarm.membership is MANAGER and not host.is_dead:
             heirs = [self.hosts[other] for other in self.managers if other not in skipped]
             assert all(heir.served_store for heir in heirs), f"{address} leaves before the new servers run"

@@ -152,3 +152,19 @@ def test_a_killed_replacement_of_a_dead_manager_can_be_repeated() -> None:
         with suppress(SkepError):
             site.install()
         finish(site, Scenario(Site))
+
+
+@pytest.mark.parametrize(
+    ("begin", "breach"),
+    [
+        (lambda: dead(installed([A]).list([A, B]), A), "is an empty store"),
+        (lambda: with_units(StoreKind.SQLITE, C).list([A]), "two stores are led"),
+        (lambda: dead(formed_by_hand([A]).list([A, B]), A), "a second Swarm"),
+    ],
+)
+def test_the_invariants_break_without_the_refusals(
+    monkeypatch: pytest.MonkeyPatch, begin: Callable[[], Site], breach: str
+) -> None:
+    monkeypatch.setattr("skep.installation.installer.refusals", lambda _: [])
+    with pytest.raises(AssertionError, match=breach):
+        begin().install()

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.errors import SkepError, UnavailableError
+from skep.model.errors import RejectedError, SkepError, UnavailableError
 from skep.model.installation import Database, ForeignSkep, Membership, Stamp, StoreKind, SwarmState
 from skep.planner.installation.refusals import release_order
 from tests.sim.installation.site import MANAGER, A, B, C, D, Site, formed_by_hand, installed
@@ -118,6 +118,18 @@ def test_settings_that_fail_the_check_restart_nothing() -> None:
     site.network.invalid.add("second")
     assert "unknown setting" in failure(site)
     assert not site.changed("switch", "back_up")
+
+
+def test_a_failed_backup_stops_an_upgrade_but_no_repair() -> None:
+    def fail_backups(address: str, operation: str, moment: str) -> None:
+        if operation == "back_up":
+            raise RejectedError("the disk is full")
+
+    site = upgraded(installed())
+    site.network.hook = fail_backups
+    assert (failure(site), site.changed("switch")) == ("the disk is full", [])
+    stopped(site).install()
+    site.check_installed()
 
 
 def test_a_broken_program_does_not_get_to_move_the_store() -> None:

@@ -78,10 +78,10 @@ def plan_install(survey: Survey, *, machines_differ: bool = False, must_stamp: b
     work = [*_server_steps(survey, servers, store, tries_logins=must_join or bool(_locked_out(survey)))]
     if added or (must_join and not has_leavers):
         work += _step(Act.JOIN, servers, store)
-    if last is not store and not servers[0].is_moving:
-        work += _step(Act.BACK_UP, servers if store_of(servers[0]) and not survey.founds else (), store)
-        work += [*_step(Act.CHECK, servers, last), *_step(Act.MOVE, servers, last)]
-    work += [*_step(Act.CHECK, added, last), *_step(Act.START, added, last)]
+    movers = [host for host in servers if last is not store and not host.is_moving]
+    work += _step(Act.BACK_UP, () if survey.founds else filter(store_of, movers), store)
+    work += _step(Act.CHECK, (*movers, *added), last)
+    work += [*_step(Act.MOVE, movers, last), *_step(Act.START, added, last)]
     if has_leavers:
         work += [*_step(Act.RETIRE, survey.retiring, last), *_step(Act.LEAVE, survey.managers, last)]
         work.append(Step(Act.RELEASE, addresses(survey.unlisted), last))
