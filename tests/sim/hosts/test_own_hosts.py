@@ -502,7 +502,7 @@ def test_a_dropped_manager_that_has_a_quorum_of_its_own_is_named(monkeypatch: py
     async def body(site: Site) -> None:
         await five(site)
         plugin = site.sim.more["instance-ssh"]
-        examine, leading = plugin.examine, await plugin.examine(f"sim://{B}")
+        examine, leading = plugin.examine, await plugin.examine(f"ssh://{B}")
         site.switch(B, on=False)
         site.switch(C, on=False)
         await site.sim.clock.sleep(60)
