@@ -40,7 +40,6 @@ def test_an_install_mends_servers_and_restarts_no_other(laptop: Laptop, tmp_path
     eventually(lambda: server_problems(laptop), {stopped.address: "ServerMissing"})
     edited.run("echo 'history = 3' >>/opt/skep/current/settings/skep.toml && systemctl restart skep")
     eventually(lambda: server_problems(laptop), {stopped.address: "ServerMissing", edited.address: "ServerDiffers"})
-    laptop.skep("status", exits=None)
 
     laptop.write("skep.toml", "# a comment\n", append=True)
     laptop.skep("secret", "set", "database", text="a stack's secret")

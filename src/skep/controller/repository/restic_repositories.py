@@ -17,12 +17,13 @@ class ResticRepositories(Mapping[str, Repository]):
     """
 
     def __init__(self, store: LeaderStore, declared: Mapping[str, Repository], *, is_installed: bool) -> None:
-        self.declared = {name: replace(declared[name], is_installed=is_installed) for name in declared}
+        self.declared, self._is_installed = declared, is_installed
         self.access = Documents(store, REPOSITORY_ACCESS_PATH, RepositoryAccess, is_disposable=True)
 
     def __getitem__(self, name: str) -> Repository:
         access = self.access.known.get(name)
-        return self.with_access(name, access) if access else self.declared[name]
+        repository = self.with_access(name, access) if access else self.declared[name]
+        return replace(repository, is_installed=self._is_installed)
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.declared)

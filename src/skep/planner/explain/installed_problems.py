@@ -66,6 +66,7 @@ def server_problem(node: NodeSummary, reply: ServerReply, expected: ExpectedServ
         cause=cause,
         cluster=node.cluster,
         error=reply.error,
+        next=f"it stays so until `{INSTALL}` runs, unless the server is just restarting",
         advice=advice,
         command=INSTALL,
     )
