@@ -23,6 +23,7 @@ ONE_WORLD = (
 """They use the quickstart's cluster, which is made once in each part. The rollouts come last, so none is undone."""
 
 LONGEST_FIRST = (
+    "tests/e2e/installation/test_managers.py",
     "tests/e2e/installation/test_recover_and_uninstall.py",
     *ONE_WORLD,
     "tests/e2e/data/test_backups.py",
