@@ -154,6 +154,9 @@ async def test_only_marked_lines_of_authorized_keys_change(bed: RealBed) -> None
         await as_root.remove()
     machine.run("cmp /seed/authorized_keys /etc/ssh/keys/root; test ! -e /opt/skep")
 
+    machine.run("mkdir -p /opt/skep/current")
+    assert (foreign := (await host.examine()).foreign) and foreign.obstacle
+
 
 # --- The Swarm
 

@@ -16,19 +16,20 @@ pytestmark = [pytest.mark.docker, pytest.mark.timeout(1800)]
 STACK = "services: {web: {image: 'skep/web:1', deploy: {endpoint_mode: dnsrr, mode: global}}}\n"
 
 
-def set_up_by_hand(laptop: Laptop, manager: SshHost) -> None:
-    """The server logs in as root, with a copy of the user's key. The folder names another user."""
+def serve_by_hand(laptop: Laptop, manager: SshHost, flags: str = "") -> None:
+    """The server gets a copy of the user's key."""
     network = laptop.network
     for file in (fetch(DEBIAN_13, wheels()), network.key, network.known_hosts):
         network.call("scp", str(file), f"root@{manager.address}:.ssh/").check_returncode()
-    machines = (laptop.folder / "machines.yaml").read_text().replace("User: admin", "User: root")
     manager.run(r"""
         python3 -m venv --without-pip /opt/old; tar -xzf /root/.ssh/*.tar.gz -C /opt/old/lib/python3.13/site-packages
         printf '#!/opt/old/bin/python\nfrom skep.cli.main import main\nmain()\n' >/usr/local/bin/skep
         chmod 755 /usr/local/bin/skep
-        skep systemd-unit --controller blue >/etc/systemd/system/skep.service; systemctl enable --now skep
+        skep systemd-unit --controller blue {flags} >/etc/systemd/system/skep.service; systemctl enable --now skep
     """)
-    manager.run(f"echo {shlex.quote(machines)} | skep apply -f - --wait")
+
+
+def deploy_by_hand(manager: SshHost) -> None:
     manager.run(f"echo {shlex.quote(STACK)} >/root/shop.yaml; skep stack deploy -c /root/shop.yaml shop --wait")
 
 
@@ -47,7 +48,10 @@ def test_roots_unit_and_its_swarm_are_adopted(laptop: Laptop, tmp_path: Path) ->
     manager, _, _ = laptop.boot(3)
     laptop.init()
     laptop.write("stacks/shop/compose.yaml", STACK)
-    set_up_by_hand(laptop, manager)
+    serve_by_hand(laptop, manager)
+    machines = (laptop.folder / "machines.yaml").read_text().replace("User: admin", "User: root")
+    manager.run(f"echo {shlex.quote(machines)} | skep apply -f - --wait")
+    deploy_by_hand(manager)
     assert all(before := lasting(laptop))
 
     assert "root's unit skep.service. To take it over, add --adopt" in laptop.install(exits=1)
@@ -60,3 +64,17 @@ def test_roots_unit_and_its_swarm_are_adopted(laptop: Laptop, tmp_path: Path) ->
     assert lasting(laptop) == before
     assert [view["store"] for view in json.loads(laptop.skep("leader", "-o", "json"))] == ["swarm://prod"] * 3
     assert "No changes" in laptop.install()
+
+
+def test_a_swarm_that_only_the_units_settings_name_is_adopted(laptop: Laptop) -> None:
+    (manager,) = laptop.boot(1)
+    laptop.init()
+    manager.docker("swarm", "init")
+    serve_by_hand(laptop, manager, "--cluster prod=unix:///var/run/docker.sock")
+    deploy_by_hand(manager)
+    assert all(before := lasting(laptop))
+
+    laptop.install("--adopt")
+
+    laptop.skep("wait", "stack/shop")
+    assert lasting(laptop) == before

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import PurePosixPath
+from typing import Any
 
 import msgspec
 from cryptography import x509
@@ -121,7 +122,7 @@ def swarm_state(root: Facts) -> SwarmState:
     if not root["engine"] and not root["certificate"]:
         return SwarmState()
     lines = root["engine"].splitlines()
-    info = next((json.loads(line) for line in lines if line.startswith("{")), {})
+    info: dict[str, Any] = next((json.loads(line) for line in lines if line.startswith("{")), {})
     node_state = info.get("LocalNodeState")
     if node_state == "inactive":
         return SwarmState()
@@ -169,6 +170,8 @@ def foreign_skep(root: Facts, swarm: SwarmState) -> ForeignSkep | None:
     """The result lacks `store_key_sha256`."""
     if others := root["other_servers"].splitlines():
         return ForeignSkep(f"a skep server ({', '.join(others)})", "it is not root's unit skep.service")
+    if root["taken"]:
+        return ForeignSkep("a /opt/skep/current of its own", "`skep install` needs that name")
     if root["unit"]:
         return _foreign_unit(root, swarm)
     if root["setup"] or root["database"] in (Database.ABSENT, Database.CLOSED):

@@ -211,6 +211,7 @@ tell enabled property UnitFileState
 tell view view
 tell database database
 tell moving yes_if test -e $top/moving
+case $(readlink $top/current) in $top/setups/*) ;; *) tell taken yes_if test -e $top/current ;; esac
 tell other_servers other_servers
 tell controller grep -E '^\s*controller\s*=' $data/skep.toml
 if ! has_own_unit && [ -s "$(property FragmentPath 2>/dev/null)" ] || has_other_unit; then
