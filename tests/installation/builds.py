@@ -6,7 +6,9 @@ import sys
 from pathlib import Path
 from platform import machine
 
-from skep.installation.program import LOCK, PACKAGE, download_command
+import pytest
+
+from skep.installation.program import LOCK, PACKAGE, download_command, fetch
 from skep.model.host_platform import Platform
 from tests.engines.cache import cached
 
@@ -21,6 +23,14 @@ def wheels(platform: Platform = DEBIAN_13) -> Path:
         subprocess.run([sys.executable, "-m", *download_command(platform, folder), "-qq"], check=True, timeout=600)
 
     return cached("wheels", (str(platform), LOCK.read_text()), download)
+
+
+def archive(home: Path) -> Path:
+    """This build for the test hosts, in the cache of that home."""
+    folder = wheels()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("XDG_CACHE_HOME", str(home / ".cache"))
+        return fetch(DEBIAN_13, folder)
 
 
 def second_build(folder: Path) -> Path:

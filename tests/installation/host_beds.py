@@ -9,7 +9,6 @@ from pathlib import Path
 from skep.installation.hosts.host import Host
 from skep.installation.hosts.passphrases import Passphrases
 from skep.installation.hosts.ssh_host import SILENCE_S, SshHost
-from skep.installation.program import fetch
 from skep.installation.server_settings import read_settings
 from skep.model.installation import Membership, Setup, StoreKind, SwarmState
 from skep.specs.endpoints import SshTarget
@@ -18,7 +17,7 @@ from tests.engines import ssh_hosts
 from tests.engines.host_systems import INSTALL_DOCKER, System
 from tests.engines.sshd import closing_ssh
 from tests.fakes.installed_host import FakeHosts
-from tests.installation.builds import DEBIAN_13, wheels
+from tests.installation.builds import archive
 from tests.installation.folders import make_folder
 
 FIRST = Setup("first", "usual", StoreKind.SQLITE)
@@ -70,7 +69,7 @@ class RealBed:
         return {**files, "skep.toml": fault + files["skep.toml"]}
 
     async def prepare(self, setup: Setup) -> None:
-        await self.host.upload(setup.build, await asyncio.to_thread(lambda: fetch(DEBIAN_13, wheels())))
+        await self.host.upload(setup.build, await asyncio.to_thread(archive, self.machine.network.home))
         await self.host.prepare(setup, self.files(setup))
 
     def process(self) -> object:

@@ -134,6 +134,7 @@ async def test_only_marked_lines_of_authorized_keys_change(bed: RealBed) -> None
         {{ cat {file}; echo; }} >/root/expected
     """)
     look = f"stat -c '%F %U %G %a' {file} /etc/ssh/keys/admin; ls -A /home/admin"
+    await host.examine()  # the first sudo leaves a file in the home
     before = machine.run(look)
     async with host.lock("ann"):
         keys = [ManagerKey(host.address, await host.make_key())]

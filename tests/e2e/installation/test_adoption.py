@@ -6,10 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.installation.program import fetch
 from tests.e2e.laptop import Laptop
 from tests.engines.ssh_hosts import SshHost
-from tests.installation.builds import BROKEN, DEBIAN_13, broken_build, wheels
+from tests.installation.builds import BROKEN, archive, broken_build
 
 pytestmark = [pytest.mark.docker, pytest.mark.timeout(1800)]
 
@@ -19,9 +18,9 @@ STACK = "services: {web: {image: 'skep/web:1', deploy: {endpoint_mode: dnsrr, mo
 def serve_by_hand(laptop: Laptop, manager: SshHost, flags: str = "") -> None:
     """The server gets a copy of the user's key."""
     network = laptop.network
-    for file in (fetch(DEBIAN_13, wheels()), network.key, network.known_hosts):
+    for file in (archive(network.home), network.key, network.known_hosts):
         network.call("scp", str(file), f"root@{manager.address}:.ssh/").check_returncode()
-    manager.run(r"""
+    manager.run(rf"""
         python3 -m venv --without-pip /opt/old; tar -xzf /root/.ssh/*.tar.gz -C /opt/old/lib/python3.13/site-packages
         printf '#!/opt/old/bin/python\nfrom skep.cli.main import main\nmain()\n' >/usr/local/bin/skep
         chmod 755 /usr/local/bin/skep
