@@ -1,7 +1,6 @@
 """The site from outside: customers who order and upload through the proxy, and probes that see what is down."""
 
 import hashlib
-import http.client
 import math
 import random
 import socket
@@ -9,20 +8,20 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
-from tests.e2e.site.installation import Site
+from tests.e2e.site.installation import DOMAIN, Site
+from tests.e2e.site.internet import ANSWER_S
 from tests.e2e.waiting import eventually
 
 PAUSE_S = 0.25
 REQUESTS_MAX = 10_000
 """Of each kind. That is 40 minutes, and more than the limit of a test."""
-ANSWER_S = 10.0
 MARGIN_S = 10.0
 """Swarm takes a task out of its DNS before the port closes, and the task returns there only after a health check."""
 
-PORTS = {"proxy": 80, "db": 5432, "uploads": 8080}
+PORTS = {"proxy": 443, "db": 5432, "uploads": 8080}
 NEEDS = {"orders": {"proxy", "db"}, "uploads": {"proxy", "uploads"}}
 """The services that each kind of request cannot do without. They have one replica, which is tied to its host."""
 
@@ -102,14 +101,7 @@ class Customers:
         assert not unexplained, unexplained
 
     def ask(self, method: str, path: str, body: bytes | None = None) -> tuple[int, str]:
-        connection = http.client.HTTPConnection(self.site.proxy_host.address, timeout=ANSWER_S)
-        with self.site.network.engine.network(), closing(connection):
-            try:
-                connection.request(method, f"/cgi-bin/{path}", body)
-                response = connection.getresponse()
-                return response.status, response.read().decode()
-            except (OSError, http.client.HTTPException) as error:
-                return 0, repr(error)
+        return self.site.internet.ask(DOMAIN, method, f"/cgi-bin/{path}", body)
 
     def keep_sending(self) -> None:
         """At a steady rate, however long the answers take."""
@@ -133,7 +125,8 @@ class Customers:
                 return
 
     def _listens(self, address: str, port: int) -> bool:
-        with self.site.network.engine.network(), suppress(OSError), socket.create_connection((address, port), 2):
+        engine = self.site.laptop.network.engine
+        with engine.network(), suppress(OSError), socket.create_connection((address, port), 2):
             return True
         return False
 

@@ -4,4 +4,4 @@ volumes:
       backup: {to: offsite, schedule: "${NIGHTLY}", keep: {daily: 7}}
   uploads:
     x-skep:
-      backup: {to: offsite, schedule: "${UPLOADS_SCHEDULE:-${NIGHTLY}}", keep: {daily: 7}, while: running}
+      backup: {to: offsite, schedule: "${UPLOADS_SCHEDULE}", keep: {daily: 7}, while: running}

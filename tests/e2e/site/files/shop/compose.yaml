@@ -1,3 +1,4 @@
+# volumes.yaml or backups.yaml is appended to this file.
 # db and uploads publish a port only so that the test can see when they are down.
 x-server: &server
   networks: [default, proxy]
@@ -17,8 +18,9 @@ services:
       rollback_config: {order: start-first}
       labels:
         traefik.enable: "true"
-        traefik.http.routers.web.rule: PathPrefix(`/cgi-bin/orders`)
+        traefik.http.routers.web.rule: Host(`${DOMAIN}`)
         traefik.http.services.web.loadbalancer.server.port: "8080"
+    x-skep: {url: "https://${DOMAIN}/cgi-bin/orders", ca_file: ca.pem}
 
   uploads:
     <<: *server
@@ -29,11 +31,11 @@ services:
       endpoint_mode: dnsrr
       labels:
         traefik.enable: "true"
-        traefik.http.routers.uploads.rule: PathPrefix(`/cgi-bin/uploads`)
+        traefik.http.routers.uploads.rule: Host(`${DOMAIN}`) && PathPrefix(`/cgi-bin/uploads`)
         traefik.http.services.uploads.loadbalancer.server.port: "8080"
 
   db:
-    image: postgres
+    image: postgres:17
     environment: {POSTGRES_DB: shop, POSTGRES_PASSWORD_FILE: /run/secrets/password}
     secrets: [password]
     configs: [{source: schema, target: /docker-entrypoint-initdb.d/schema.sql}]
@@ -50,11 +52,8 @@ services:
     x-skep: {schedule: "@every 30s"}
 
 networks:
-  proxy: {external: true, name: proxy_default}
-volumes:
-  data:
-  uploads:
+  proxy: {external: true}
 configs:
   schema: {file: schema.sql}
 secrets:
-  password: {file: password}
+  password: {file: ../../secrets/db-password.age}

@@ -1,0 +1,95 @@
+"""The services that a site uses outside its hosts: a registry, DNS, certificates, S3, and receivers of alerts."""
+
+import http.client
+import json
+import socket
+import ssl
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from skep.model.restic import HELPER_IMAGE
+from tests.engines import conda, postgres, restic
+from tests.engines.host import NAME_SERVER
+from tests.engines.pebble import pebble
+from tests.engines.receivers import Webhook, webhook
+from tests.engines.ssh_hosts import SshHosts
+
+S3_PORT, S3_USER, S3_KEY = 9000, "shop", "Zq7Xbucket"
+S3_URL = f"http://{NAME_SERVER}:{S3_PORT}"
+SECRET_PREFIX = "Zq7X"
+"""Of every secret value."""
+ANSWER_S = 10.0
+
+
+@dataclass
+class Internet:
+    network: SshHosts
+    alerts: Webhook
+    heartbeats: Webhook
+    bucket: Path
+    root: str
+    """The only authority that browsers trust, as PEM."""
+    addresses: dict[str, str] = field(default_factory=dict)
+    certificates: set[bytes | None] = field(default_factory=set)
+    """All that `ask` has accepted."""
+
+    def publish(self, image: str) -> None:
+        """Move an image from the outer engine into the registry."""
+        self.network.hub.publish(image)
+        self.network.engine.docker("rmi", image)
+
+    def point(self, name: str, address: str) -> None:
+        """Set a DNS record."""
+        self.addresses[name] = address
+        self.network.engine.set_address(name, address)
+
+    def ask(self, name: str, method: str, path: str, body: bytes | None = None, **headers: str) -> tuple[int, str]:
+        """The status and text of one request over HTTPS. The status is 0 if no response came."""
+        context = ssl.create_default_context(cadata=self.root)
+        with self.network.engine.network(), closing(http.client.HTTPConnection(name)) as connection:
+            try:
+                plain = socket.create_connection((self.addresses[name], 443), ANSWER_S)
+                connection.sock = context.wrap_socket(plain, server_hostname=name)
+                self.certificates.add(connection.sock.getpeercert(binary_form=True))
+                connection.request(method, path, body, headers)
+                response = connection.getresponse()
+                return response.status, response.read().decode()
+            except (OSError, http.client.HTTPException) as error:
+                return 0, repr(error)
+
+    def told(self, topic: str) -> list[dict[str, Any]]:
+        """The `problems` or `events` that the receiver of alerts has got, in order."""
+        return [item for message in self.alerts.accepted() for item in message[topic]]
+
+    def open_problems(self) -> set[tuple[str, str]]:
+        """The object and reason of each alert that was not resolved."""
+        latest = {problem["id"]: problem for problem in self.told("problems")}
+        return {(problem["name"], problem["reason"]) for problem in latest.values() if problem["state"] != "resolved"}
+
+    def backups(self, volume: str) -> list[dict[str, Any]]:
+        """The volume's snapshots, as plain restic finds them in the bucket's files."""
+        if not any(self.bucket.glob("snapshots/*")):
+            return []
+        wanted = ("--tag=skep.backup", f"--path=/volumes/{volume}")
+        return json.loads(restic.read(self.bucket, "snapshots", "--json", "--no-lock", *wanted))
+
+
+@contextmanager
+def internet(network: SshHosts) -> Iterator[Internet]:
+    """The registry has Traefik, PostgreSQL and restic."""
+    engine, bucket = network.engine, network.folder / "s3" / "backups"
+    bucket.mkdir(parents=True)
+    with ExitStack() as stack:
+        s3 = ("s3", f"--auth-key={S3_USER},{S3_KEY}", str(bucket.parent))
+        stack.enter_context(restic.rclone_serve(engine, S3_PORT, *s3, rclone=conda.program("rclone")))
+        authority = stack.enter_context(pebble(engine, network.folder / "pebble"))
+        with engine.network():
+            alerts, heartbeats = (stack.enter_context(webhook(NAME_SERVER)) for _ in range(2))
+        outside = Internet(network, alerts, heartbeats, bucket, authority.root)
+        outside.publish(authority.build_traefik())
+        outside.publish(postgres.build_like_official(engine, "postgres:17"))
+        outside.publish(restic.build_restic(engine, HELPER_IMAGE))
+        yield outside

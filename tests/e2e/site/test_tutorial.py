@@ -1,0 +1,108 @@
+"""docs/tutorial.md, with the commands and files of the page, on hosts without Docker and Python."""
+
+import base64
+import json
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.laptop import Laptop
+from tests.e2e.site.installation import host_in
+from tests.e2e.site.internet import S3_KEY, S3_URL, S3_USER, SECRET_PREFIX, Internet, internet
+from tests.e2e.waiting import eventually, phase
+from tests.engines import debian, restic
+from tests.engines.host import program_entries
+from tests.engines.host_systems import BARE_SYSTEMD
+
+PAGE = (Path(__file__).parents[3] / "docs" / "tutorial.md").read_text()
+BLOCKS = re.findall(r"^```\w+ ?(\S*)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
+"""The path and text of each file. Commands have no path."""
+DAILY_WORK = re.findall(r"\| `(skep .*)` \|$", PAGE, re.MULTILINE)
+IN_TERMINAL = ("env", "TERM=dumb", "script", "--quiet", "--return", "--log-out=/dev/null", "--command")
+DOMAIN, PASSWORD = "feeds.example.test", f"{SECRET_PREFIX}login"
+
+
+def test_the_tutorial_needs_only_skep_and_ten_commands() -> None:
+    commands = [part for path, text in BLOCKS if not path for part in re.split(r"[\n;|&]+", text.strip())]
+    assert len(commands) == 10
+    assert {command.split()[0] for command in commands} == {"skep", "cd"}
+
+
+@pytest.mark.docker
+@pytest.mark.alone
+@pytest.mark.timeout(1800)
+def test_the_tutorial_leads_to_a_site_with_alerts_and_backups(laptop: Laptop) -> None:
+    with internet(laptop.network) as outside:
+        publish_miniflux(outside)
+        for host in laptop.boot(3, BARE_SYSTEMD):
+            host.run(f"mkdir -p /usr/lib/ssl; echo {shlex.quote(outside.root)} >/usr/lib/ssl/cert.pem")
+        with phase("tutorial"):
+            follow_page(laptop, outside)
+
+        eventually(lambda: log_in(outside), "admin")
+        assert len(outside.backups("feeds_data")) == 1
+        assert f"https://{DOMAIN}/healthcheck" in laptop.skep("status")
+        assert DAILY_WORK
+        for command in DAILY_WORK:
+            run(command, laptop, outside)
+        eventually(lambda: [e["reason"] for e in outside.told("events") if e["key"] == "stack/feeds"], ["Deployed"])
+        assert outside.told("problems") == []
+        committed = b"".join(file.read_bytes() for file in laptop.folder.rglob("*") if file.is_file())
+        assert SECRET_PREFIX not in laptop.screen + laptop.server_logs() + committed.decode(errors="replace")
+
+
+def publish_miniflux(outside: Internet) -> None:
+    """Debian's program, with the settings of its makers' image."""
+    entries = program_entries(debian.programs("miniflux") / "miniflux")
+    settings = ("ENV PATH=/usr/bin:/bin LISTEN_ADDR=0.0.0.0:8080", "USER 65534", 'CMD ["/usr/bin/miniflux"]')
+    outside.publish(outside.network.engine.import_image("miniflux/miniflux:2.2.6", entries, *settings))
+
+
+def follow_page(laptop: Laptop, outside: Internet) -> None:
+    for path, example in BLOCKS:
+        text = with_own_values(example, laptop)
+        if path.startswith("~/"):
+            (laptop.network.home / path[2:]).write_text(text)
+        elif path:
+            laptop.write(path, text, append=(laptop.folder / path).exists())
+        else:
+            for command in text.splitlines():
+                run(command, laptop, outside)
+
+
+def with_own_values(text: str, laptop: Laptop) -> str:
+    values = {
+        "192.0.2": laptop.network.subnet,
+        "https://s3.example.org": S3_URL,
+        "example.org": "example.test",
+        "KEY_ID": S3_USER,
+        "SECRET_KEY": S3_KEY,
+        "FIRST_PASSWORD": f"{SECRET_PREFIX}database",
+        "SECOND_PASSWORD": PASSWORD,
+    }
+    for example, value in values.items():
+        text = text.replace(example, value)
+    return text
+
+
+def run(command: str, laptop: Laptop, outside: Internet) -> None:
+    """Type the command, answer its question, and set the DNS record once the address is shown."""
+    if command == f"cd {laptop.folder.name}":
+        return  # the laptop does that by itself
+    answers = {"skep secret set alerts": outside.alerts.url, "skep secret set backup-password": restic.PASSWORD}
+    if command == "skep install":
+        done = laptop.call(*IN_TERMINAL, command, text="yes\n")
+    else:
+        done = laptop.call("sh", "-c", command, text=answers.get(command, ""))
+    assert done.returncode == 0, done
+    if command == "skep stack ps proxy":
+        outside.point(DOMAIN, host_in(done.stdout, laptop.hosts).address)
+
+
+def log_in(outside: Internet) -> str:
+    """The user's name as Miniflux has it in its database, or the error."""
+    login = base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
+    status, text = outside.ask(DOMAIN, "GET", "/v1/me", Authorization=f"Basic {login}")
+    return json.loads(text)["username"] if status == 200 else text
