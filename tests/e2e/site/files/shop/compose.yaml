@@ -1,8 +1,9 @@
 # volumes.yaml or backups.yaml is appended to this file.
 # db and uploads publish a port only so that the test can see when they are down.
+# The health checks have many retries, so that a busy test machine gets no container replaced.
 x-server: &server
   networks: [default, proxy]
-  healthcheck: {test: "wget -q -O /dev/null http://127.0.0.1:8080/", interval: 2s}
+  healthcheck: {test: "wget -q -O /dev/null http://127.0.0.1:8080/", interval: 2s, retries: 15}
 
 services:
   web:
@@ -41,7 +42,7 @@ services:
     configs: [{source: schema, target: /docker-entrypoint-initdb.d/schema.sql}]
     volumes: [data:/var/lib/postgresql/data]
     ports: [{target: 5432, published: 5432, mode: host}]
-    healthcheck: {test: pg_isready -h 127.0.0.1 -U postgres, interval: 2s, start_period: 3m}
+    healthcheck: {test: pg_isready -h 127.0.0.1 -U postgres, interval: 2s, retries: 15, start_period: 3m}
     deploy: {endpoint_mode: dnsrr}
 
   report:
