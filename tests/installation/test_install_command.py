@@ -19,6 +19,7 @@ from skep.cli.install.terminal import Terminal
 from skep.installation.folder import Folder
 from skep.installation.server_settings import FolderSettings
 from skep.model.errors import RefusedError
+from skep.model.restic import Repository
 from tests.cli.shell import run_skep
 from tests.installation.folders import contents, make_folder, use_home
 from tests.sim.installation.site import MANAGER, WORKER, A, B, C, machines_file
@@ -159,12 +160,22 @@ def test_other_names_in_the_store_are_refused(machines: Machines, server: Server
         machines.check_names(server, [A])
 
 
+def test_the_names_of_a_restored_store_are_checked_once_its_server_runs(machines: Machines) -> None:
+    server = Server(node=("edge", ""))
+    leader = ApiLeader(machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", True, {frozenset(): server})
+    leader.preview([], [], [A], is_final=False)
+    with pytest.raises(RefusedError, match="skep init --name edge"):
+        leader.apply_machines([], [], [])
+    assert not server.sent
+
+
 def test_no_stack_is_deployed_while_a_repository_stays_closed(machines: Machines) -> None:
     server = Server()
     server.responses |= {
         "/v1/installation/servers": {},
         "/v1/installation/repositories": [{"name": "offsite", "change": "failed", "errors": ["wrong password"]}],
     }
-    leader = ApiLeader(machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", False, {frozenset(): server})
+    settings = FolderSettings("prod", {"inside": Repository("inside", "rest:http://rest", network="net")}, {}, {}, {})
+    leader = ApiLeader(machines, settings, [], "build", False, {frozenset(): server})
     with pytest.raises(Failure, match="wrong password\nNo stack was deployed"):
         leader.deliver([], [], {})

@@ -61,12 +61,23 @@ class Uninstaller:
         hosts, marker = self.visit.own, self.visit.folder.marker
         if not self.overwrite:
             yield from old_folder_refusal(Stamp(marker.id, marker.serial, change=marker.change), hosts)
+            if self._is_other_site():
+                yield (
+                    f"this folder may be a copy for another site: it lacks the hosts or the Swarm of the servers on "
+                    f"{named(self._servers)}. To remove them anyway, add --overwrite"
+                )
         yield from split_refusal(hosts)
         if moving := [host for host in hosts if host.is_moving]:
             yield f"the store of {named(moving)} is on its way into the Swarm. Finish that with `skep install`"
         absent = {key.address for host in hosts for key in host.authorized} & self.visit.silent.keys()
         if self.backup and absent and not self._servers:
             yield f"no backup can be saved while {', '.join(sorted(absent))} is silent. To go without, add --no-backup"
+
+    def _is_other_site(self) -> bool:
+        folder = self.visit.folder
+        recorded = folder.marker.swarm_id
+        is_listed = any(host.address in addresses(self.visit.own) for host in folder.hosts())
+        return any(not is_listed or (recorded and host.swarm.id not in ("", recorded)) for host in self._servers)
 
     def _work(self) -> list[str]:
         if self.force or not self._servers or not self._servers[0].is_up:
@@ -86,6 +97,7 @@ class Uninstaller:
             yield f"skep's state stays in /var/lib/skep on {named(keepers)}. `skep install --adopt` continues with it."
         elif self._servers:
             yield "skep's state stays in the Swarm. `skep install` continues with it."
+            yield "The backups of it that installs have made in /var/lib/skep/backups are removed."
 
     async def _back_up(self) -> None:
         errors = []

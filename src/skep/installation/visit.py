@@ -48,10 +48,22 @@ class Visit(AsyncExitStack):
         return {address: str(self.errors[address]) for address in self.targets if address in self.errors}
 
     async def _add(self, targets: Mapping[str, SshTarget]) -> None:
+        for address, target in targets.items():
+            if address not in self.targets and (heir := self._heir_of(address, target)):
+                self.targets[address] = target
+                self.errors[address] = UnavailableError(f"its login now leads to {heir}")
         if new := {address: target for address, target in targets.items() if address not in self.targets}:
             self.targets |= new
             self.hosts |= await self.enter_async_context(self._connect(new))
             await on_all(new, lambda address: self._examine(address, locks=self._locks))
+
+    def _heir_of(self, address: str, target: SshTarget) -> str:
+        """The visited host that has this address or login now, if any. A second visit would meet the own lock."""
+        for other, state in self.states.items():
+            login = self.targets[other]
+            if address in state.addresses or (login.host, login.port) == (target.host, target.port):
+                return other
+        return ""
 
     async def _examine(self, address: str, *, locks: bool = False) -> None:
         try:

@@ -57,7 +57,8 @@ class Site:
         """The number of the plan's lines, and the failure."""
         self.secrets.put("backup", password.encode(), replace=True)
         settings = read_settings(self.secrets.folder, self.secrets)
-        return len(plan_repositories(self.client, settings)), "".join(deliver_repositories(self.client, settings))
+        planned = plan_repositories(self.client, settings)
+        return len(planned), "".join(deliver_repositories(self.client, settings).values())
 
     def back_up(self) -> list[int]:
         """The number of snapshots in each repository afterwards."""

@@ -60,15 +60,15 @@ def with_units(store: StoreKind, *addresses: str) -> Site:
     return site
 
 
-ADOPT, NEW_SWARM = {"adopt": True}, {"new_swarm": True}
+ADOPT, NEW_SWARM, OVERWRITE = {"adopt": True}, {"new_swarm": True}, {"overwrite": True}
 SCENARIOS = {
     "three managers and a worker": Scenario(lambda: Site().list([A, B, C], [D])),
     "one manager": Scenario(lambda: Site().list([A], [B]), A),
     "growth to three": Scenario(lambda: installed([B], [C]).list([A, B, C])),
     "growth with an upgrade": Scenario(lambda: upgraded(installed([A]).list([A, B, C]))),
-    "the only manager is replaced": Scenario(lambda: installed([A]).list([B])),
+    "the only manager is replaced": Scenario(lambda: installed([A]).list([B]), consent=OVERWRITE),
     "manager and worker swap": Scenario(lambda: upgraded(installed([A], [B]).list([B], [A]))),
-    "all managers are replaced": Scenario(lambda: upgraded(installed().list([D, E]))),
+    "all managers are replaced": Scenario(lambda: upgraded(installed().list([D, E])), consent=OVERWRITE),
     "a manager leaves, and one is demoted": Scenario(lambda: installed().list([C], [B])),
     "a worker is replaced": Scenario(lambda: installed([A], [B]).list([A], [C]), A),
     "upgrade": Scenario(lambda: upgraded(installed())),

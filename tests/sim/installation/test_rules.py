@@ -172,6 +172,40 @@ def test_a_rehearsal_never_logs_in_to_the_original_hosts() -> None:
     assert {address for address, _, _ in rehearsal.points} == {"", D}
 
 
+def test_a_copy_with_other_addresses_does_not_empty_the_original_hosts() -> None:
+    assert f"would move the installation away from {A}, {B}, {C}" in refusal(installed().list([D]), adopt=True)
+
+
+def test_a_rehearsal_that_still_lists_an_original_host_is_refused() -> None:
+    assert f"{B} still is in the Swarm" in refusal(installed([A], [B]).list([D], [B]), **ALL_FLAGS)
+
+
+def with_login(site: Site, address: str, host: str) -> Site:
+    """The recorded login to the address now leads to this host."""
+    marker = site.folder.marker
+    site.folder.marker = replace(marker, hosts={**marker.hosts, address: f"ssh://admin@{host}"})
+    return site
+
+
+def test_a_new_host_may_inherit_the_login_of_a_lost_one() -> None:
+    site = with_login(dead(installed(), C).list([A, B, D]), C, D)
+    assert f"skipped {C}: its login now leads to {D}" in failure(site)
+    site.check_installed()
+    assert not site.install()
+
+
+def test_a_node_cannot_change_its_address() -> None:
+    site = with_login(installed([A], [B]), D, B)
+    site.hosts[B].change(swarm=replace(site.hosts[B].state.swarm, address=D))
+    assert f"{B}: the Swarm knows it as {D}" in refusal(site, **ALL_FLAGS)
+
+
+def test_managers_that_agree_on_their_list_are_one_swarm() -> None:
+    site = installed()
+    site.hosts[C].change(swarm=replace(site.hosts[C].state.swarm, address="10.0.0.3"))
+    assert not site.install()
+
+
 def test_a_surviving_worker_prevents_a_new_swarm() -> None:
     assert "no manager of the Swarm answers" in refusal(rebuilt(installed([A], [B]), A), **ALL_FLAGS)
 

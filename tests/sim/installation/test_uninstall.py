@@ -105,6 +105,21 @@ def test_an_old_folder_needs_overwrite(backup: Path) -> None:
     assert uninstall(site, backup, overwrite=True)
 
 
+def test_a_copy_for_another_site_leaves_the_original_alone(backup: Path) -> None:
+    relisted, rehearsed = installed().list([D]), installed()
+    rehearsed.folder.marker = replace(rehearsed.folder.marker, swarm_id="rehearsal", serial=9)
+    for site in (relisted, rehearsed):
+        with pytest.raises(RefusedError, match="may be a copy for another site"):
+            uninstall(site, backup)
+        assert not site.network.changes
+        assert uninstall(site, backup, overwrite=True)
+
+
+def test_the_plan_names_the_backups_that_go() -> None:
+    uninstall(site := installed(), None, is_dry=True)
+    assert "/var/lib/skep/backups" in site.output
+
+
 def test_a_store_that_is_half_moved_keeps_its_server() -> None:
     site = installed([A])
     site.hosts[A].change(is_moving=True)

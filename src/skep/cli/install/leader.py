@@ -1,6 +1,7 @@
 """The calls of an install to the servers' API."""
 
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from skep.cli.client import Client, is_outage
@@ -29,6 +30,8 @@ class ApiLeader:
     adopt: bool
     _clients: dict[frozenset[SshTarget], Client] = field(default_factory=dict)
     _told: Sequence[str] = ()
+    _unchecked: Collection[str] = ()
+    """The hosts of an adopted store whose names no server could tell before the plan."""
 
     def close(self) -> None:
         for client in self._clients.values():
@@ -44,6 +47,7 @@ class ApiLeader:
         self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], *, is_final: bool
     ) -> Preview:
         client, groups = self._client(servers) if servers else None, ["apply machines.yaml"]
+        self._unchecked = known if self.adopt and not client else ()
         try:
             if client:
                 self.machines.check_names(client, known)
@@ -61,21 +65,24 @@ class ApiLeader:
         announce_install(self._client(servers))
 
     def apply_machines(self, servers: Sequence[SshTarget], skipped: Collection[str], staying: Collection[str]) -> None:
+        if self._unchecked:
+            with suppress(Failure):  # applying waits for a leader, and reports its faults
+                self.machines.check_names(self._client(servers), self._unchecked)
         self.machines.apply(self._client(servers), skipped, staying)
 
     def deliver(self, servers: Sequence[SshTarget], skipped: Collection[str], digests: Mapping[str, str]) -> None:
         client = self._client(servers)
         expect_servers(client, self.build, digests)
         unopened, failures = deliver_repositories(client, self.settings), []
-        may_need_stack = any(repository.network for repository in self.settings.repositories.values())
-        if unopened and not may_need_stack:
+        may_need_stack = {name for name, repository in self.settings.repositories.items() if repository.network}
+        if unopened.keys() - may_need_stack:
             why = "No stack was deployed, because a new volume would start empty although it may have backups."
-            raise Failure("\n".join([*unopened, why]))
+            raise Failure("\n".join([*unopened.values(), why]))
         try:
             deliver_stacks(client, self.stacks, timeout_s=WAIT_S, adopt=self.adopt, told=self._told)
         except Failure as error:
             failures.append(str(error))
-        failures += deliver_repositories(client, self.settings) if unopened else []
+        failures += deliver_repositories(client, self.settings).values() if unopened else []
         failures += self.machines.unready(client, skipped)
         if failures:
             raise Failure("\n".join(failures))

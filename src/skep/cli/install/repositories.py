@@ -37,17 +37,17 @@ def plan_repositories(client: Client | None, settings: FolderSettings) -> list[s
     return [f"repository {name}: {_PLANNED[change]}" for name, change in changes.items()]
 
 
-def deliver_repositories(client: Client, settings: FolderSettings) -> list[str]:
-    """Print the changes, and return the failures. The leader must have these settings already."""
-    timeout_s, failures = DELIVERY_S * max(1, len(settings.repositories)), []
+def deliver_repositories(client: Client, settings: FolderSettings) -> dict[str, str]:
+    """Print the changes, and return the failures by repository, or under "". The leader must have these settings."""
+    timeout_s, failures = DELIVERY_S * max(1, len(settings.repositories)), {}
     try:
         results = next(poll(client, lambda: client.post(PATH, _body(settings), timeout_s), say))
     except Failure as error:
-        return [f"cannot deliver the secrets of the repositories: {error}"]
+        return {"": f"cannot deliver the secrets of the repositories: {error}"}
     for result in results:
         subject, errors = f"repository {result['name']}", [plain(text) for text in result["errors"]]
         if result["change"] == RepositoryChange.FAILED:
-            failures.append(f"{subject}: its new secrets and settings are not in effect: {'; '.join(errors)}")
+            failures[result["name"]] = f"{subject}: its new secrets and settings are not in effect: {'; '.join(errors)}"
             continue
         say(f"{subject}: {_DONE[result['change']]}")
         for text in errors:

@@ -17,7 +17,7 @@ def refusals(survey: Survey) -> list[str]:
         return ["no host answers:", *_silence(survey)]
     unfit = [f"{host.address}: {fault}" for host in survey.listed for fault in _host_faults(survey, host)]
     deeper = [*_strangers(survey)] or [*_swarm(survey)] or [*_adoption(survey)] or [*_store(survey)]
-    return [*unfit, *_age(survey), *deeper, *_succession(survey)]
+    return [*unfit, *_age(survey), *deeper, *_succession(survey), *_copy(survey)]
 
 
 def _silence(survey: Survey) -> list[str]:
@@ -34,6 +34,11 @@ def _host_faults(survey: Survey, host: HostState) -> Iterator[str]:
         yield (
             f"{host.hostname} does not have this address; it has {', '.join(host.addresses) or 'none'}. In "
             "machines.yaml, list the address that the other hosts reach it at, and put the name for SSH into Hosts"
+        )
+    if (former := host.swarm.address) in survey.silent and former not in survey.wanted.listed:
+        yield (
+            f"the Swarm knows it as {former}, and a node cannot change its address. List that one. Or remove the host, "
+            "install, and then add it with the new address"
         )
     namesakes = [other for other in survey.listed if other is not host and other.hostname == host.hostname]
     if namesakes and not host.swarm.id:
@@ -63,6 +68,21 @@ def _succession(survey: Survey) -> Iterator[str]:
     if missing and survey.retiring:
         yield f"{named(survey.retiring)} must stay a manager until {', '.join(missing)} can run a server:"
         yield from _silence(survey)
+
+
+def _copy(survey: Survey) -> Iterator[str]:
+    """A copy of the folder for a second site still records the hosts of the first, and would drain them."""
+    kept, dropped = (named(host for host in hosts if host.swarm.id) for hosts in (survey.listed, survey.unlisted))
+    if dropped and survey.consent.new_swarm:
+        yield (
+            f"--new-swarm cannot found one: {kept} still is in the Swarm of {dropped}. For a second site, list only "
+            f"new hosts. To remove {dropped} from that Swarm, omit the flag"
+        )
+    elif dropped and not kept and not survey.consent.overwrite:
+        yield (
+            f"no listed host that answers is in the Swarm, so this would move the installation away from {dropped}. "
+            "For a second site, make a folder with `skep init`. To drain and remove these hosts, add --overwrite"
+        )
 
 
 # --- An old folder or program undoes nothing

@@ -183,7 +183,9 @@ def is_split(hosts: Iterable[HostState]) -> bool:
     """Whether two managers of one Swarm have a quorum, although one of them has dropped the other."""
     leading = [host for host in hosts if host.swarm.has_quorum and host.swarm.managers]
     return any(
-        host.swarm.id == other.swarm.id and (other.swarm.address or other.address) not in host.swarm.managers
+        host.swarm.id == other.swarm.id
+        and host.swarm.managers != other.swarm.managers
+        and (other.swarm.address or other.address) not in host.swarm.managers
         for host, other in permutations(leading, 2)
     )
 

@@ -84,6 +84,7 @@ def plan_notes(survey: Survey, plan: Plan) -> Iterator[str]:
         yield f"The running Swarm {min(survey.swarm_ids)} is adopted. No container restarts for that."
     if survey.founds and survey.wanted.swarm_id:
         yield f"Warning: the folder forgets the Swarm {survey.wanted.swarm_id}. Unlisted hosts stay as they are."
+        yield "If that Swarm still runs, first give this folder other repositories, or restores will mix their backups."
     if is_store_lost(survey):
         yield "Warning: the store is gone, so the servers start with an empty one, without history."
     if dropped := dropped_settings(survey):
