@@ -159,7 +159,7 @@ class Steps:
         state = self._states[address]
         if not state.has_python:
             self._tell(address, "installing Python")
-            await self.hosts[address].install_python()
+        await self.hosts[address].install_python()  # also completes a python3-minimal, which a failed apt may leave
         self._tell(address, "uploading skep")
         await self.hosts[address].upload(self.survey.wanted.build, self.archives[platform_of(state)])
 

@@ -90,6 +90,12 @@ def test_the_faults_of_all_hosts_come_at_once() -> None:
     assert D not in text
 
 
+def test_an_upload_first_completes_a_python_that_is_there() -> None:
+    site = upgraded(installed([A]))
+    site.install()
+    assert site.points.index((A, "install_python", "after")) < site.points.index((A, "upload", "before"))
+
+
 # --- Upgrades
 
 
