@@ -176,3 +176,15 @@ def test_a_command_that_cannot_decrypt_fails(secrets: Secrets, tmp_path: Path, l
     next(tmp_path.rglob(lost)).unlink()
     result = run_skep("stack", "render", "-c", FILE, "shop")
     assert (result.code, result.out) == (1, "") and expected in result.err
+
+
+@pytest.mark.parametrize("kind", ["secrets", "configs"])
+def test_ciphertext_is_refused_only_in_an_installation(secrets: Secrets, kind: str) -> None:
+    shutil.copy("secrets/key.age", "stacks/shop/copy.age")
+    write(FILE, with_secret("copy.age", kind=kind))
+    result = run_skep("stack", "render", "-c", FILE, "shop")
+    assert result.code == 1 and "encrypted by age" in result.err
+    Path("installation.json").unlink()
+    result = run_skep("stack", "render", "-c", FILE, "shop")
+    assert base64.b64decode(json.loads(result.out)[kind][0]["Data"]) == secrets.path("key").read_bytes()
+    assert "deployed as it is" in result.err

@@ -11,6 +11,7 @@ from skep.cli.errors import Failure, Refusal
 from skep.cli.output import plain
 from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
 from skep.cli.tables import View
+from skep.installation.marker import find_marker
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import StackSpec
 from skep.model.user_text import decode
@@ -47,7 +48,14 @@ def load_stack(
 
     try:
         files = [file for path in paths for file in _stack_files(path, compose)]
-        host = Host(read, dict(os.environ), _working_directory(), os.path.exists, lambda path: _secret(files[0], path))
+        host = Host(
+            read,
+            dict(os.environ),
+            _working_directory(),
+            os.path.exists,
+            lambda path: _secret(files[0], path),
+            lambda: bool(find_marker(Path()) or find_marker(Path(files[0]).parent)),
+        )
         stack = read_stack(files, name, host, env_files=env_files, profiles=profiles, compose=compose)
     except OSError as error:
         raise Failure(f"can't read {error.filename or 'the working directory'}: {error.strerror}") from error

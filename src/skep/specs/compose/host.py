@@ -12,6 +12,7 @@ STDIN = "-"
 FILE_BYTES_MAX = 1024 * 1024
 
 _AGE = re.compile(rb"(?:\xef\xbb\xbf)?\s*+(?:age-encryption\.org/v1|-----BEGIN AGE ENCRYPTED FILE-----)")
+_PASSED_ON = "is encrypted by age, and is deployed as it is; if that is intended, add `x-skep: {encrypted: true}`"
 _ENCRYPTED = (
     "it is encrypted by age. skep decrypts only secrets/NAME.age of the installation that it runs in, for a secret or "
     "an env_file. To pass ciphertext on, give a secret or config `x-skep: {encrypted: true}`"
@@ -29,6 +30,7 @@ class Host:
     secret: returns the decrypted value if the path is that of an installation's secret, and otherwise None. Raises
         like `read`.
     is_folder: the files are an installation's folder, which must give the same stack on every machine.
+    in_installation: whether a command runs in an installation, where users expect skep to decrypt.
     """
 
     read: Callable[[str], bytes]
@@ -36,6 +38,7 @@ class Host:
     directory: str
     exists: Callable[[str], bool] = lambda path: True
     secret: Callable[[str], bytes | None] = lambda path: None
+    in_installation: Callable[[], bool] = lambda: False
     is_folder: bool = False
 
 
@@ -58,11 +61,19 @@ class Files:
         return "standard input" if path == STDIN else path.removeprefix(self._host.directory.rstrip("/") + "/")
 
     def content(
-        self, path: str, place: Place, *, required: bool = True, decrypt: bool = False, encrypted: bool = False
+        self,
+        path: str,
+        place: Place,
+        *,
+        required: bool = True,
+        decrypt: bool = False,
+        encrypted: bool = False,
+        is_text: bool = False,
     ) -> bytes | None:
         """The bytes of a file, or None if it can't be read.
 
         decrypt: it may be an installation's secret. encrypted: it may be ciphertext, which is returned as it is.
+        Outside an installation, other ciphertext is refused only with `is_text`: a container may decrypt it.
         """
         failed = f"can't read {place.quote(self.name(path))}"
         if (path, decrypt) not in self._contents:
@@ -79,8 +90,10 @@ class Files:
             self._report.error(place, f"{failed}: it is larger than 1 MiB")
             return None
         if _AGE.match(content) and not encrypted:
-            self._report.error(place, f"{failed}: {_ENCRYPTED}")
-            return None
+            if is_text or self._host.is_folder or self._host.in_installation():
+                self._report.error(place, f"{failed}: {_ENCRYPTED}")
+                return None
+            self._report.warn(place, _PASSED_ON)
         return content
 
     def _read(self, path: str, decrypt: bool) -> bytes:
@@ -91,7 +104,7 @@ class Files:
 
     def text(self, path: str, place: Place, *, required: bool = True, decrypt: bool = False) -> str | None:
         """The text of a file, with LF as its line ending."""
-        content = self.content(path, place, required=required, decrypt=decrypt)
+        content = self.content(path, place, required=required, decrypt=decrypt, is_text=True)
         if content is None:
             return None
         try:
