@@ -5,6 +5,7 @@ import json
 import os
 import sys
 from collections.abc import Mapping
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -17,12 +18,15 @@ from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.terminal import Terminal
 from skep.installation.folder import Folder
+from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings
+from skep.installation.stack_files import read_stacks
 from skep.model.errors import RefusedError
 from skep.model.restic import Repository
 from tests.cli.shell import run_skep
 from tests.installation.folders import contents, make_folder, use_home
 from tests.sim.installation.site import MANAGER, WORKER, A, B, C, machines_file
+from tests.specs.compose.reading import web
 
 
 @pytest.fixture
@@ -169,13 +173,47 @@ def test_the_names_of_a_restored_store_are_checked_once_its_server_runs(machines
     assert not server.sent
 
 
-def test_no_stack_is_deployed_while_a_repository_stays_closed(machines: Machines) -> None:
-    server = Server()
-    server.responses |= {
-        "/v1/installation/servers": {},
-        "/v1/installation/repositories": [{"name": "offsite", "change": "failed", "errors": ["wrong password"]}],
+@pytest.mark.parametrize(
+    ("closed", "deploys", "told"),
+    [
+        ([""], ["admin backups blog shop wiki"], ""),
+        (["local", ""], ["admin backups blog shop", "wiki"], ""),
+        (["offsite", "offsite"], ["backups blog wiki"], "wrong password\nNot deployed.*: admin, shop. "),
+        (["local offsite", "offsite"], ["backups blog", "wiki"], "wrong password\nNot deployed.*: admin, shop. "),
+    ],
+)
+def test_a_stack_waits_until_its_repository_has_opened(
+    machines: Machines,
+    folder: Folder,
+    monkeypatch: pytest.MonkeyPatch,
+    closed: list[str],
+    deploys: list[str],
+    told: str,
+) -> None:
+    files = {
+        name: web("volumes: ['data:/d']") + f"volumes: {{data: {{x-skep: {{backup: {{to: {to}}}}}}}}}"
+        for name, to in {"shop": "offsite", "wiki": "local", "backups": "local"}.items()
     }
-    settings = FolderSettings("prod", {"inside": Repository("inside", "rest:http://rest", network="net")}, {}, {}, {})
-    leader = ApiLeader(machines, settings, [], "build", False, {frozenset(): server})
-    with pytest.raises(Failure, match="wrong password\nNo stack was deployed"):
-        leader.deliver([], [], {})
+    files |= {"blog": web(), "admin": web() + "networks: {default: {external: true, name: shop_default}}"}
+    for name, text in files.items():
+        (folder.stacks_path / name).mkdir(parents=True)
+        (folder.stacks_path / name / "compose.yaml").write_text(text)
+    server, seen, attempts = Server(group("prod", {A: "healthy"}), group("workers", {})), [], iter(closed)
+
+    def post(path: str, *_: object) -> object:
+        names = next(attempts).split() if path.endswith("/repositories") else []
+        return [{"name": name, "change": "failed", "errors": ["wrong password"]} for name in names]
+
+    monkeypatch.setattr(server, "post", post)
+    monkeypatch.setattr(
+        "skep.cli.install.leader.deliver_stacks",
+        lambda *_, skipped, **__: seen.append(" ".join(sorted(files.keys() - skipped))),
+    )
+    repositories = {
+        "offsite": Repository("offsite", "/a"),
+        "local": Repository("local", "/b", network="backups_default"),
+    }
+    settings, stacks = FolderSettings("prod", repositories, {}, {}, {}), read_stacks(folder, Secrets.unlock(folder))
+    with pytest.raises(Failure, match=told) if told else nullcontext():
+        ApiLeader(machines, settings, stacks, "build", False, {frozenset(): server}).deliver([], [], {})
+    assert seen == deploys

@@ -76,7 +76,7 @@ class RepositoryChange(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class RepositoryDelivery:
-    """A change of the repository `name`. `errors` are those of a failure, or else of single nodes."""
+    """A change of the repository `name`. `errors` are those of a failure, or else warnings."""
 
     name: str
     change: RepositoryChange

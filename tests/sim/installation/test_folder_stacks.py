@@ -299,3 +299,16 @@ def test_a_plan_needs_no_server(laptop: Laptop) -> None:
     assert plan_stacks(None, laptop.read()) == StacksPlan([line], has_work=True)
     laptop.faults["/v1/deliveries"] = NoServer("gone")
     assert laptop.plan() == f"{line}\nThe stacks could not be compared with the server's: gone"
+
+
+def test_a_skipped_stack_stays_due_and_is_not_called_missing(
+    laptop: Laptop, capsys: pytest.CaptureFixture[str]
+) -> None:
+    laptop.write("shop")
+    laptop.install()
+    laptop.write("shop", web=WEB, api=WEB)
+    laptop.write("blog")
+    capsys.readouterr()
+    deliver_stacks(laptop, laptop.read(), timeout_s=300, skipped=["shop"])
+    assert "shop" not in capsys.readouterr().out
+    assert laptop.install() == ["deploy shop", "ready shop"]

@@ -87,6 +87,20 @@ def test_an_address_changes_with_its_password_and_between_transfers():
     served(body)
 
 
+def test_a_mistyped_address_gets_a_warning_and_can_be_corrected():
+    async def body(site: ServedSite) -> None:
+        await site.deliver("first")
+        await site.back_up()
+        await site.set_url(ELSEWHERE)
+        assert "cannot restore the earlier backups of data" in await delivered(site, "first")
+        await site.back_up()
+        await site.set_url(REPOSITORY.url)
+        assert (await delivered(site, "first"), len(site.restic.repository.tagged())) == ("opened", 1)
+        assert (await site.back_up(), await site.needs_you()) == ("succeeded", [])
+
+    served(body)
+
+
 def test_a_restored_store_loses_no_working_secret_and_is_mended():
     async def body(site: ServedSite) -> None:
         await site.deliver("first")

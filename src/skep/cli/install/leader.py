@@ -15,6 +15,7 @@ from skep.cli.install.stacks import deliver_stacks, plan_stacks
 from skep.cli.polling import reject_stale
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Preview
+from skep.planner.stacks.delivery import held_back
 from skep.specs.compose.folder import FolderStack
 from skep.specs.endpoints import SshTarget
 
@@ -73,16 +74,37 @@ class ApiLeader:
     def deliver(self, servers: Sequence[SshTarget], skipped: Collection[str], digests: Mapping[str, str]) -> None:
         client = self._client(servers)
         expect_servers(client, self.build, digests)
-        unopened, failures = deliver_repositories(client, self.settings), []
-        may_need_stack = {name for name, repository in self.settings.repositories.items() if repository.network}
-        if unopened.keys() - may_need_stack:
-            why = "No stack was deployed, because a new volume would start empty although it may have backups."
-            raise Failure("\n".join([*unopened.values(), why]))
-        try:
-            deliver_stacks(client, self.stacks, timeout_s=WAIT_S, adopt=self.adopt, told=self._told)
-        except Failure as error:
-            failures.append(str(error))
-        failures += deliver_repositories(client, self.settings).values() if unopened else []
+        failures = self._deliver_content(client)
         failures += self.machines.unready(client, skipped)
         if failures:
             raise Failure("\n".join(failures))
+
+    def _deliver_content(self, client: Client) -> list[str]:
+        """A stack may serve a repository. So one that did not open is tried again, before the stacks that use it."""
+        names, unopened = {stack.spec.name for stack in self.stacks}, deliver_repositories(client, self.settings)
+        held = self._held_back(unopened)
+        failures = self._deploy(client, held)
+        if unopened and (tried := names - held):
+            unopened = deliver_repositories(client, self.settings)
+            if freed := held - self._held_back(unopened):
+                held -= freed
+                failures += self._deploy(client, tried | held)
+        failures += dict.fromkeys(unopened.values())
+        if held:
+            failures.append(
+                "Not deployed, because a new volume could start empty although it has backups: "
+                f"{', '.join(sorted(held))}. To deploy a stack anyway, use `skep stack deploy`."
+            )
+        return failures
+
+    def _held_back(self, unopened: Collection[str]) -> set[str]:
+        repositories = self.settings.repositories
+        networks = {name: repositories[name].network for name in repositories if name in unopened}
+        return held_back([stack.spec for stack in self.stacks], networks)
+
+    def _deploy(self, client: Client, skipped: Collection[str]) -> list[str]:
+        try:
+            deliver_stacks(client, self.stacks, timeout_s=WAIT_S, adopt=self.adopt, told=self._told, skipped=skipped)
+        except Failure as error:
+            return [str(error)]
+        return []

@@ -38,12 +38,12 @@ def plan_repositories(client: Client | None, settings: FolderSettings) -> list[s
 
 
 def deliver_repositories(client: Client, settings: FolderSettings) -> dict[str, str]:
-    """Print the changes, and return the failures by repository, or under "". The leader must have these settings."""
+    """Print the changes, and return the failures by repository. The leader must have these settings already."""
     timeout_s, failures = DELIVERY_S * max(1, len(settings.repositories)), {}
     try:
         results = next(poll(client, lambda: client.post(PATH, _body(settings), timeout_s), say))
     except Failure as error:
-        return {"": f"cannot deliver the secrets of the repositories: {error}"}
+        return dict.fromkeys(settings.repositories or [""], f"cannot deliver the secrets of the repositories: {error}")
     for result in results:
         subject, errors = f"repository {result['name']}", [plain(text) for text in result["errors"]]
         if result["change"] == RepositoryChange.FAILED:

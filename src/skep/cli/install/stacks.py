@@ -42,10 +42,10 @@ class StacksPlan:
 
 
 class _Comparison:
-    """The folder's stacks beside the server's. `due` are those to deploy."""
+    """The folder's stacks beside the server's. `due` are those to deploy. The `skipped` ones are left out."""
 
-    def __init__(self, client: Client, stacks: Sequence[FolderStack]) -> None:
-        self._stacks = {stack.spec.name: stack for stack in stacks}
+    def __init__(self, client: Client, stacks: Sequence[FolderStack], skipped: Collection[str] = ()) -> None:
+        self._stacks = {stack.spec.name: stack for stack in stacks if stack.spec.name not in skipped}
         self._last = {
             view["stack"]: DeliveryView(
                 view["stack"], view["mark"], view["confirmed"], view["replaced"], view["restored"]
@@ -53,7 +53,9 @@ class _Comparison:
             for view in client.get("/v1/deliveries")
         }
         self._views = {view["key"]: view for view in objects(client.get("/v1/status")) if not view["removed"]}
-        self._unmanaged = [view["name"] for view in client.get("/v1/unmanaged-stacks")]
+        for name in skipped:
+            self._views.pop(f"stack/{name}", None)
+        self._unmanaged = [view["name"] for view in client.get("/v1/unmanaged-stacks") if view["name"] not in skipped]
         self.verdicts = {name: self._verdict(name) for name in self._stacks}
         self.due = {name: stack for name, stack in self._stacks.items() if self.verdicts[name].deploys}
         self.specs = [stack.spec for stack in self.due.values()]
@@ -179,14 +181,20 @@ def _warnings(stack: FolderStack) -> list[str]:
 
 
 def deliver_stacks(
-    client: Client, stacks: Sequence[FolderStack], *, timeout_s: float, adopt: bool = False, told: Collection[str] = ()
+    client: Client,
+    stacks: Sequence[FolderStack],
+    *,
+    timeout_s: float,
+    adopt: bool = False,
+    told: Collection[str] = (),
+    skipped: Collection[str] = (),
 ) -> None:
     """Deploy the due stacks, and wait up to `timeout_s` for each. `told` are the plan's lines, which are not repeated.
 
     A stack that fails holds back no other. Raises one Failure for all that were not seen to succeed.
     """
     deploys = _Deploys(client, timeout_s, adopt, told)
-    found = deploys.patiently(lambda: _Comparison(client, stacks))
+    found = deploys.patiently(lambda: _Comparison(client, stacks, skipped))
     first, started = awaited_first(found.specs), dict[str, Goal]()
     for wave in waves(needs_of(found.specs)):
         for request in wave:
@@ -196,7 +204,7 @@ def deliver_stacks(
     for name, goal in started.items():
         deploys.finish(found.due[name], goal)
     with deploys.noting_failure("the stacks could not be listed: "):
-        after = deploys.patiently(lambda: _Comparison(client, stacks)) if found.due else found
+        after = deploys.patiently(lambda: _Comparison(client, stacks, skipped)) if found.due else found
         _print(note for note in after.notes() if note not in told)
     if failures := [*deploys.failures, *found.abandoned()]:
         raise Failure("\n".join(failures))

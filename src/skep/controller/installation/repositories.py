@@ -31,7 +31,7 @@ from skep.model.restic import (
     Repository,
 )
 from skep.model.stack_objects import ClusterObject
-from skep.planner.backups.new_secrets import change_of, deciding_node, is_absent, is_moved
+from skep.planner.backups.new_secrets import change_of, deciding_node, is_absent, is_moved, left_behind
 from skep.planner.backups.problems import REPOSITORY
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.ports import Clock, Secrets
@@ -123,8 +123,10 @@ class RepositoryDeliveries:
             advice = ". To change a password, first add the new one with `restic key add`"
             raise RefusedError(outcome.message + (advice if outcome.cause is Cause.WRONG_PASSWORD else ""))
         errors = (other.message for other in outcomes.values() if isinstance(other, Failure) and not is_absent(other))
-        change = RepositoryChange.CREATED if is_new else RepositoryChange.OPENED
-        return RepositoryDelivery(candidate.name, change, tuple(errors))
+        if not is_new:
+            return RepositoryDelivery(candidate.name, RepositoryChange.OPENED, tuple(errors))
+        warnings = (*errors, *left_behind(candidate.name, self.transfers.all()))
+        return RepositoryDelivery(candidate.name, RepositoryChange.CREATED, warnings)
 
     async def _create(self, candidate: Repository, offer: RepositoryOffer, node: str) -> Outcome:
         """Two creations at once can damage a repository. So this takes over the job of an interrupted delivery."""

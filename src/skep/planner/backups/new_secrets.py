@@ -1,9 +1,10 @@
 """Decides whether the secrets and the address that an install brings for a repository may take effect."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from skep.model.installed import RepositoryAccess, RepositoryChange
 from skep.model.restic import ADDRESS_VARIABLES, Cause, Failure, Outcome, Repository
+from skep.model.transfers import TransferRecord
 
 
 def change_of(
@@ -37,6 +38,15 @@ def deciding_node(outcomes: Mapping[str, Outcome]) -> str:
         return {Cause.WRONG_PASSWORD: 0, Cause.NO_REPOSITORY: 2}.get(outcome.cause, 3)
 
     return min(outcomes, key=rank)
+
+
+def left_behind(name: str, records: Iterable[TransferRecord]) -> Iterator[str]:
+    """The warning for a repository that was just created, if volumes have backups under its name."""
+    if volumes := [record.volume for record in records if record.last_good and record.last_good.repository == name]:
+        yield (
+            f"it is empty, so skep cannot restore the earlier backups of {', '.join(volumes)}. If its address or mount "
+            "is wrong, correct that, and run `skep install`. Otherwise run `skep volume backup` for each volume"
+        )
 
 
 def is_absent(outcome: Outcome) -> bool:

@@ -59,6 +59,21 @@ def needs_of(stacks: Sequence[StackSpec]) -> dict[str, set[str]]:
     return needs
 
 
+def held_back(stacks: Sequence[StackSpec], unopened: Mapping[str, str]) -> set[str]:
+    """The stacks whose new volumes could start empty although they have backups, and the stacks that need those.
+
+    `unopened` has the network of each repository that did not open. That network's maker cannot wait for it.
+    """
+    at_risk = {
+        stack.name
+        for stack in stacks
+        for service in stack.contents.services
+        for _, policy in service.options.backups
+        if policy.to in unopened and ("network", unopened[policy.to]) not in declared(stack.contents)
+    }
+    return {name for name, needed in needs_of(stacks).items() if needed & at_risk}
+
+
 def waves(needs: Mapping[str, set[str]]) -> Iterator[list[tuple[str, ...]]]:
     """The requests that can run in parallel, makers first. Only stacks that need each other share a request."""
     left = set(needs)
