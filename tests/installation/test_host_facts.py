@@ -12,6 +12,7 @@ from skep.installation.hosts import facts, scripts
 from skep.installation.hosts.server_access import authorized_in, authorized_lines, ssh_files
 from skep.model.errors import RefusedError
 from skep.model.installation import HostState, Login, ManagerKey, Membership, Stamp, SwarmState, keys_of, logins_of
+from skep.planner.installation.survey import platform_of
 
 KEY = ManagerKey("192.0.2.11", "ssh-ed25519 AAAA")
 LOGIN = Login("192.0.2.11", "admin", 22, ("ssh-ed25519 BBBB",))
@@ -56,6 +57,12 @@ def test_only_roots_usual_unit_can_be_adopted(unit: str, settings: dict[str, str
     told["unit_settings"] = json.dumps({"settings": rows})
     foreign = facts.foreign_skep(told, SwarmState(stores=("skep",)))
     assert foreign and foreign.obstacle == obstacle
+
+
+@pytest.mark.parametrize(("bits", "is_refused"), [("64", False), ("32", True)])
+def test_a_64_bit_kernel_is_not_enough_for_a_manager(bits: str, is_refused: bool) -> None:
+    told = defaultdict(str, architecture="aarch64", bits=bits, python="3.11", glibc="glibc 2.36", database="absent")
+    assert bool(platform_of(facts.host_state(LOGIN.address, defaultdict(str), told)).faults()) == is_refused
 
 
 def test_an_edited_line_of_skeps_counts_as_a_difference() -> None:

@@ -58,7 +58,8 @@ def host_state(address: str, user: Facts, root: Facts) -> HostState:
         machine_id=user["machine"],
         system=user["system"],
         addresses=own_addresses(user["addresses"].split()),
-        architecture=root["architecture"],
+        # The 32-bit Raspberry Pi OS boots a 64-bit kernel.
+        architecture=root["architecture"] + (" with a 32-bit system" if root["bits"] == "32" else ""),
         glibc=_version(root["glibc"]),
         python=_version(root["python"] or root["offered_python"]),
         has_python=bool(root["python"]),

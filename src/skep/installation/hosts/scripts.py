@@ -194,6 +194,7 @@ END
 }
 
 tell architecture uname -m
+tell bits getconf LONG_BIT
 tell glibc getconf GNU_LIBC_VERSION
 tell python python_version
 [ -x $python ] || tell offered_python offered_python
