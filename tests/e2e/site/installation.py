@@ -5,6 +5,7 @@ No feature is turned off, and the hosts pull every image from the registry.
 
 import json
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -79,11 +80,12 @@ class Site:
 def installed_site(laptop: Laptop) -> Iterator[Site]:
     """A Swarm that runs the proxy. The volumes of the shop will be on `data_host`."""
     with ExitStack() as stack:
-        with phase("site: images and hosts"):
+        with phase("site: images and hosts"), ThreadPoolExecutor(1) as thread:
+            booting = thread.submit(laptop.boot, 3)
             outside = stack.enter_context(internet(laptop.network))
             for image in _shop_images(laptop.network.engine):
                 outside.publish(image)
-            laptop.boot(3)
+            booting.result()
         with phase("site: skep, the Swarm and the proxy"):
             _write_folder(laptop, outside)
             laptop.install()

@@ -7,6 +7,7 @@ import ssl
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -36,6 +37,10 @@ class Internet:
     certificates: set[bytes | None] = field(default_factory=set)
     """All that `ask` has accepted."""
 
+    @cached_property
+    def _browser(self) -> ssl.SSLContext:
+        return ssl.create_default_context(cadata=self.root)
+
     def publish(self, image: str) -> None:
         """Move an image from the outer engine into the registry."""
         self.network.hub.publish(image)
@@ -48,11 +53,10 @@ class Internet:
 
     def ask(self, name: str, method: str, path: str, body: bytes | None = None, **headers: str) -> tuple[int, str]:
         """The status and text of one request over HTTPS. The status is 0 if no response came."""
-        context = ssl.create_default_context(cadata=self.root)
         with self.network.engine.network(), closing(http.client.HTTPConnection(name)) as connection:
             try:
                 plain = socket.create_connection((self.addresses[name], 443), ANSWER_S)
-                connection.sock = context.wrap_socket(plain, server_hostname=name)
+                connection.sock = self._browser.wrap_socket(plain, server_hostname=name)
                 self.certificates.add(connection.sock.getpeercert(binary_form=True))
                 connection.request(method, path, body, headers)
                 response = connection.getresponse()
