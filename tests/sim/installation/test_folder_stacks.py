@@ -312,3 +312,11 @@ def test_a_skipped_stack_stays_due_and_is_not_called_missing(
     deliver_stacks(laptop, laptop.read(), timeout_s=300, skipped=["shop"])
     assert "shop" not in capsys.readouterr().out
     assert laptop.install() == ["deploy shop", "ready shop"]
+
+
+def test_the_plan_predicts_no_failure_for_a_repository_that_the_install_adds(laptop: Laptop) -> None:
+    volumes = {"data": {"x-skep": {"backup": {"to": "new"}}}}
+    laptop.write("shop", top={"volumes": volumes}, db=WEB | {"volumes": ["data:/data"]})
+    assert "would fail" in plan_stacks(laptop, laptop.read(), repositories=["other"]).lines[1]
+    (detail,) = plan_stacks(laptop, laptop.read(), repositories=["new"]).lines[1:]
+    assert "until the servers have the new repository" in detail

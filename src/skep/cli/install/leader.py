@@ -57,7 +57,7 @@ class ApiLeader:
             if is_final and not is_outage(error):
                 raise
         repositories = plan_repositories(client, self.settings)
-        stacks = plan_stacks(client, self.stacks, adopt=self.adopt)
+        stacks = plan_stacks(client, self.stacks, adopt=self.adopt, repositories=self.settings.repositories)
         self._told = stacks.lines
         sections = {"Groups": groups, "Repositories": repositories, "Stacks": stacks.lines}
         return Preview(sections, bool(groups), bool(repositories) or stacks.has_work)

@@ -17,6 +17,7 @@ from skep.cli.stack_tables import plan_lines
 from skep.cli.tables import View, objects, shown_state
 from skep.cli.wait import Goal, PlainProgress, goals, wait_for
 from skep.model.delivery import DeliveryView
+from skep.planner.backups.policy_checks import unknown_repository
 from skep.planner.stacks.delivery import Verdict, awaited_first, judge, needs_of, waves
 from skep.specs.compose.folder import FolderStack
 from skep.specs.stack import request_text
@@ -124,7 +125,9 @@ def _send(client: Client, route: str, stacks: Sequence[FolderStack], **body: Any
 # --- The plan
 
 
-def plan_stacks(client: Client | None, stacks: Sequence[FolderStack], *, adopt: bool = False) -> StacksPlan:
+def plan_stacks(
+    client: Client | None, stacks: Sequence[FolderStack], *, adopt: bool = False, repositories: Collection[str] = ()
+) -> StacksPlan:
     """Describe the work of `deliver_stacks`. No error of the server ends it, since the install may mend that first."""
     if client is None:
         return _uncompared(stacks, adopt, "")
@@ -136,7 +139,7 @@ def plan_stacks(client: Client | None, stacks: Sequence[FolderStack], *, adopt: 
     for name in _in_order(needs):
         undone = f", which replaces a change by hand ({found.by_hand(name)})" if found.by_hand(name) else ""
         lines.append(f"stack/{name}: {_ACTIONS[found.verdicts[name]]}{undone}")
-        lines += _changes(client, name, [found.due[other] for other in sorted(needs[name])], adopt)
+        lines += _changes(client, name, [found.due[other] for other in sorted(needs[name])], adopt, repositories)
         lines += _warnings(found.due[name])
     return StacksPlan([*lines, *found.abandoned(), *found.notes()], bool(found.due))
 
@@ -157,13 +160,23 @@ def _in_order(needs: Mapping[str, set[str]]) -> list[str]:
     return [name for wave in waves(needs) for request in wave for name in request]
 
 
-def _changes(client: Client, name: str, needed: Sequence[FolderStack], adopt: bool) -> list[str]:
+def _changes(
+    client: Client, name: str, needed: Sequence[FolderStack], adopt: bool, repositories: Collection[str]
+) -> list[str]:
     """The request has the needed stacks too, because their networks may not exist yet."""
     try:
         plans = _send(client, "/v1/plan", needed, adopt=adopt, cachedImages=True)
     except Failure as error:
-        return [f"{INDENT}The deploy would fail now:", *(INDENT * 2 + plain(line) for line in str(error).splitlines())]
+        return _obstacles(error, repositories)
     return _effects(next(plan for plan in plans if plan["key"] == f"stack/{name}"))
+
+
+def _obstacles(error: Failure, repositories: Collection[str]) -> list[str]:
+    """The folder's `repositories` are no obstacle, because the servers get them before the deploy."""
+    mended = [unknown_repository(name) for name in repositories]
+    if faults := [line for line in str(error).splitlines() if not any(text in line for text in mended)]:
+        return [f"{INDENT}The deploy would fail now:", *(INDENT * 2 + plain(line) for line in faults)]
+    return [f"{INDENT}Its changes cannot be shown until the servers have the new repository."]
 
 
 def _effects(result: View) -> list[str]:

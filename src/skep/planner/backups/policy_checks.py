@@ -40,13 +40,18 @@ def policy_faults(spec: WorkloadSpec, cluster: ClusterFacts, repositories: Colle
         path, to = (f"volumes.{mount.source}.x-skep.backup", "to") if spec.stack else (f"Mounts[{index}].Backup", "To")
         if policy.to not in repositories:
             hint = did_you_mean(policy.to, repositories) or _choices(repositories)
-            yield Fault(f"the server's settings have no [repositories.{policy.to}]{hint}", f"{path}.{to}")
+            yield Fault(unknown_repository(policy.to) + hint, f"{path}.{to}")
         if policy.timezone and not policy.schedule and not spec.stack:
             yield Fault("is used only with Schedule; leave it out", f"{path}.Timezone")
         if why := cluster.refusal or why_unsuited(mount) or _scattered(mount.source, cluster):
             yield Fault(f"skep cannot back up this volume: {why}", path)
         elif other := next((one for one in cluster.specs if _differs(one, mount)), None):
             yield Fault(f"volume {mount.source} has another policy in {_owner(other, spec)}; {_ONE_POLICY}", path)
+
+
+def unknown_repository(name: str) -> str:
+    """The start of the fault, by which an install's plan recognises it."""
+    return f"the server's settings have no [repositories.{name}]"
 
 
 def _choices(repositories: Collection[str]) -> str:
