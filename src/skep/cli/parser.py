@@ -199,9 +199,9 @@ def _cli() -> None:
 
     \b
     Examples:
-      skep serve &
-      skep apply -f examples/quickstart.yaml --wait
-      skep status
+      skep init prod admin@192.0.2.11 admin@192.0.2.12 admin@192.0.2.13
+      skep install prod
+      skep status  # in the folder prod
     """
 
 

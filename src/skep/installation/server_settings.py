@@ -216,8 +216,8 @@ class _Reader:
         if name == STORE_KEY:
             self._fault(place, "the store's key has no other use: name another secret")
         elif name not in (names := self._secrets.names()):
-            hint = did_you_mean(name, names) or ": add it with `skep secret set NAME`"
-            self._fault(place, f"secrets/ has no secret of this name{hint}")
+            hint = did_you_mean(name, names) or "."
+            self._fault(place, f"secrets/ has no secret of this name{hint} To add one, run `skep secret set NAME`")
         else:
             try:
                 if (content := self._secrets.get(name)).strip() and len(content) <= SECRET_BYTES_MAX:
