@@ -12,6 +12,7 @@ from types import NoneType, UnionType
 from typing import Any, Literal, Union, get_args, get_origin
 
 import pytest
+import trustme
 
 from skep.model.json import JsonObject, RawJson
 from skep.model.maintenance import MaintenancePolicy, Work
@@ -36,7 +37,7 @@ from skep.store.documents import SpecDocument, decode_spec, encode, spec_of
 SAMPLES: Mapping[object, tuple[object, ...]] = {
     NoneType: (),
     bool: (False, True),
-    int: (0, 3, 2**23),
+    int: (0, 3, 401, 2**23),
     float: (0.0, 0.5, 7.25),
     str: (
         "one",
@@ -48,6 +49,8 @@ SAMPLES: Mapping[object, tuple[object, ...]] = {
         "NONE",
         "node.role==worker",
         *("10.0.0.1", "SIGINT", "CAP_KILL", "nofile", "node.labels.zone", "no-new-privileges", "@daily", "Asia/Tokyo"),
+        "https://shop.example.org/health",
+        trustme.CA().cert_pem.bytes().decode(),
     ),
     RawJson: (b'{"b":1e3,"a":[null]}',),
     JsonObject: ({}, {"Privileged": True}),
