@@ -1,7 +1,6 @@
 """The calls of an install to the servers' API."""
 
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 
 from skep.cli.client import Client, is_outage
@@ -12,6 +11,7 @@ from skep.cli.install.machines import Machines
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.cli.install.servers import announce_install, expect_servers
 from skep.cli.install.stacks import deliver_stacks, plan_stacks
+from skep.cli.output import plain, say
 from skep.cli.polling import reject_stale
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Preview
@@ -67,8 +67,10 @@ class ApiLeader:
 
     def apply_machines(self, servers: Sequence[SshTarget], skipped: Collection[str], staying: Collection[str]) -> None:
         if self._unchecked:
-            with suppress(Failure):  # applying waits for a leader, and reports its faults
+            try:
                 self.machines.check_names(self._client(servers), self._unchecked)
+            except Failure as error:  # applying waits for a leader, and reports its faults
+                say(f"warning: could not compare the adopted store's names with the folder's: {plain(str(error))}")
         self.machines.apply(self._client(servers), skipped, staying)
 
     def deliver(self, servers: Sequence[SshTarget], skipped: Collection[str], digests: Mapping[str, str]) -> None:
