@@ -444,6 +444,11 @@ def _run_commands() -> tuple[Command, ...]:
     )
 
 
+ON_INSTALLATION = (
+    argument("path", metavar="[FOLDER]", required=False, completes="file"),
+    DRY_RUN,
+    switch("confirmed", "--yes", help="Go ahead without asking."),
+)
 SECRET = argument("name", metavar="NAME", completes="secret")
 SECRETS_FOLDER = option(
     "path", "-C", "--folder", metavar="FOLDER", completes="file", help="The installation. [default: here or above]"
@@ -466,9 +471,7 @@ COMMANDS = (
         "install",
         "install:install",
         [
-            argument("path", metavar="[FOLDER]", required=False, completes="file"),
-            DRY_RUN,
-            switch("confirmed", "--yes", help="Go ahead without asking."),
+            *ON_INSTALLATION,
             option("wheels", "--wheels", metavar="DIR", help="Use these wheels, and no index. [env: SKEP_WHEELS]"),
             switch("overwrite", "--overwrite", help="Undo a newer folder or skep, or replace all hosts."),
             switch("new_swarm", "--new-swarm", help="Found a Swarm although the folder records another one."),
@@ -480,9 +483,7 @@ COMMANDS = (
         "uninstall",
         "uninstall:uninstall",
         [
-            argument("path", metavar="[FOLDER]", required=False, completes="file"),
-            DRY_RUN,
-            switch("confirmed", "--yes", help="Go ahead without asking."),
+            *ON_INSTALLATION,
             option("backup", "--backup", metavar="FILE", help="File for skep's state. [default: ~/skep-NAME-TIME.db]"),
             switch("no_backup", "--no-backup", help="Save no backup."),
             switch("force", "--force", help="Go ahead during a backup, restore, move or patch round."),

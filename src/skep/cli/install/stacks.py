@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.errors import Failure, Refusal
+from skep.cli.install.machines import WHY
 from skep.cli.output import INDENT, plain
 from skep.cli.polling import poll
 from skep.cli.spec_files import FILES_TIMEOUT_S
@@ -23,8 +24,6 @@ from skep.specs.compose.folder import FolderStack
 from skep.specs.stack import request_text
 
 T = TypeVar("T")
-
-WHY = "skep install"
 
 _ACTIONS = {
     Verdict.CHANGED: "deploy",
