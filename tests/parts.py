@@ -46,6 +46,7 @@ PARTS = (
     Part("stacks", "Stack files and their deploys", "specs/compose planner/stacks contract/test_url_probes.py"),
     Part("jobs", "Runs and schedules", "planner/runs"),
     Part("data", "Pins, backups, restores and moves", "planner/backups contract/test_restic.py"),
+    Part("sets", "Backups, restores and drills of whole stacks", "planner/sets"),
     Part("operations", "Logs, shells, drains, problems and alerts", "planner/alerts notify"),
     Part("maintenance", "Patch rounds, checkups and disks", "planner/maintenance planner/doctor planner/disks"),
     Part("recovery", "Crashes of skep, and lost or restored state"),

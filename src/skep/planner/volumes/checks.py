@@ -17,13 +17,13 @@ from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import replicas_of
 from skep.planner.volumes.pins import excluded, pinned_by, start_empty, unmet
 
-_NO_DATA = re.compile(r"/(dev|proc|sys|run|var/run|etc/localtime|etc/timezone)(/.*)?|.*\.sock")
+NO_DATA = re.compile(r"/(dev|proc|sys|run|var/run|etc/localtime|etc/timezone)(/.*)?|.*\.sock")
 """Host paths that containers mount to talk to their node."""
 
 
 def _data_mounts(spec: WorkloadSpec) -> list[Mount]:
     mounts = (one for one in spec.mounts if one.type in ("volume", "bind") and not (one.read_only or one.disposable))
-    return [one for one in mounts if one.type == "volume" or not _NO_DATA.fullmatch(one.source)]
+    return [one for one in mounts if one.type == "volume" or not NO_DATA.fullmatch(one.source)]
 
 
 # --- Two servers on one directory

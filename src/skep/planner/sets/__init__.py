@@ -1,0 +1,1 @@
+"""Decisions about the backups, restores and drills of whole stacks."""
