@@ -27,6 +27,7 @@ from skep.model.nodes import DataDrain
 from skep.model.runs import StoredRuns
 from skep.model.schedules import ScheduleStart
 from skep.model.spec import Key, Kind
+from skep.model.stack_transfers import StoredStackTransfers
 from skep.model.state import AdoptedContainers, ClusterState, Event, Record
 from skep.model.transfers import StoredTransfers
 from skep.model.upkeep import UpkeepRecord
@@ -49,6 +50,7 @@ KINDS: Mapping[str, type | None] = {
     documents.pin_path("prod", "data"): Pin,
     documents.runs_path("web"): StoredRuns,
     documents.TRANSFERS_PATH + "prod/data": StoredTransfers,
+    documents.STACK_TRANSFERS_PATH + "shop": StoredStackTransfers,
     documents.host_path("prod", "10.0.0.1"): HostRecord,
     documents.SCHEDULES_PATH: ScheduleStart,
     documents.BACKUP_SCHEDULES_PATH: ScheduleStart,

@@ -20,6 +20,7 @@ from skep.controller.features.drains import DrainFeature
 from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.maintenance import MaintenanceFeature
 from skep.controller.features.objects import Objects
+from skep.controller.features.sets import SetFeature
 from skep.controller.features.urls import UrlFeature
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler, WorkerPool
@@ -37,6 +38,7 @@ class ControlPlane:
         self._world, self._options = world, options
         self._core = core = Core(world, options)
         backups = BackupFeature(core, self._node_id)
+        sets = SetFeature(core, backups)
         drains = DrainFeature(core, backups)
         checkups = CheckupFeature(core)
         urls = UrlFeature(core)
@@ -44,7 +46,7 @@ class ControlPlane:
         alerts = AlertFeature(core)
         self._objects = objects = Objects(core, drains)
         objects.commands.on_applied.append(backups.restored_keeps.confirm)
-        self._features: tuple[Feature, ...] = (core, alerts, backups, drains, checkups, maintenance, urls)
+        self._features: tuple[Feature, ...] = (core, alerts, backups, drains, checkups, maintenance, urls, sets)
         """They start in this order, on which the seeds of the simulation depend."""
         self.installed = own = options.installed
         self.installation = InstallationFeature(core, backups, own) if own else None
@@ -58,6 +60,7 @@ class ControlPlane:
         self.runs, self.run_logs, self.schedules = core.runs, core.run_logs, core.schedules
         self.previous_logs, self.second_names = core.previous_logs, core.status.second_names
         self.transfers, self.restic_jobs = backups.transfers, backups.jobs
+        self.stack_transfers = sets.transfers
         self.nodes, self.volumes = drains.nodes, drains.volumes
         self.doctor, self.disks = checkups.doctor, checkups.disks
         self.maintenance, self.alerts, self.urls = maintenance.rounds, alerts.alerts, urls.urls

@@ -26,6 +26,7 @@ from skep.model.overview import ProblemView
 from skep.model.runs import StoredRuns
 from skep.model.schedules import ScheduleStart
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
+from skep.model.stack_transfers import StoredStackTransfers
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
 from skep.model.text_cache import while_kept
 from skep.model.transfers import StoredTransfers
@@ -233,6 +234,9 @@ def runs_path(workload: str) -> str:
 TRANSFERS_PATH = "transfers/"
 """Followed by `cluster/volume`: its `StoredTransfers`."""
 
+STACK_TRANSFERS_PATH = "stack-transfers/"
+"""Followed by the name of a stack: its `StoredStackTransfers`."""
+
 
 def host_path(cluster: str | None = None, address: str = "") -> str:
     """The store path of a `HostRecord`. With fewer arguments, the prefix of a cluster's records, or of all."""
@@ -373,6 +377,7 @@ Document = (
     | Maintenance
     | StoredRuns
     | StoredTransfers
+    | StoredStackTransfers
     | Closed
 )
 

@@ -35,6 +35,7 @@ from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.restic_repositories import ResticRepositories
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.controller.runs.copies import Copies
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
@@ -80,6 +81,7 @@ class Core(Feature):
     def _build_state(self, world: Dependencies, options: Options) -> None:
         store, clock, clusters = self.store, world.clock, world.clusters
         self.catalog = catalog = SpecCatalog(store, options.history)
+        self.stack_records = StackTransferRecords(store)
         self.event_log = EventLog(store, clock, options.events_kept)
         self.observations = observations = Observations(catalog, world.wakeups, clock, world.fence)
         self.topology = topology = Topology(world.plugins, clusters.standing, observations.made_in)
@@ -143,6 +145,7 @@ class Core(Feature):
 
     async def begin(self, *, is_restored: bool) -> None:
         await self.run_records.load()
+        await self.stack_records.load()
         await self.node_facts.probes.begin()
 
     def start(self, supervisor: Supervisor) -> None:

@@ -1,0 +1,52 @@
+"""Stores the transfers of each stack in one document. The leader has them all in memory, so reads never wait."""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from skep.controller.repository.documents import Documents
+from skep.controller.repository.leader_store import LeaderStore
+from skep.model.stack_transfers import StackTransfer, StackTransferRecord, StoredStackTransfer, StoredStackTransfers
+from skep.store.documents import STACK_TRANSFERS_PATH
+
+
+class StackTransferRecords:
+    """`listeners` are called with the stack's name after each stored change. A follower calls `load` before it reads."""
+
+    def __init__(self, store: LeaderStore) -> None:
+        self._documents = Documents(store, STACK_TRANSFERS_PATH, StoredStackTransfers)
+        self._progress: dict[str, StackTransfer] = {}
+        self.listeners, self.load = self._documents.listeners, self._documents.load
+
+    async def change(
+        self, stack: str, change: Callable[[StoredStackTransfers], StoredStackTransfers]
+    ) -> StoredStackTransfers:
+        """Store a change, and return the document."""
+        return (await self._documents.update(stack, StoredStackTransfers(stack), change))[1]
+
+    def show(self, transfer: StackTransfer) -> None:
+        """Keep the message and the bytes of an active transfer, without storing them."""
+        self._progress[transfer.stack] = transfer
+
+    def document(self, stack: str) -> StoredStackTransfers:
+        return self._documents.known.get(stack) or StoredStackTransfers(stack)
+
+    def unfinished(self) -> list[StoredStackTransfer]:
+        """The transfers that are active, or have something left to remove."""
+        documents = self._documents.known.values()
+        return [stored for document in documents for stored in document.transfers if stored.is_unfinished]
+
+    def of(self, stack: str) -> StackTransferRecord:
+        document = self.document(stack)
+        transfers = tuple(self._shown(stored.transfer) for stored in document.transfers)
+        return StackTransferRecord(
+            stack, transfers, document.backup_due_s, document.drill_due_s, document.last_good, document.last_proof
+        )
+
+    def all(self) -> list[StackTransferRecord]:
+        return [self.of(stack) for stack in sorted(self._documents.known)]
+
+    def _shown(self, transfer: StackTransfer) -> StackTransfer:
+        now = self._progress.get(transfer.stack)
+        if now is None or (now.id, now.step) != (transfer.id, transfer.step):
+            return transfer
+        return replace(transfer, message=now.message, bytes_done=now.bytes_done, bytes_total=now.bytes_total)

@@ -1,0 +1,237 @@
+"""Stack transfers: the backups, restores and drills of whole stacks.
+
+The docstrings of the views become OpenAPI descriptions, so they use the JSON field names.
+"""
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from skep.model.transfers import TransferState
+
+
+class StackTransferKind(StrEnum):
+    """What a stack transfer does."""
+
+    BACKUP = "backup"
+    RESTORE = "restore"
+    DRILL = "drill"
+
+
+class StackStep(StrEnum):
+    """The steps of all kinds of stack transfers. `planner/sets/steps.py` gives their order."""
+
+    QUEUED = "queued"
+    """Wait until it may begin."""
+    DUMP = "dump"
+    """Write each dump to a scratch volume."""
+    LOAD = "load"
+    """Fetch parts to scratch volumes, and load and verify them in copies of their services."""
+    VOLUMES = "volumes"
+    """Save or fill the stack's volumes, in one transfer."""
+    SEAL = "seal"
+    """Make the set count."""
+    CLEAN = "clean"
+    """Remove the jobs, copies and scratch volumes."""
+    DONE = "done"
+
+
+class Proof(StrEnum):
+    """What a drill or restore has shown about a set."""
+
+    FILES = "files restored"
+    VERIFIED = "verified"
+    """A `verify` command has passed, and every dump had one."""
+
+
+@dataclass(frozen=True, slots=True)
+class StackTransferRequest:
+    """A request for a backup, restore or drill. Empty fields select the default.
+
+    repository: by default that of the stack's policy, or else the only one.
+    node: by name or ID. A restore puts the volumes there that have no working node. A drill runs there.
+    at_s, set_id: take the newest set up to this wall time, or the one whose ID starts so.
+    force: a restore may replace data.
+    no_save: a restore takes no snapshot of that data, and so writes nothing to the repository.
+    only_missing: a restore fills only volumes that no node has, or that were left partial. It implies `no_save`.
+    release: a backup precedes the deploy of this generation of the stack.
+    due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
+    id: chosen by the caller, so that a repeated request returns its first transfer.
+    """
+
+    kind: StackTransferKind
+    stack: str
+    who: str
+    why: str = ""
+    repository: str = ""
+    node: str = ""
+    at_s: float = 0.0
+    set_id: str = ""
+    force: bool = False
+    no_save: bool = False
+    only_missing: bool = False
+    release: int = 0
+    due_s: float = 0.0
+    id: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class StackPartView:
+    """A volume of a stack transfer, and the node on which it is read or written.
+
+    `service` is set if the part is that service's dump. `savedSnapshot` has the data that a restore overwrote.
+    """
+
+    volume: str
+    node: str
+    service: str = ""
+    size_bytes: int | None = None
+    saved_snapshot: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class StackTransfer:
+    """One backup, restore or drill of a stack. Times are wall times, or 0 if they do not apply.
+
+    `setId` names the set that it takes or reads, whose data is of `setSeconds`. A backup's counts only if it succeeds.
+    `services` were stopped for `outageSeconds`. `restoreSeconds` is how long a restore or drill took to have the data
+    back, and `proof` says what it has shown. `release` is the generation whose deploy a backup precedes.
+    The other fields are those of a volume's transfer.
+    """
+
+    id: str
+    kind: StackTransferKind
+    stack: str
+    cluster: str
+    repository: str
+    state: TransferState = TransferState.RUNNING
+    step: StackStep = StackStep.QUEUED
+    message: str = ""
+    set_id: str = ""
+    set_s: float = 0.0
+    parts: tuple[StackPartView, ...] = ()
+    services: tuple[str, ...] = ()
+    who: str = ""
+    why: str = ""
+    release: int = 0
+    due_s: float = 0.0
+    created_s: float = 0.0
+    ended_s: float = 0.0
+    outage_s: float = 0.0
+    restore_s: float = 0.0
+    proof: Proof | None = None
+    bytes_done: int = 0
+    bytes_total: int = 0
+    size_bytes: int | None = None
+    error: str = ""
+    failed_step: StackStep | None = None
+    warning: str = ""
+
+    @property
+    def is_active(self) -> bool:
+        return self.state is TransferState.RUNNING
+
+
+@dataclass(frozen=True, slots=True)
+class StackTransferPlanView:
+    """What a request would do. Without `parts`, there is nothing to do.
+
+    `steps` has a sentence for each. `stops` are the services that it stops, for at most `stopSeconds`; that is 0
+    for a restore, which has no such limit. `losses` are the consequences that need `force`, the worst first.
+    """
+
+    kind: StackTransferKind
+    stack: str
+    cluster: str
+    repository: str
+    set_id: str = ""
+    set_s: float = 0.0
+    parts: tuple[StackPartView, ...] = ()
+    steps: tuple[str, ...] = ()
+    stops: tuple[str, ...] = ()
+    stop_s: float = 0.0
+    losses: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class SetView:
+    """A whole set in a repository. `provenSeconds`, `proof` and `restoreSeconds` are of its last drill, if it passed."""
+
+    id: str
+    time_s: float
+    repository: str
+    parts: tuple[StackPartView, ...] = ()
+    size_bytes: int | None = None
+    revision: int = 0
+    reason: str = ""
+    proof: Proof | None = None
+    proven_s: float = 0.0
+    restore_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class StackBackupsView:
+    """The sets and the kept transfers of a stack, newest first.
+
+    `lastProof` is the newest drill that passed. `errors` name the repositories and sets that cannot be read.
+    """
+
+    stack: str
+    cluster: str
+    sets: tuple[SetView, ...] = ()
+    transfers: tuple[StackTransfer, ...] = ()
+    last_proof: StackTransfer | None = None
+    errors: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class StackTransferRecord:
+    """What the store knows about a stack's transfers.
+
+    transfers: the active and the kept ones, newest first.
+    backup_due_s, drill_due_s: the latest due time that was ever dealt with, or 0.
+    last_good, last_proof: the newest backup and drill that succeeded. They outlast the list.
+    """
+
+    stack: str
+    transfers: tuple[StackTransfer, ...] = ()
+    backup_due_s: float = 0.0
+    drill_due_s: float = 0.0
+    last_good: StackTransfer | None = None
+    last_proof: StackTransfer | None = None
+
+    @property
+    def active(self) -> StackTransfer | None:
+        return next((transfer for transfer in self.transfers if transfer.is_active), None)
+
+    def named(self, id: str) -> StackTransfer | None:
+        return next((transfer for transfer in self.transfers if transfer.id == id), None)
+
+
+# --- The store
+
+
+@dataclass(frozen=True, slots=True)
+class StoredStackTransfer:
+    """A stack transfer with the state of its steps."""
+
+    transfer: StackTransfer
+
+    @property
+    def is_unfinished(self) -> bool:
+        return self.transfer.is_active
+
+
+@dataclass(frozen=True, slots=True)
+class StoredStackTransfers:
+    """The document of one stack, with the fields of its `StackTransferRecord`."""
+
+    stack: str
+    transfers: tuple[StoredStackTransfer, ...] = ()
+    backup_due_s: float = 0.0
+    drill_due_s: float = 0.0
+    last_good: StackTransfer | None = None
+    last_proof: StackTransfer | None = None
+
+    def named(self, id: str) -> StoredStackTransfer | None:
+        return next((stored for stored in self.transfers if stored.transfer.id == id), None)
