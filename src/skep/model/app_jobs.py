@@ -1,0 +1,49 @@
+"""The containers that run a service's own image for a stack transfer, and their scratch volumes."""
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+OWNER_LABEL = "skep.scratch"
+"""On each service, network and scratch volume of a stack transfer: its ID."""
+
+SCRATCH_PREFIX = "skep-scratch-"
+"""Begins the name of each scratch volume. skep removes no other volume, whatever its labels say."""
+
+
+class AppRole(StrEnum):
+    """A command of the service's `x-skep`, or the copy of the service that `load` and `verify` connect to."""
+
+    DUMP = "dump"
+    COPY = "copy"
+    LOAD = "load"
+    VERIFY = "verify"
+
+
+@dataclass(frozen=True, slots=True)
+class AppOrder:
+    """One container. All of its steps need the same order.
+
+    name: of its service, never used before. At most 58 letters and digits, with `-` inside.
+    node: an ID. owner: the ID of the stack transfer. service: the short name, as in the stack file.
+    image: replaces that of the live service, or of the stack file if there is no such service.
+    dump: the scratch volume that `dump` writes and `load` reads.
+    copy: for `load` and `verify`, the name of the copy. Its network has that name too.
+    volumes: for a copy, pairs of a service's volume and the one to mount instead. They are equal for a load in place.
+    """
+
+    name: str
+    cluster: str
+    node: str
+    role: AppRole
+    owner: str
+    stack: str
+    service: str
+    image: str = ""
+    dump: str = ""
+    copy: str = ""
+    volumes: tuple[tuple[str, str], ...] = ()
+
+
+def scratch_name(owner: str, suffix: str) -> str:
+    """The name of a scratch volume. `suffix` tells those of one stack transfer apart."""
+    return f"{SCRATCH_PREFIX}{owner}-{suffix}"
