@@ -3,11 +3,13 @@
 The docstrings of the views become OpenAPI descriptions, so they use the JSON field names.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Literal
 
-from skep.model.backup_policy import While
+from skep.model.backup_policy import STOP_DEADLINE_S, While
+from skep.model.stack import Dependency
 
 
 class TransferKind(StrEnum):
@@ -61,7 +63,11 @@ class Step(StrEnum):
     STOP = "stop"
     BACKUP = "backup"
     """Take the snapshot that counts."""
+    MARK = "mark"
+    """Mark the volumes that are loaded in place as partial."""
     RESTORE = "restore"
+    LOAD = "load"
+    """Wait until the restore of the stack has loaded those volumes."""
     UNDO = "undo"
     """Return a half-restored copy to the snapshot of `save`."""
     PIN = "pin"
@@ -120,6 +126,8 @@ class Transfer:
     `error` says why it failed or was cancelled, and is set while it still cleans up. `failedStep` is where that was.
     `warning` names a fault that did not fail it, such as a snapshot that could not be discarded.
     `snapshot` was taken by a backup, or read by a restore. `savedSnapshot` has the data that it overwrote.
+    `stack` is set if it is part of the backup or restore of a stack. It may then have several sources and targets, and
+    gives no IDs for them.
     """
 
     id: str
@@ -152,6 +160,7 @@ class Transfer:
     error: str = ""
     failed_step: Step | None = None
     warning: str = ""
+    stack: str = ""
 
     @property
     def is_active(self) -> bool:
@@ -262,6 +271,13 @@ class Cargo:
     is_read: the whole `snapshot` of a restore was read. `is_read_back` says the same of `saved`.
     fill: the state of the target's copy. It is `partial` from before the first write until the pin names it.
     is_done: the present step has nothing more to do for it.
+
+    The other fields are for the volumes of a stack:
+
+    is_running: a backup copies it while its writers run.
+    target_id, target: the node that gets it. In a request, a name without an ID is only a preference.
+    is_new: that node has no such volume.
+    is_dump: its data comes from a dump, by way of the volume `scratch` on that node, or else is loaded in place.
     """
 
     volume: str
@@ -280,6 +296,69 @@ class Cargo:
     is_done: bool = False
     is_read: bool = False
     is_read_back: bool = False
+    is_running: bool = False
+    target_id: str = ""
+    target: str = ""
+    is_new: bool = False
+    is_dump: bool = False
+    scratch: str = ""
+
+    @property
+    def loads_in_place(self) -> bool:
+        return self.is_dump and not self.scratch
+
+
+@dataclass(frozen=True, slots=True)
+class CargoRequest:
+    """A request for one transfer of a stack's volumes. Fields are as in `TransferRequest`.
+
+    set_id: the set whose parts a backup saves.
+    node: gets the volumes that have no node, or whose node takes no containers.
+    """
+
+    kind: TransferKind
+    stack: str
+    cluster: str
+    repository: str
+    cargo: tuple[Cargo, ...]
+    id: str = ""
+    who: str = ""
+    why: str = ""
+    set_id: str = ""
+    node: str = ""
+    stop_s: float = STOP_DEADLINE_S
+    no_save: bool = False
+    force: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class CargoPlan:
+    """The plan of a `CargoRequest`, and its cargo with their nodes. `free_bytes` has the measured targets, by ID."""
+
+    view: TransferPlanView
+    cargo: tuple[Cargo, ...]
+    free_bytes: Mapping[str, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Reservation:
+    """The volumes and nodes that an active backup, restore, move or drill needs. `stack` is empty for a volume's."""
+
+    cluster: str
+    stack: str
+    kind: str
+    volumes: tuple[str, ...]
+    node_ids: tuple[str, ...]
+    repository: str = ""
+    volume: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Dependant:
+    """A workload that stops because it `needs` others that stop. All names are those of workloads."""
+
+    name: str
+    needs: tuple[Dependency, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -310,6 +389,9 @@ class StoredTransfer:
     deadline_s: the services start again at this time, or 0 if they must wait for the transfer.
     marks: the tasks or containers that were seen stopped, in `term`. Any other one may have written since.
     outcome: its state after the clean-up, if it has failed or was cancelled.
+    queued: the workloads that wait for their turn: to stop while it `is_halted`, and to start after that. The last
+        turn came at `turn_s`.
+    is_loaded: the volumes that are loaded in place are complete, and nothing writes them.
     """
 
     transfer: Transfer
@@ -331,6 +413,21 @@ class StoredTransfer:
     marks: tuple[str, ...] = ()
     term: int = 0
     outcome: TransferState | None = None
+    set_id: str = ""
+    dependants: tuple[Dependant, ...] = ()
+    queued: tuple[str, ...] = ()
+    turn_s: float = 0.0
+    is_loaded: bool = False
+
+    @property
+    def may_load(self) -> bool:
+        """Whether the volumes that are loaded in place have their marks, and wait for their data."""
+        ahead = (self.transfer.step, *self.steps)
+        return Step.LOAD in ahead and Step.MARK not in ahead and not self.is_loaded
+
+    def target_of(self, cargo: Cargo) -> tuple[str, str]:
+        """The ID and name of the node that gets the volume. They are empty in a backup."""
+        return (cargo.target_id, cargo.target) if cargo.target_id else (self.transfer.target_id, self.transfer.target)
 
 
 @dataclass(frozen=True, slots=True)
@@ -353,6 +450,7 @@ class StoredTransfers:
 
     A transfer of several volumes is stored with the first one.
     lost_with: the ID of the repository of `last_good`, if that is gone.
+    dependants: the workloads that stay stopped with its own while it has a `damage`.
     """
 
     cluster: str
@@ -366,6 +464,7 @@ class StoredTransfers:
     lost_with: str = ""
     search: BackupSearch | None = None
     excused_s: float = 0.0
+    dependants: tuple[str, ...] = ()
 
     def named(self, id: str) -> StoredTransfer | None:
         return next((one for one in self.transfers if one.transfer.id == id), None)

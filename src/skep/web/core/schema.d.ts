@@ -1030,6 +1030,7 @@ export interface Transfer {
   error: string;
   failedStep: skep__model__transfers__Step | null;
   warning: string;
+  stack: string;
 }
 
 export interface TransferCancelBody {
@@ -1131,4 +1132,4 @@ export interface Work {
 
 export type skep__model__maintenance__Step = "check" | "drain" | "run" | "reboot" | "return" | "activate" | "test" | "settle" | "spread" | "move";
 
-export type skep__model__transfers__Step = "queued" | "init" | "constrain" | "lock" | "read" | "measure" | "save" | "read-back" | "keep" | "first-backup" | "first-restore" | "wait" | "stop" | "backup" | "restore" | "undo" | "pin" | "start" | "confirm" | "tidy" | "done";
+export type skep__model__transfers__Step = "queued" | "init" | "constrain" | "lock" | "read" | "measure" | "save" | "read-back" | "keep" | "first-backup" | "first-restore" | "wait" | "stop" | "backup" | "mark" | "restore" | "load" | "undo" | "pin" | "start" | "confirm" | "tidy" | "done";
