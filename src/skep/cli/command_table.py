@@ -324,7 +324,7 @@ def _volume_commands() -> tuple[Command, ...]:
     volume = argument("name", metavar="VOLUME", completes="volume")
     node = argument("node", metavar="[NODE]", required=False, default="", completes="node")
     moves = switch("force", "--force", help="Pin it even if data stays behind on another node.")
-    yes = switch("confirmed", "--yes", help="Give the data up. [default: only show the plan]")
+    yes = switch("confirmed", "--yes", help="Give the data up without asking.")
     in_use = switch("force", "--force", help="Like --yes, even if services mount the volume.")
     old_copy = option(
         "node", "--node", metavar="NODE", convert=node_name, completes="node", help="Delete only the old copy there."
@@ -363,7 +363,7 @@ def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
     as_name = option("as_name", "--as", metavar="NAME", convert=given_name, help="Restore into a new volume.")
     target = argument("node", metavar="NODE", convert=node_name, completes="node")
     transfer = argument("transfer_id", metavar="[ID]", convert=given_name, required=False)
-    yes = switch("confirmed", "--yes", "--force", help="Go ahead even if data is replaced.")
+    yes = switch("confirmed", "--yes", "--force", help="Replace data without asking.")
     no_save = switch("no_save", "--no-save", help="Do not save the replaced data. There is then no way back.")
     timeout = option(
         "timeout_s",

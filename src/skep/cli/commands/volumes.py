@@ -4,6 +4,7 @@ from skep.cli.api_requests import quoted, volume_path
 from skep.cli.client import Client
 from skep.cli.errors import Failure
 from skep.cli.output import emit, flush, plain, show_whole
+from skep.cli.question import ask, can_ask
 from skep.cli.tables import View
 from skep.cli.volume_tables import plan_lines, volume_lines
 
@@ -69,8 +70,9 @@ def rm(
 ) -> None:
     """Give a volume's data up, so that its machine may be replaced.
 
-    Removes the pin, and deletes the volume if skep can reach its node. Without --yes or --force, it only shows the
-    plan. A volume that a service mounts needs --force: the service then starts on an empty volume on another node.
+    Removes the pin, and deletes the volume if skep can reach its node. Without --yes or --force, it shows the plan,
+    and asks on a terminal. A volume that a service mounts needs --force: the service then starts on an empty volume on
+    another node.
 
     With --node, deletes only the old copy that a move or restore has left on that node.
 
@@ -83,6 +85,12 @@ def rm(
     is_plan = dry_run or not (confirmed or force)
     body = {"cluster": cluster, "why": why, "force": force, "dryRun": is_plan} | ({"node": node} if node else {})
     change = client.post(volume_path(name, "remove"), body, CHANGE_S)
+    if is_plan and not (dry_run or change["losses"]) and can_ask(form):
+        _show(change, form, "")
+        ask()
+        shown, is_plan = change, False
+        change = client.post(volume_path(name, "remove"), body | {"dryRun": False}, CHANGE_S)
+        change |= {part: [line for line in change[part] if line not in shown[part]] for part in ("steps", "notes")}
     data = f"the old copy of volume {name} on node {node}" if node else f"the data of volume {name}"
     done = f"T{data[1:]} is given up."
     _show(change, form, "Nothing was changed." if is_plan else "" if change["error"] else done)

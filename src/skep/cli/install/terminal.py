@@ -12,6 +12,7 @@ from functools import partial
 
 from skep.cli.errors import Failure
 from skep.cli.output import flush, plain, say, without_controls
+from skep.cli.question import ask
 
 
 class Terminal:
@@ -33,9 +34,7 @@ class Terminal:
             return
         if sys.stdin is None or not sys.stdin.isatty():
             raise Failure("nothing was changed: there is no terminal to ask on. To go ahead, add --yes")
-        print("Go ahead? [y/N] ", end="", file=sys.stderr, flush=True)
-        if sys.stdin.buffer.readline().strip().lower() not in (b"y", b"yes"):
-            raise Failure("nothing was changed")
+        ask()
         self._began_s = time.monotonic()
 
     def progress(self, address: str, text: str) -> None:
