@@ -52,7 +52,8 @@ class StackTransferRequest:
     at_s, set_id: take the newest set up to this wall time, or the one whose ID starts so.
     force: a restore may replace data.
     no_save: a restore takes no snapshot of that data, and so writes nothing to the repository.
-    only_missing: a restore fills only volumes that no node has, or that were left partial. It implies `no_save`.
+    fill: a restore takes only these volumes, each to the node with this ID, where it must be missing or partial.
+    images: by service, the image of its copy, in place of the one that it runs.
     release: a backup precedes the deploy of this generation of the stack.
     due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
     id: chosen by the caller, so that a repeated request returns its first transfer.
@@ -68,7 +69,8 @@ class StackTransferRequest:
     set_id: str = ""
     force: bool = False
     no_save: bool = False
-    only_missing: bool = False
+    fill: tuple[tuple[str, str], ...] = ()
+    images: tuple[tuple[str, str], ...] = ()
     release: int = 0
     due_s: float = 0.0
     id: str = ""
@@ -155,7 +157,7 @@ class StackTransferPlanView:
 
 @dataclass(frozen=True, slots=True)
 class SetView:
-    """A whole set in a repository. `provenSeconds`, `proof` and `restoreSeconds` are of its last drill, if it passed."""
+    """A whole set. `provenSeconds`, `proof` and `restoreSeconds` are of its last drill, if it passed."""
 
     id: str
     time_s: float
@@ -191,6 +193,7 @@ class StackTransferRecord:
     transfers: the active and the kept ones, newest first.
     backup_due_s, drill_due_s: the latest due time that was ever dealt with, or 0.
     last_good, last_proof: the newest backup and drill that succeeded. They outlast the list.
+        After a rebuild, `last_good` is the restore. If its repository is gone, it is `lost_backup`.
     """
 
     stack: str
@@ -199,6 +202,7 @@ class StackTransferRecord:
     drill_due_s: float = 0.0
     last_good: StackTransfer | None = None
     last_proof: StackTransfer | None = None
+    lost_backup: StackTransfer | None = None
 
     @property
     def active(self) -> StackTransfer | None:
@@ -224,7 +228,10 @@ class StoredStackTransfer:
 
 @dataclass(frozen=True, slots=True)
 class StoredStackTransfers:
-    """The document of one stack, with the fields of its `StackTransferRecord`."""
+    """The document of one stack, with the fields of its `StackTransferRecord`.
+
+    lost_with: the ID of the repository of `last_good`, if that is gone.
+    """
 
     stack: str
     transfers: tuple[StoredStackTransfer, ...] = ()
@@ -232,6 +239,7 @@ class StoredStackTransfers:
     drill_due_s: float = 0.0
     last_good: StackTransfer | None = None
     last_proof: StackTransfer | None = None
+    lost_with: str = ""
 
     def named(self, id: str) -> StoredStackTransfer | None:
         return next((stored for stored in self.transfers if stored.transfer.id == id), None)

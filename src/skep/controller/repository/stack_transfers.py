@@ -10,7 +10,7 @@ from skep.store.documents import STACK_TRANSFERS_PATH
 
 
 class StackTransferRecords:
-    """`listeners` are called with the stack's name after each stored change. A follower calls `load` before it reads."""
+    """`listeners` are called with the stack's name after each change. A follower calls `load` before it reads."""
 
     def __init__(self, store: LeaderStore) -> None:
         self._documents = Documents(store, STACK_TRANSFERS_PATH, StoredStackTransfers)
@@ -38,8 +38,9 @@ class StackTransferRecords:
     def of(self, stack: str) -> StackTransferRecord:
         document = self.document(stack)
         transfers = tuple(self._shown(stored.transfer) for stored in document.transfers)
+        good, lost = (None, document.last_good) if document.lost_with else (document.last_good, None)
         return StackTransferRecord(
-            stack, transfers, document.backup_due_s, document.drill_due_s, document.last_good, document.last_proof
+            stack, transfers, document.backup_due_s, document.drill_due_s, good, document.last_proof, lost
         )
 
     def all(self) -> list[StackTransferRecord]:
