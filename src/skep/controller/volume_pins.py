@@ -11,9 +11,11 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import policy_of
 from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.repository.transfers import TransferRecords
 from skep.model import service_stop
+from skep.model.backup_policy import StackPolicy
 from skep.model.copy_marks import Mark, labels_with, marks_on
 from skep.model.engine import Node, Service, Volume
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, SkepError, UnavailableError
@@ -42,6 +44,7 @@ from skep.model.volumes import (
 )
 from skep.planner.backups.records import old_copies_by_node
 from skep.planner.render.service_spec import FINGERPRINT_LABEL
+from skep.planner.sets.members import members_of
 from skep.planner.volumes.changes import require_settled
 from skep.planner.volumes.first_use import NewVolume, held_pins, known_search, unread_warning
 from skep.planner.volumes.pins import (
@@ -157,6 +160,18 @@ class Pins:
             specs |= {one.name: one for one in wanted_workloads(stack.spec, place).values()}
         workloads = (one for one in specs.values() if isinstance(one, WorkloadSpec))
         return [one for one in workloads if one.mounts and one.cluster in ("", cluster)]
+
+    async def set_policies(self, cluster: str) -> dict[str, tuple[str, StackPolicy]]:
+        """The stack and the policy of each declared volume that belongs to a set."""
+        stacks = {
+            stack.key.name: policy for stack in await self._catalog.list(Kind.STACK) if (policy := policy_of(stack))
+        }
+        specs, pins = (await self.declared(cluster), await self.stored(cluster)) if stacks else ([], {})
+        return {
+            member.volume: (stack, policy)
+            for stack, policy in stacks.items()
+            for member in members_of(stack, policy, specs, pins).members
+        }
 
     async def look_for(self, cluster: str, volume: str, nodes: Sequence[Node]) -> Sightings:
         """Ask the nodes' own engines, since a manager sees only its own volumes."""

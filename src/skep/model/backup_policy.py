@@ -1,4 +1,4 @@
-"""Where, when and how a volume is backed up. A policy enters no request and no fingerprint."""
+"""Where, when and how a volume or a stack is backed up. A policy enters no request and no fingerprint."""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -46,6 +46,18 @@ class BackupPolicy:
     keep: Keep | None = None
     while_: While = "stopped"
     stop_deadline_s: float = STOP_DEADLINE_S
+
+
+@dataclass(frozen=True, slots=True)
+class StackPolicy(BackupPolicy):
+    """The backups of a stack as one set. `while_` is the default of its volumes.
+
+    before_release: a deploy that changes an image first takes a set.
+    drill: the schedule of its drills, in `timezone`. If empty, only a command starts one.
+    """
+
+    before_release: bool = False
+    drill: str = ""
 
 
 @dataclass(frozen=True, slots=True)

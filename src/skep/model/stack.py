@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Literal
 
-from skep.model.backup_policy import BackupPolicy
+from skep.model.backup_policy import BackupPolicy, StackPolicy, While
 from skep.model.json import JsonObject
 from skep.model.runs import TIMEOUT_S
 
@@ -46,6 +46,9 @@ class ServiceOptions:
     disposable: the full names of the volumes whose data may be lost.
     backups: the policies of its volumes, by their full names.
     url, connect_to, ca, expect_status: as in `UrlCheck`. Without a URL, nothing is probed.
+    whiles: the volumes that have their own `while` in the stack's set, by their full names.
+    dump_of: the full name of the volume that the output of `dump` replaces in the set.
+    dump, load, verify: shell commands. They are hidden like variables.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -63,6 +66,17 @@ class ServiceOptions:
     connect_to: str = ""
     ca: str = ""
     expect_status: int = 0
+    whiles: tuple[tuple[str, While], ...] = ()
+    dump_of: str = ""
+    dump: str = field(default="", repr=False)
+    load: str = field(default="", repr=False)
+    verify: str = field(default="", repr=False)
+
+    @property
+    def commands(self) -> dict[str, str]:
+        """The commands that are given, by their names in a stored spec."""
+        named = {"Dump": self.dump, "Load": self.load, "Verify": self.verify}
+        return {name: command for name, command in named.items() if command}
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +119,7 @@ class StackContents:
     networks: tuple[JsonObject, ...] = ()
     configs: tuple[StackData, ...] = ()
     secrets: tuple[StackData, ...] = ()
+    backup: StackPolicy | None = None
 
     @property
     def awaited(self) -> set[str]:

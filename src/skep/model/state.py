@@ -636,6 +636,7 @@ class Deploy:
     displaced: the orphans and adopted services that it changes, for a rollback.
     failed_later: the services that exited with an error after it had succeeded, and that nothing restarts.
     unchecked: a rollback that is checked before it starts: it is automatic, or its cluster was unreachable.
+    set_id: the backup of the stack from before it, if any.
     """
 
     succeeded: bool = False
@@ -646,6 +647,7 @@ class Deploy:
     displaced: tuple[Displaced, ...] = ()
     failed_later: tuple[str, ...] = ()
     unchecked: bool = False
+    set_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""The schema of a volume's backup policy, in a workload's mount and in a stored stack."""
+"""The schema of a backup policy, in a workload's mount and in a stored stack."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta
 
-from skep.model.backup_policy import KEPT_MAX, STOP_DEADLINE_S, BackupPolicy, Keep, While
+from skep.model.backup_policy import KEPT_MAX, STOP_DEADLINE_S, BackupPolicy, Keep, StackPolicy, While
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.specs.schema import After, Properties, documented
@@ -59,6 +59,27 @@ class BackupPart(Properties):
     def spec(self) -> BackupPolicy:
         keep = Keep(*msgspec.structs.astuple(self.keep)) if self.keep else None
         return BackupPolicy(self.to, self.schedule, self.timezone, keep, self.while_, self.stop_deadline)
+
+
+class StackBackupPart(BackupPart):
+    """`Backup` of a stack."""
+
+    before_release: bool = False
+    drill: str = ""
+
+    @classmethod
+    def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
+        yield from schedule_faults(given)
+        yield from schedule_faults(given, "Drill")
+
+    def spec(self) -> StackPolicy:
+        return stack_policy(BackupPart.spec(self), before_release=self.before_release, drill=self.drill)
+
+
+def stack_policy(shared: BackupPolicy, *, before_release: bool, drill: str) -> StackPolicy:
+    """A stack's policy, from the settings that it shares with a volume's."""
+    values = {field.name: getattr(shared, field.name) for field in fields(shared)}
+    return StackPolicy(**values, before_release=before_release, drill=drill)
 
 
 def policy_document(part: BackupPolicy | Keep) -> JsonObject:

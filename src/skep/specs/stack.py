@@ -42,6 +42,7 @@ def document(spec: StackSpec, *, with_content: bool = False) -> JsonObject:
         Networks=_sorted({str(body["Name"]): body for body in contents.networks}),
         Configs=_sorted({data.name: _data(data, with_content) for data in contents.configs}),
         Secrets=_sorted({data.name: _data(data, with_content) for data in contents.secrets}),
+        Backup=policy_document(contents.backup) if contents.backup else None,
     )
 
 
@@ -55,13 +56,15 @@ def options_document(options: ServiceOptions) -> JsonObject:
     """A service's options without their defaults."""
     values = ((name, getattr(options, field.name), field.default) for name, field in _OPTIONS.items())
     written = {name: value for name, value, default in values if value != default}
-    return {**written, **_nonempty(Backups={volume: policy_document(policy) for volume, policy in options.backups})}
+    backups = {volume: policy_document(policy) for volume, policy in options.backups}
+    return {**written, **_nonempty(Backups=backups, Whiles=dict(options.whiles))}
 
 
 def options_of(document: Mapping[str, Any]) -> ServiceOptions:
     """The reverse of `options_document`. It validates nothing."""
     values: dict[str, Any] = {name: tuple(one) if isinstance(one, list) else one for name, one in document.items()}
     values["Backups"] = tuple((volume, policy_from(one)) for volume, one in sorted(document.get("Backups", {}).items()))
+    values["Whiles"] = tuple(sorted(document.get("Whiles", {}).items()))
     return ServiceOptions(**{_OPTIONS[name].name: value for name, value in values.items()})
 
 

@@ -9,6 +9,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
+from skep.model.backup_policy import While
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.json import JsonObject, value_at
 from skep.model.runs import TIMEOUT_S
@@ -24,7 +25,7 @@ from skep.model.stack import (
     StackData,
     StackService,
 )
-from skep.specs.backup_policy import BackupPart
+from skep.specs.backup_policy import BackupPart, StackBackupPart
 from skep.specs.json_reader import Lines, Node, string_fault
 from skep.specs.schema import Opaque, Properties
 from skep.specs.short_forms import name_fault
@@ -70,6 +71,11 @@ class OptionsPart(Properties):
     connect_to: Annotated[str, validated_by(address_fault)] = ""
     ca: Annotated[str, validated_by(ca_fault)] = ""
     expect_status: Annotated[int, msgspec.Meta(ge=STATUS_MIN, le=STATUS_MAX)] = 0
+    whiles: dict[str, While] = msgspec.field(default_factory=dict)
+    dump_of: str = ""
+    dump: str = ""
+    load: str = ""
+    verify: str = ""
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
@@ -77,7 +83,8 @@ class OptionsPart(Properties):
 
     def spec(self) -> ServiceOptions:
         backups = tuple((volume, part.spec()) for volume, part in sorted(self.backups.items()))
-        return replace(ServiceOptions(*msgspec.structs.astuple(self)), backups=backups)
+        whiles = tuple(sorted(self.whiles.items()))
+        return replace(ServiceOptions(*msgspec.structs.astuple(self)), backups=backups, whiles=whiles)
 
 
 class ServicePart(Properties):
@@ -120,6 +127,7 @@ class StackDocument(Properties):
     networks: dict[str, Body] = msgspec.field(default_factory=dict)
     configs: dict[str, DataPart] = msgspec.field(default_factory=dict)
     secrets: dict[str, DataPart] = msgspec.field(default_factory=dict)
+    backup: StackBackupPart | None = None
 
     def spec(self) -> StackSpec:
         contents = StackContents(
@@ -127,6 +135,7 @@ class StackDocument(Properties):
             networks=tuple(json.loads(body) for _, body in sorted(self.networks.items())),
             configs=tuple(part.data(name) for name, part in sorted(self.configs.items())),
             secrets=tuple(part.data(name) for name, part in sorted(self.secrets.items())),
+            backup=self.backup.spec() if self.backup else None,
         )
         return StackSpec(
             self.name, contents, self.cluster or "", self.prune, self.rollback_on_failure, self.resolve_image

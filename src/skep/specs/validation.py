@@ -164,13 +164,13 @@ Image = Annotated[str, validated_by(image_fault)]
 Zone = Annotated[str, validated_by(zone_fault)]
 
 
-def schedule_faults(given: Mapping[str, object]) -> Iterator[Fault]:
-    """Check `Schedule` in its `Timezone`."""
-    schedule, timezone = given.get("Schedule"), given.get("Timezone")
+def schedule_faults(given: Mapping[str, object], field: str = "Schedule") -> Iterator[Fault]:
+    """Check a schedule in its `Timezone`."""
+    schedule, timezone = given.get(field), given.get("Timezone")
     if isinstance(schedule, str) and (
         message := schedule_fault(schedule, timezone if isinstance(timezone, str) else "")
     ):
-        yield Fault(message, "Schedule")
+        yield Fault(message, field)
 
 
 def twice(given: Mapping[str, object], field: str, values: Iterable[object] | None = None) -> Iterator[Fault]:

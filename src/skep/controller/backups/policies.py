@@ -1,38 +1,47 @@
-"""Finds the volumes that have a backup policy, from the stored workloads alone."""
+"""Finds the volumes and stacks that have a backup policy, from the store alone."""
 
 import math
 from collections.abc import Callable, Mapping
 
 from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import policy_of
+from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.controller.volume_pins import Pins
 from skep.model.backup_policy import BackupPolicy, CoveredVolume, full_name
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.volumes import backup_policies
+from skep.planner.sets.members import CoveredStack, members_of, services_of
 from skep.store.documents import SpecDocument, spec_of
 
 
 class Policies:
     """`listeners` are called whenever the policies may have changed."""
 
-    def __init__(self, catalog: SpecCatalog, topology: Topology) -> None:
-        self._catalog, self._topology = catalog, topology
+    def __init__(self, catalog: SpecCatalog, topology: Topology, pins: Pins) -> None:
+        self._catalog, self._topology, self._pins = catalog, topology, pins
+        self._stacks: set[str] = set()
         self._declaring: dict[Key, SpecDocument] = {}
         self._found: Mapping[str, CoveredVolume] | None = {}
         self.listeners: list[Callable[[], None]] = []
         catalog.listeners.append(self._spec_changed)
 
     def _spec_changed(self, key: Key, document: SpecDocument | None) -> None:
-        """A group can change the cluster of a workload that names none."""
+        """A group can change the cluster of a workload that names none. Any workload can change a set's members."""
         if document and _policies_of(document):
             self._declaring[key] = document
-        elif not self._declaring.pop(key, None) and not (key.kind is Kind.GROUP and self._declaring):
+        elif document and policy_of(document):
+            self._stacks.add(key.name)
+        elif key.kind is Kind.STACK and key.name in self._stacks:
+            self._stacks.remove(key.name)
+        elif not (self._declaring.pop(key, None) or self._stacks or (key.kind is Kind.GROUP and self._declaring)):
             return
         self._found = None
         for listener in self.listeners:
             listener()
 
     async def all(self) -> Mapping[str, CoveredVolume]:
-        """By `full_name`. A workload that has no cluster yet does not count."""
+        """The volumes with their own policy, by `full_name`. A workload that has no cluster yet does not count."""
         if self._found is not None:
             return self._found
         groups = await self._catalog.list(Kind.GROUP)
@@ -46,6 +55,26 @@ class Policies:
                     CoveredVolume(place.cluster, volume, policy, changed_s, owner_of(spec_of(document.spec))),
                 )
         self._found = found
+        return found
+
+    async def stacks(self, *, declared: bool = False) -> Mapping[str, CoveredStack]:
+        """By name. Each has its newest policy, and its services as they run, including orphans.
+
+        With `declared`, and before its first workload, it has the services of its newest file.
+        """
+        documents = [document for document in await self._catalog.list() if not document.fault] if self._stacks else []
+        clusters = {place.key: place.cluster for place in self._topology.places(documents)}
+        specs = [spec_of(document.spec) for document in documents if not document.removed]
+        found = {}
+        for document in documents:
+            if (policy := policy_of(document)) and (cluster := clusters.get(document.key)):
+                name = document.key.name
+                here = {s.name: s for s in specs if isinstance(s, WorkloadSpec) and clusters.get(s.key) == cluster}
+                if declared or not services_of(name, here.values()):
+                    here |= {spec.name: spec for spec in wanted_workloads(document.spec, cluster).values()}
+                data = members_of(name, policy, [*here.values()], await self._pins.stored(cluster))
+                services, changed_s = services_of(name, here.values()), document.history[0].when_s
+                found[name] = CoveredStack(cluster, name, policy, data.members, data.outside, services, changed_s)
         return found
 
 

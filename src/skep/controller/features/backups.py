@@ -43,7 +43,8 @@ class BackupFeature(Feature):
         self.jobs = jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, clock)
         self._driver = Driver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)
         self.transfers = Transfers(places, jobs, events, clock, world.rng)
-        policies, holds = Policies(core.catalog, core.topology), core.maintenance_holds
+        self.policies = policies = Policies(core.catalog, core.topology, core.pins)
+        holds = core.maintenance_holds
         self._repositories = repositories = Documents(core.store, UPKEEP_PATH, UpkeepRecord)
         jobs.listeners.append(Findings(repositories, records, places.is_plain, clock).note)
         self.restored_keeps = RestoredKeeps(repositories, core.catalog, policies, records, clock)

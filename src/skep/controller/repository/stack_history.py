@@ -5,9 +5,10 @@ from dataclasses import replace
 from itertools import takewhile
 
 from skep.controller.repository.revisions import image_change, revision_to
+from skep.model.backup_policy import StackPolicy
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.phrases import DEPLOYED_OUTSIDE
-from skep.model.spec import StackSpec
+from skep.model.spec import Kind, StackSpec
 from skep.model.stack import StackContents
 from skep.model.state import Deploy, Revision, ServiceImage
 from skep.model.views import ObjectPlanView, ServicePlanView, StackPlanView
@@ -24,6 +25,17 @@ def stack_of(text: bytes) -> StackSpec:
     spec = spec_of(text)
     assert isinstance(spec, StackSpec)
     return spec
+
+
+def policy_of(document: SpecDocument) -> StackPolicy | None:
+    """The backup policy, if the document is a stack that has one."""
+    is_stack = document.key.kind is Kind.STACK and not (document.removed or document.fault)
+    return stack_of(document.spec).contents.backup if is_stack else None
+
+
+def spared_sets(document: SpecDocument) -> frozenset[str]:
+    """The IDs of the sets from before the stack's kept revisions. `keep` does not forget them."""
+    return frozenset(filter(None, (revision.deploy and revision.deploy.set_id for revision in document.history)))
 
 
 def current_deploy(document: SpecDocument) -> Deploy:

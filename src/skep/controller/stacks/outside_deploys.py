@@ -87,6 +87,7 @@ def _contents(survey: Survey, last: StackContents, services: Sequence[StackServi
         networks=tuple(networks[name] for name in sorted(networks)),
         configs=tuple(_data(one) for one in own if one.kind == "config"),
         secrets=tuple(_data(one) for one in own if one.kind == "secret"),
+        backup=last.backup,
     )
 
 

@@ -10,8 +10,9 @@ from skep.model.errors import Fault, did_you_mean
 from skep.model.restic import Repository
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.timetable import first_due_times_s, next_due_s
-from skep.model.volumes import VolumeSite, backup_policies, is_local
+from skep.model.volumes import VolumeSite, backup_policies
 from skep.planner.explain.object_problems import listing
+from skep.planner.sets.members import unsuited
 from skep.planner.volumes.checks import writer_of
 from skep.planner.volumes.pins import pinned_by
 
@@ -78,13 +79,7 @@ _ONE_POLICY = "make them equal, or leave one out"
 
 def why_unsuited(mount: Mount) -> str:
     """Why skep copies no data from or into this mount, or ""."""
-    if mount.disposable:
-        return "it is marked as disposable"
-    if not mount.source:
-        return "it has no name, so each container gets a new one"
-    if mount.options or mount.driver not in ("", "local"):
-        return "it has a driver or driver options. Back up its data where that is stored"
-    return "" if is_local(mount) else "its name is a template, so each replica has its own"
+    return reason.text if (reason := unsuited(mount)) else ""
 
 
 def _scattered(volume: str, cluster: ClusterFacts) -> str:

@@ -21,7 +21,8 @@ NO_DATA = re.compile(r"/(dev|proc|sys|run|var/run|etc/localtime|etc/timezone)(/.
 """Host paths that containers mount to talk to their node."""
 
 
-def _data_mounts(spec: WorkloadSpec) -> list[Mount]:
+def data_mounts(spec: WorkloadSpec) -> list[Mount]:
+    """The volumes and host paths in which the workload may write data that must be kept."""
     mounts = (one for one in spec.mounts if one.type in ("volume", "bind") and not (one.read_only or one.disposable))
     return [one for one in mounts if one.type == "volume" or not NO_DATA.fullmatch(one.source)]
 
@@ -47,7 +48,7 @@ class Writer:
 def writer_of(spec: WorkloadSpec) -> Writer:
     """A service without replicas writes nothing."""
     runs = spec.count or spec.mode == "global"
-    sources = frozenset(one.source for one in _data_mounts(spec) if runs and one.source and "{{" not in one.source)
+    sources = frozenset(one.source for one in data_mounts(spec) if runs and one.source and "{{" not in one.source)
     program = (repository(spec.image), spec.command, spec.args)
     return Writer(spec.name, sources, program, spec.stack.stack if spec.stack else "", spec.restart.once)
 
@@ -101,7 +102,7 @@ def awaited_writer(spec: WorkloadSpec, before: WorkloadSpec | None, deleted: Ite
     """Say which deleted workload may still write data that this one did not write `before`. Empty if none."""
     taken = writer_of(spec).sources - (writer_of(before).sources if before else frozenset())
     for old in deleted:
-        if both := sorted(taken.intersection(one.source for one in _data_mounts(old))):
+        if both := sorted(taken.intersection(one.source for one in data_mounts(old))):
             return f"waiting until {old.name} is deleted, because it may still write to {_named(both)}"
     return ""
 
@@ -151,7 +152,7 @@ def pin_faults(spec: WorkloadSpec, before: WorkloadSpec | None, sites: Mapping[s
 
 def unpinned_data(spec: WorkloadSpec, pinned: Collection[str]) -> Iterator[str]:
     """Warn about data on a Swarm that no pin protects. `pinned` are the volumes whose constraint the service gets."""
-    mounts, name = _data_mounts(spec), spec.name
+    mounts, name = data_mounts(spec), spec.name
     local = [one.source for one in mounts if is_local(one)]
     is_several = spec.mode == "global" or spec.count > 1
     if is_several and (shared := [one for one in local if one in pinned and spec.mode != "global"]):

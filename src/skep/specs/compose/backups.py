@@ -1,71 +1,108 @@
-"""Reads `backup` in the `x-skep` of a top-level volume."""
+"""Reads `backup` in the `x-skep` of the file, and of a top-level volume."""
 
 from dataclasses import fields
 from typing import get_args
 
-from skep.model.backup_policy import KEPT_MAX, STOP_DEADLINE_S, BackupPolicy, Keep, While
+from skep.model.backup_policy import KEPT_MAX, STOP_DEADLINE_S, BackupPolicy, Keep, StackPolicy, While
 from skep.model.timetable import schedule_fault
-from skep.specs.backup_policy import KEEPS_NOTHING, stop_deadline_s
+from skep.specs.backup_policy import KEEPS_NOTHING, stack_policy, stop_deadline_s
 from skep.specs.compose import scalars, schedules
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.report import Report
-from skep.specs.compose.shapes import EXTENSION, Section, choice, record, scalar, text
+from skep.specs.compose.shapes import EXTENSION, Section, choice, record, refused, scalar, text
 
 _KEPT = scalar(lambda written: scalars.integer(written, 0, KEPT_MAX))
 
-BACKUP = record(
-    {
-        "to": text,
-        "schedule": text,
-        "timezone": scalar(schedules.zone),
-        "keep": record({field.name: _KEPT for field in fields(Keep)}),
-        "while": choice(*get_args(While)),
-        "stop_deadline": scalar(lambda written: stop_deadline_s(scalars.duration(written) / scalars.NANO)),
-    }
-)
+_KEYS = {
+    "to": text,
+    "schedule": text,
+    "timezone": scalar(schedules.zone),
+    "keep": record({field.name: _KEPT for field in fields(Keep)}),
+    "while": choice(*get_args(While)),
+    "stop_deadline": scalar(lambda written: stop_deadline_s(scalars.duration(written) / scalars.NANO)),
+}
+_STACK_KEYS = {"before_release": scalar(scalars.boolean), "drill": text}
+_SCHEDULES = ("schedule", "drill")
+
+BACKUP = record(_KEYS | dict.fromkeys(_STACK_KEYS, refused("move it to the file's top-level x-skep.backup")))
+STACK_BACKUP = record(_KEYS | _STACK_KEYS)
+
+NO_STACK_POLICY = "a backup policy of the stack; add `x-skep: {backup: {to: REPOSITORY}}` at the top of the file"
+
+
+def has_stack_policy(namespace: Namespace) -> bool:
+    """Whether the files have a top-level policy, even an invalid one."""
+    return "backup" in namespace.project.section(EXTENSION).places
+
+
+def policy_of_stack(namespace: Namespace) -> StackPolicy | None:
+    """The top-level policy of the merged files, if any."""
+    if (backup := namespace.project.section(EXTENSION).get("backup")) is None:
+        return None
+    _check(backup, namespace.report)
+    drill = " ".join(backup.get("drill", "").split())
+    return stack_policy(_policy(backup), before_release=backup.get("before_release", False), drill=drill)
 
 
 def policies(keys: set[str], namespace: Namespace) -> tuple[tuple[str, BackupPolicy], ...]:
-    """The policies of the volumes with these keys, by their full names."""
+    """The own policies of the volumes with these keys, by their full names."""
+    return tuple((name, _policy(backup)) for name, backup in _by_name(keys, namespace) if "to" in backup)
+
+
+def whiles(keys: set[str], namespace: Namespace) -> tuple[tuple[str, While], ...]:
+    """The `while` of those volumes with these keys that stay in the stack's set, by their full names."""
+    found = _by_name(keys, namespace)
+    return tuple((name, backup["while"]) for name, backup in found if backup.get("while") and "to" not in backup)
+
+
+def _by_name(keys: set[str], namespace: Namespace) -> list[tuple[str, Section]]:
     volumes = namespace.project.section("volumes")
-    found = {namespace.name(key, volumes[key]): _policy(volumes[key]) for key in keys if _backup(volumes, key)}
-    return tuple(sorted(found.items()))
+    found = {namespace.name(key, volumes[key]): _backup(volumes, key) for key in sorted(keys) if _backup(volumes, key)}
+    return sorted(found.items())
 
 
 def check_policies(namespace: Namespace) -> None:
-    """Report the faults that span several keys. This runs on the merged files."""
+    """Report the faults of volumes that span several keys. This runs on the merged files."""
     volumes, report = namespace.project.section("volumes"), namespace.report
     first: dict[str, str] = {}
     for key in (key for key in volumes if "backup" in volumes.section(key, EXTENSION)):
-        _check(_backup(volumes, key), report)
-        name = namespace.name(key, volumes[key])
-        if _policy(volumes[other := first.setdefault(name, key)]) != _policy(volumes[key]):
-            report.error(_backup(volumes, key).place, f"differs from that of {other}, which is the same volume")
+        backup = _backup(volumes, key)
+        is_member = has_stack_policy(namespace) and "to" not in backup.places
+        (_check_member if is_member else _check)(backup, report)
+        other = first.setdefault(namespace.name(key, volumes[key]), key)
+        if _policy(_backup(volumes, other)) != _policy(backup):
+            report.error(backup.place, f"differs from that of {other}, which is the same volume")
 
 
 def _backup(volumes: Section, key: str) -> Section:
     return volumes.section(key, EXTENSION, "backup")
 
 
+def _check_member(backup: Section, report: Report) -> None:
+    for key in (key for key in backup if key != "while"):
+        advice = "Move it to the top-level x-skep.backup, or add `to` for a policy outside the set"
+        report.error(backup.at(key), f"a volume in the stack's set has only its own `while`. {advice}")
+
+
 def _check(backup: Section, report: Report) -> None:
     if "to" not in backup.places or backup.get("to") == "":
         report.error(backup.at("to"), "needs `to`, the name of a repository in the server's settings")
-    if "schedule" in backup and (message := schedule_fault(backup["schedule"], backup.get("timezone", ""))):
-        report.error(backup.at("schedule"), message)
-    if "timezone" in backup and "schedule" not in backup.places:
+    for key in _SCHEDULES:
+        if key in backup and (message := schedule_fault(backup[key], backup.get("timezone", ""))):
+            report.error(backup.at(key), message)
+    if "timezone" in backup and backup.places.keys().isdisjoint(_SCHEDULES):
         report.warn(backup.at("timezone"), "ignored: the backup has no schedule")
     keep = backup.section("keep")
     if "keep" in backup and len(keep) == len(keep.places) and not any(keep.values()):
         report.error(backup.at("keep"), KEEPS_NOTHING)
 
 
-def _policy(volume: Section) -> BackupPolicy:
-    backup = volume.section(EXTENSION, "backup")
+def _policy(backup: Section) -> BackupPolicy:
     schedule = " ".join(backup.get("schedule", "").split())
     return BackupPolicy(
         backup.get("to", ""),
         schedule,
-        backup.get("timezone", "") if schedule else "",
+        backup.get("timezone", "") if schedule or "drill" in backup else "",
         Keep(**backup["keep"]) if "keep" in backup else None,
         backup.get("while") or "stopped",
         backup.get("stop_deadline", STOP_DEADLINE_S),

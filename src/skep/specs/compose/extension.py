@@ -3,7 +3,7 @@
 from typing import get_args
 
 from skep.model.stack import LeftField, Overlap, ServiceOptions
-from skep.specs.compose import backups, scalars, schedules, urls
+from skep.specs.compose import backups, dumps, scalars, schedules, urls
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.host import Files
 from skep.specs.compose.shapes import EXTENSION, Section, choice, list_of, record, scalar, text
@@ -15,7 +15,7 @@ def _labels(word: str) -> str:
     return word
 
 
-ON_FILE = {EXTENSION: record({"schedule": scalar(_labels)})}
+ON_FILE = {EXTENSION: record({"schedule": scalar(_labels), "backup": backups.STACK_BACKUP})}
 ON_SERVICE = {
     EXTENSION: record(
         {
@@ -27,6 +27,7 @@ ON_SERVICE = {
             "timeout": scalar(schedules.timeout_s),
             "replicas_per_run": scalar(schedules.replicas_per_run),
             **urls.KEYS,
+            **dumps.KEYS,
         }
     )
 }
@@ -44,5 +45,7 @@ def service_options(service: Section, namespace: Namespace, files: Files) -> Ser
         rollback=own.get("rollback") or "restore",
         disposable=tuple(sorted({namespace.name(key, volumes[key]) for key in disposable})),
         backups=backups.policies(mounted, namespace),
+        whiles=backups.whiles(mounted, namespace),
     )
+    options = dumps.with_commands(options, service, mounted, namespace)
     return urls.with_url(schedules.with_schedule(options, service, namespace.report), own, files, namespace.report)

@@ -13,7 +13,7 @@ from skep.specs.compose.merge import OBJECT_KINDS, ComposeMerger, DockerMerger
 from skep.specs.compose.report import CHARACTERS, FILES, VALUES, Place, Report
 from skep.specs.compose.schema import STACK_FILE
 from skep.specs.compose.service_files import ServiceFiles
-from skep.specs.compose.shapes import Context, Section
+from skep.specs.compose.shapes import EXTENSION, Context, Section
 from skep.specs.compose.variables import PROJECT_NAME, Variables
 from skep.specs.compose.yaml_tree import Node, parse
 
@@ -159,6 +159,8 @@ class Loader:
         variables = self._variables(parent.variables.values, directory, entry.get("env_file", []))
         scope = _Scope(directory, variables, parent.parents)
         included = self._project(entry["path"], scope, ComposeMerger(self._report))
+        if "backup" in (settings := included.section(EXTENSION)):
+            self._report.error(settings.at("backup"), "covers the whole stack; move it out of the included file")
         for kind in ("services", *OBJECT_KINDS):
             ours = document.setdefault(kind, Section(document.place))
             for name, definition in included.section(kind).items():

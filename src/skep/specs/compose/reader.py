@@ -127,6 +127,7 @@ def read_stack(
         objects.networks(namespace),
         objects.data_objects("configs", namespace, sources),
         objects.data_objects("secrets", namespace, sources),
+        backups.policy_of_stack(namespace),
     )
     report.check()
     return Stack(namespace.stack, contents, report.warnings(), project, frozenset(report.swarm_only), report.occasional)

@@ -1,0 +1,159 @@
+"""Finds the volumes that belong to a stack's set, and the data that stays outside."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from skep.model.backup_policy import BackupPolicy, StackPolicy, While
+from skep.model.spec import Mount, WorkloadSpec
+from skep.model.volumes import Pin, backup_policies, is_local
+from skep.planner.volumes.checks import data_mounts
+from skep.planner.volumes.pins import pinned_by
+
+
+class Exclusion(StrEnum):
+    """The reason why a set lacks a mount's data."""
+
+    OWN_POLICY = "own-policy"
+    DISPOSABLE = "disposable"
+    BIND = "bind"
+    ANONYMOUS = "anonymous"
+    DRIVER = "driver"
+    TEMPLATE = "template"
+    REMOTE = "remote"
+    SCATTERED = "scattered"
+    BORROWED = "borrowed"
+
+    @property
+    def text(self) -> str:
+        return _TEXTS[self]
+
+
+_TEXTS = {
+    Exclusion.OWN_POLICY: "it has its own backup policy",
+    Exclusion.DISPOSABLE: "it is marked as disposable",
+    Exclusion.BIND: "it is a path on the node",
+    Exclusion.ANONYMOUS: "it has no name, so each container gets a new one",
+    Exclusion.DRIVER: "it has a driver or driver options. Back up its data where that is stored",
+    Exclusion.TEMPLATE: "its name is a template, so each replica has its own",
+    Exclusion.REMOTE: "its data is not on a node's disk",
+    Exclusion.SCATTERED: "its services have several replicas, and each node has its own copy",
+    Exclusion.BORROWED: "the stack only reads it, and a service outside the stack writes it",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """A volume of a set, by its full name.
+
+    dumped_by: the short name of the service whose dump replaces its files, if any. `while_` is then `running`.
+    """
+
+    volume: str
+    while_: While = "stopped"
+    dumped_by: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Outsider:
+    """Data outside a set. `source` is a volume's full name, a path on the node, or an anonymous volume's target.
+
+    service: the short name of the first service that mounts it.
+    """
+
+    source: str
+    reason: Exclusion
+    service: str
+
+    @property
+    def title(self) -> str:
+        if self.reason is Exclusion.ANONYMOUS:
+            return f"the volume of {self.service} at {self.source}"
+        return f"{'bind mount' if self.reason is Exclusion.BIND else 'volume'} {self.source}"
+
+
+@dataclass(frozen=True, slots=True)
+class Membership:
+    """The data of a stack, sorted by name."""
+
+    members: tuple[Member, ...] = ()
+    outside: tuple[Outsider, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class CoveredStack:
+    """A stack with a policy. `changed_s` is the wall time of its current revision.
+
+    services: the workloads that the members come from, by short name.
+    """
+
+    cluster: str
+    name: str
+    policy: StackPolicy
+    members: tuple[Member, ...]
+    outside: tuple[Outsider, ...]
+    services: Mapping[str, WorkloadSpec]
+    changed_s: float = 0.0
+
+
+def services_of(stack: str, specs: Iterable[WorkloadSpec]) -> dict[str, WorkloadSpec]:
+    """The stack's workloads, by short name and in that order."""
+    found = {spec.stack.service: spec for spec in specs if spec.stack and spec.stack.stack == stack}
+    return dict(sorted(found.items()))
+
+
+def members_of(
+    stack: str, policy: BackupPolicy | None, specs: Sequence[WorkloadSpec], pins: Mapping[str, Pin]
+) -> Membership:
+    """Sort the stack's data. Without a policy, the members are the volumes that one would cover.
+
+    `specs` and `pins` are those of the whole cluster, as far as they are known.
+    """
+    services, own_policies = services_of(stack, specs), backup_policies(specs)
+    options = {name: spec.stack.options for name, spec in services.items() if spec.stack}
+    dumpers = {option.dump_of: name for name, option in options.items() if option.dump}
+    whiles = dict(pair for option in options.values() for pair in option.whiles) | dict.fromkeys(dumpers, _RUNNING)
+    members: dict[str, Member] = {}
+    outside: dict[str, Outsider] = {}
+    for name, spec in services.items():
+        for mount in (mount for mount in spec.mounts if mount.type == "volume" or mount in data_mounts(spec)):
+            volume = mount.source
+            reason = Exclusion.OWN_POLICY if volume in own_policies else unsuited(mount)
+            if reason := reason or _misplaced(volume, stack, specs, pins.get(volume)):
+                outside.setdefault(volume or f"{name}:{mount.target}", Outsider(volume or mount.target, reason, name))
+            else:
+                while_ = whiles.get(volume) or (policy.while_ if policy else "stopped")
+                members[volume] = Member(volume, while_, dumpers.get(volume, ""))
+    return Membership(
+        tuple(members[volume] for volume in sorted(members.keys() - outside)),
+        tuple(outside[source] for source in sorted(outside)),
+    )
+
+
+_RUNNING: While = "running"
+
+
+def unsuited(mount: Mount) -> Exclusion | None:
+    """Why skep copies no data from or into this mount, if so."""
+    if mount.disposable:
+        return Exclusion.DISPOSABLE
+    if mount.type == "bind":
+        return Exclusion.BIND
+    if not mount.source:
+        return Exclusion.ANONYMOUS
+    if mount.options or mount.driver not in ("", "local"):
+        return Exclusion.DRIVER
+    return None if is_local(mount) else Exclusion.TEMPLATE
+
+
+def _misplaced(volume: str, stack: str, specs: Sequence[WorkloadSpec], pin: Pin | None) -> Exclusion | None:
+    """A restore of a borrowed volume would take another application's data back."""
+    if pin and pin.exempt:
+        return Exclusion.REMOTE if pin.exempt == "remote" else Exclusion.SCATTERED
+    users = [spec for spec in specs if any(mount.source == volume for mount in spec.mounts)]
+    writers = [spec for spec in users if any(mount.source == volume for mount in data_mounts(spec))]
+    if writers and not services_of(stack, writers):
+        return Exclusion.BORROWED
+    is_pinned = bool(pin and pin.labelled) or any(volume in pinned_by(spec) for spec in writers)
+    is_spread = any(spec.mode == "global" or (spec.count > 1 and not is_pinned) for spec in writers or users)
+    return Exclusion.SCATTERED if is_spread else None

@@ -1,0 +1,71 @@
+"""Reads the commands that dump, load and verify a service's data."""
+
+import re
+from dataclasses import replace
+
+from skep.model.stack import ServiceOptions
+from skep.specs.compose.backups import NO_STACK_POLICY, has_stack_policy
+from skep.specs.compose.bodies import Namespace
+from skep.specs.compose.report import Place, Report
+from skep.specs.compose.shapes import EXTENSION, Context, Section, text
+from skep.specs.compose.yaml_tree import Node
+
+_TOGETHER = ("dump_of", "dump", "load")
+
+_SHELL_TOKEN = re.compile(r"""\\.|'[^']*+'?|"(?:\\.|[^"\\])*+"?|(?<!\S)#[^\n]*|\|\||>\||\|""", re.DOTALL)
+"""A pipe, and everything in which `|` is none."""
+
+_PIPEFAIL = re.compile(r"^[^#\n]*\s-[a-zA-Z]*o\s+pipefail\b", re.MULTILINE)
+
+
+def _filled(node: Node, place: Place, context: Context) -> str:
+    if not (written := text(node, place, context)).strip():
+        raise ValueError("must not be empty")
+    return written
+
+
+KEYS = dict.fromkeys((*_TOGETHER, "verify"), _filled)
+
+
+def with_commands(options: ServiceOptions, service: Section, mounted: set[str], namespace: Namespace) -> ServiceOptions:
+    """Add the service's commands. `mounted` are the keys of its volumes."""
+    own, report = service.section(EXTENSION), namespace.report
+    if not (given := [key for key in KEYS if key in own.places]):
+        return options
+    if not has_stack_policy(namespace):
+        report.error(own.at(given[0]), f"needs {NO_STACK_POLICY}")
+    _check_commands(own, report)
+    check = service.section("healthcheck")
+    if "load" in own and (check.get("disable") or check.get("test", [])[:1] == ["NONE"]):
+        report.error(own.at("load"), "waits for the service's health check, which is disabled")
+    commands = {key: own.get(key, "") for key in ("dump", "load", "verify")}
+    return replace(options, dump_of=_dumped_volume(own, mounted, namespace), **commands)
+
+
+def _check_commands(own: Section, report: Report) -> None:
+    missing = [f"`{key}`" for key in _TOGETHER if key not in own.places]
+    if missing and (first := next((key for key in ("dump", "load", "dump_of") if key in own.places), None)):
+        report.error(own.at(first), f"needs {' and '.join(missing)}")
+    for key in ("dump", "load"):
+        if hides_failures(own.get(key, "")):
+            advice = "Remove it, or begin with `set -o pipefail;` if the image's sh has that. restic compresses dumps"
+            report.warn(own.at(key), f"a pipe hides the failures of all its commands but the last. {advice}")
+
+
+def hides_failures(command: str) -> bool:
+    """Whether a shell command has a pipe before any `pipefail`."""
+    pipe = next((token for token in _SHELL_TOKEN.finditer(command) if token[0] == "|"), None)
+    return pipe is not None and not _PIPEFAIL.search(command, 0, pipe.start())
+
+
+def _dumped_volume(own: Section, mounted: set[str], namespace: Namespace) -> str:
+    if "dump_of" not in own:
+        return ""
+    key, volumes, report = own["dump_of"], namespace.project.section("volumes"), namespace.report
+    if key not in mounted:
+        report.error(own.at("dump_of"), f"must be a volume that this service mounts{report.suggest(key, mounted)}")
+        return ""
+    backup = volumes.section(key, EXTENSION, "backup")
+    if "while" in backup and "to" not in backup.places:
+        report.warn(backup.at("while"), "ignored: a dump replaces the files of this volume")
+    return namespace.name(key, volumes.section(key))
