@@ -47,7 +47,7 @@ from tests.engines.host import NAME_SERVER
 from tests.engines.restic import build_rclone, rclone_serve, rest_server
 from tests.sim.loop import run
 
-DRAFT, BACKUP, REPLACED = SnapshotKind
+DRAFT, BACKUP, REPLACED, *_ = SnapshotKind
 KINDS = ("swarm", "engine")
 
 

@@ -33,6 +33,7 @@ REPOSITORY = Repository(
 
 TICK_S = 0.25
 LOCK_WAIT_S, RETRY_S, STALE_S = 60.0, 900.0, 1800.0
+_NO_PACK = "Fatal: ReadFull(<data/0123456789>): <data/0123456789> does not exist"
 _PERIODS = {"hourly": "%F %H", "daily": "%F", "weekly": "%G %V", "monthly": "%Y %m", "yearly": "%Y"}
 
 Steps = Generator[None, None, None]
@@ -58,6 +59,7 @@ class SimSnapshot:
     time_s: float
     content: Content
     original: str = ""
+    cached_on: str = ""
 
 
 @dataclass
@@ -72,6 +74,7 @@ class SimRepository:
     """Tests set the faults at any time. `password` is a secret's content or a file's name, and None until created.
 
     lost_rows: their packs are missing or rotten. The index still names them, so no backup stores them again.
+    lost_trees: the IDs of snapshots that only the cache of the host which saved them can still open.
     """
 
     password: str | None = None
@@ -84,6 +87,7 @@ class SimRepository:
     read_only: bool = False
     lost_rows: set[object] = field(default_factory=set)
     id: str = "0"
+    lost_trees: set[str] = field(default_factory=set)
 
     def empty(self) -> None:
         """Delete all its files."""
@@ -195,8 +199,8 @@ class _Job:
         for secret in container.get("Secrets", ()):
             content = host.swarm.objects.contents[secret["SecretID"]]
             sources[f"/run/secrets/{secret['File']['Name']}"] = content.decode().strip()
-        self.path = next((target for target in sources if target.startswith("/volumes/")), "")
-        self.volume = sources.get(self.path, "")
+        self.path = next((target for target in sources if target.startswith(("/volumes/", "/dumps/"))), "")
+        self.volume, self.source = sources.get(self.path, ""), sources.get("/source", "")
         self.password = sources.get(self.env.get("RESTIC_PASSWORD_FILE", ""), "").rpartition("/")[2]
         self.repository = restic.repositories[self.env.get("RESTIC_REPOSITORY", "")]
         self.hostname = container["Hostname"]
@@ -206,9 +210,9 @@ class _Job:
 
     def steps(self) -> Steps:
         try:
-            yield from getattr(self, f"_{self.words[0]}")()
-            if path := self.env.get("SKEP_LIST"):
-                self._list(path)
+            yield from getattr(self, f"_{self.words[0]}".replace("-", "_"))()
+            if wanted := self.env.get("SKEP_LIST"):
+                self._list([wanted])
             if self.env.get("SKEP_IDENTIFY"):
                 self._print(f'  "id": "{self.repository.id}",', stderr=True)
         except _ExitError as error:
@@ -322,24 +326,53 @@ class _Job:
         is_shared = yield from self._copy(content.size_bytes, "bytes_done", reads_all=force)
         is_partial = self.volume in self.restic.unreadable
         content = replace(content, torn=content.torn or is_shared or is_partial or self._content() != before)
-        saved = SimSnapshot(self._new_id(), host, self.path, tuple(self.options["--tag"].split(",")), time_s, content)
+        saved = SimSnapshot(self._new_id(), host, self.path, self._tags(), time_s, content, cached_on=self.host.name)
         self.repository.snapshots.append(saved)
         self._changed(f"saved {self.volume}")
         self._print({"message_type": "summary", "snapshot_id": saved.id, **_shown(saved)["summary"]})
         if is_partial:
             raise _ExitError(3, "Warning: at least one source file could not be read")
 
+    def _tags(self) -> tuple[str, ...]:
+        return tuple(tag for tags in _tag_lists(self.words) for tag in tags)
+
+    def _seal(self) -> Steps:
+        time_s, host = self.kernel.clock.wall_s(), self.options["--host"]
+        yield from self._open_locked(exclusive=False)
+        seal = SimSnapshot(self._new_id(), host, self.words[1], self._tags(), time_s, Content())
+        self.repository.snapshots.append(seal)
+        self._changed(f"sealed {seal.path}")
+        yield from self._open()
+
+    def _copy_volume(self) -> Steps:
+        content, before = self.restic.content(self.host, self.source), self._content()
+        if content is None:
+            raise _ExitError(NO_VOLUME_CODE, "")
+        if content == Content():
+            raise _ExitError(1, "its source is empty")
+        self.restic.put(self.host, self.volume, Content(torn=True, stamp=-1))
+        self._changed(f"overwrites {self.volume}")
+        is_shared = bool(writers(self.host, self.source))
+        is_shared |= yield from self._copy(content.size_bytes, "bytes_done", reads_all=True)
+        if content.size_bytes - before.size_bytes >= self.restic.free_bytes[self.host.name]:
+            raise _ExitError(1, "cp: write error: No space left on device")
+        self.restic.put(self.host, self.volume, replace(content, torn=content.torn or is_shared))
+        self._changed(f"restored {self.volume}")
+
     def _open_snapshot(self) -> Generator[None, None, SimSnapshot]:
         yield from self._open()
         found = self._find(self.words[1].partition(":")[0])
         if found is None:
             raise _ExitError(1, "Fatal: failed to find snapshot: no matching ID found")
+        has_cache = self.words[0] != "read" and self.env["RESTIC_CACHE_DIR"] == "/cache"
+        if found.id in self.repository.lost_trees and not (has_cache and found.cached_on == self.host.name):
+            raise _ExitError(1, _NO_PACK)
         return found
 
     def _require_packs(self, snapshot: SimSnapshot, present: tuple[object, ...] = ()) -> None:
         """A restore loads only the data that the target lacks."""
         if self.repository.password is None or self.repository.lost_rows & {*snapshot.content.rows} - {*present}:
-            raise _ExitError(1, "Fatal: ReadFull(<data/0123456789>): <data/0123456789> does not exist")
+            raise _ExitError(1, _NO_PACK)
 
     def _read(self) -> Steps:
         found = yield from self._open_snapshot()
@@ -348,6 +381,8 @@ class _Job:
 
     def _restore(self) -> Steps:
         found = yield from self._open_snapshot()
+        if not found.path.startswith(folder := self.options["--target"]):
+            raise _ExitError(1, f"path {folder[1:]}: not found")
         assert found.path == self.path, "restic would write into the container, and empty the volume"
         before, always = self._content(), self.options["--overwrite"] == "always"
         content = before if not always and before.rows and before.stamp == found.content.stamp else found.content
@@ -374,10 +409,10 @@ class _Job:
 
     def _forget(self) -> Steps:
         yield from self._open_locked(exclusive=True)
-        host, tags, snapshots = self.options["--host"], {*self.options["--tag"].split(",")}, self.repository.snapshots
+        host, tags, snapshots = self.options.get("--host"), {*self._tags()}, self.repository.snapshots
         chosen = [one for one in snapshots if one.hostname == host and tags <= {*one.tags}]
         chosen.sort(key=lambda one: -one.time_s)
-        gone = {one.id for one in chosen} - {*self._kept(chosen)}
+        gone = {one.id for one in chosen} - {*self._kept(chosen)} if host else {*self.words[1:]}
         snapshots[:] = [one for one in snapshots if one.id not in gone]
         self._changed(f"forgot {len(gone)} snapshots")
 
@@ -393,10 +428,14 @@ class _Job:
 
     def _snapshots(self) -> Steps:
         yield from self._open()
-        self._list(self.options.get("--path", ""))
+        self._list(self.words)
 
-    def _list(self, path: str) -> None:
-        self._print([_shown(one) for one in self.repository.snapshots if path in ("", one.path)])
+    def _list(self, words: list[str]) -> None:
+        """A snapshot must have all tags of any one `--tag`."""
+        paths = {word.removeprefix("--path=") for word in words if word.startswith("--path=")}
+        wanted = [{*tags} for tags in _tag_lists(words)] or [set()]
+        there = (snapshot for snapshot in self.repository.snapshots if paths <= {snapshot.path})
+        self._print([_shown(snapshot) for snapshot in there if any(tags <= {*snapshot.tags} for tags in wanted)])
 
     def _prune(self) -> Steps:
         yield from self._open_locked(exclusive=True)
@@ -404,8 +443,12 @@ class _Job:
 
     def _check(self) -> Steps:
         yield from self._prune()
-        if self.repository.damaged or self.repository.lost_rows:
+        if self.repository.damaged or self.repository.lost_rows or self.repository.lost_trees:
             raise _ExitError(1, "Fatal: repository contains errors")
+
+
+def _tag_lists(words: list[str]) -> list[list[str]]:
+    return [word.removeprefix("--tag=").split(",") for word in words if word.startswith("--tag=")]
 
 
 def _shown(one: SimSnapshot) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 Each pass of a backup saves a *draft*. Only `Confirm` makes it a backup, after skep has seen that the copy is whole.
 So the repository alone tells which snapshots are good, even after a crash or the loss of skep's state.
+In the backup of a stack, one `Seal` does that for all its volumes.
 """
 
 from collections.abc import Mapping
@@ -9,6 +10,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from skep.model.backup_policy import Keep
+from skep.model.backup_sets import BackupSet, SetName
 
 HELPER_IMAGE = "restic/restic:0.18.1"
 """The default image of the jobs."""
@@ -63,10 +65,14 @@ class SnapshotKind(StrEnum):
     """What a snapshot is good for."""
 
     DRAFT = "draft"
-    """A pass that was not confirmed. It may be torn or incomplete."""
+    """A pass that was neither confirmed nor sealed. It may be torn or incomplete."""
     BACKUP = "backup"
     REPLACED = "replaced"
     """The content of a volume before a restore overwrote it. Retention neither counts nor removes it."""
+    PART = "part"
+    """The volume's files in a set."""
+    DUMP = "dump"
+    """The dump that stands for the volume in a set."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +94,7 @@ class Snapshot:
     size_bytes: int = 0
     added_bytes: int = 0
     repository: str = ""
+    part_of: SetName | None = None
 
 
 # --- Actions. Those that say "exclusive" wait for all other jobs on the repository, and make them wait.
@@ -102,11 +109,29 @@ class Init:
 class Backup:
     """Save a draft. Ends with its `Snapshot`.
 
-    read_all: read every file, whatever its times say. Only such a draft may be confirmed.
+    read_all: read every file, whatever its times say. Only such a draft may be confirmed or sealed.
+    part_of: the draft belongs to this set, and needs neither `Confirm` nor `Discard`.
+    dump_of: in a set, `volume` is a scratch volume with the dump that stands for this one.
     """
 
     volume: str
     read_all: bool = False
+    part_of: SetName | None = None
+    dump_of: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Seal:
+    """Make a set count. This can be repeated. Ends with the `BackupSet` that is then listed, if that is whole."""
+
+    backup: BackupSet
+
+
+@dataclass(frozen=True, slots=True)
+class DiscardSet:
+    """Forget all that this cluster has saved of a set, even its seal. Exclusive. Ends with `Done`."""
+
+    name: SetName
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,12 +159,28 @@ class Restore:
     """Make `volume` equal to a snapshot of the volume `source`, and create it with `labels`. Ends with `Done`.
 
     read_all: compare the content of every file, whatever its times say. Only then is the copy certain to be whole.
+    is_dump: the snapshot has the dump of `source`. If this is wrong either way, the job fails and writes nothing.
+    no_cache: read past the node's cache, which would hide the loss of trees.
     """
 
     volume: str
     snapshot: str
     source: str
     read_all: bool = False
+    labels: Mapping[str, str] = field(default_factory=dict)
+    is_dump: bool = False
+    no_cache: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class CopyVolume:
+    """Make `volume` equal to the volume `source` on its node, and create it with `labels`. Ends with `Done`.
+
+    It needs no repository, and refuses a source that is missing or empty. Holes and extended attributes are not kept.
+    """
+
+    volume: str
+    source: str
     labels: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -155,6 +196,20 @@ class ListSnapshots:
     """List what any cluster has saved of the volume, or of all volumes. Ends with `Listing`."""
 
     volume: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ListSets:
+    """List the sets that any cluster has saved of the stack, or of all stacks. Ends with `Listing`."""
+
+    stack: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Forget:
+    """Forget the snapshots with these IDs, if they exist. Exclusive. Ends with `Done`."""
+
+    snapshots: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,7 +243,8 @@ class Measure:
     volume: str
 
 
-Action = Init | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Retain | Prune | Check | Measure
+_OfSets = Seal | DiscardSet | ListSets | Forget | CopyVolume
+Action = Init | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Retain | Prune | Check | Measure | _OfSets
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,6 +257,7 @@ class Order:
     lane: a name for jobs that never overlap on a node. Each removes the locks that killed ones have left behind.
         Other locks count as stale after 30 minutes.
     candidate: the repository with secrets that are being tested. The outcome says nothing about those in effect.
+    owner: for a job of a stack's transfer, its OWNER_LABEL. That replaces VOLUME_LABEL and TARGET_LABEL.
     """
 
     name: str
@@ -210,6 +267,7 @@ class Order:
     action: Action
     lane: str = ""
     candidate: Repository | None = None
+    owner: str = ""
 
 
 # --- Outcomes
@@ -222,10 +280,14 @@ class Done:
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """Snapshots of all kinds, oldest first. `origin` is that of the cluster which ran the job."""
+    """Snapshots of all kinds, oldest first. `origin` is that of the cluster which ran the job.
+
+    sets: oldest first. The listing of one volume has only the unreadable ones, since it lacks the others' parts.
+    """
 
     snapshots: tuple[Snapshot, ...]
     origin: str = ""
+    sets: tuple[BackupSet, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -269,7 +331,7 @@ class Failure:
     message: str
 
 
-Outcome = Done | Snapshot | Listing | Space | Failure
+Outcome = Done | Snapshot | BackupSet | Listing | Space | Failure
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,7 +341,7 @@ class JobState:
     may_run: false only if its process has certainly ended. It can be true beside a failure, as on a dead node.
     total_bytes: 0 while unknown.
     detail: why it has not started, or the error after which restic is trying again.
-    repository_id: restic's ID of the repository, after a listing or the confirmation of a backup.
+    repository_id: restic's ID of the repository, after a listing, a seal or the confirmation of a backup.
     backups_s: after a confirmation, the times of all backups that this origin has of the volume.
     """
 

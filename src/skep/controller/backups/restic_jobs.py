@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import JobDriver, Jobs
+from skep.model.app_jobs import OWNER_LABEL
 from skep.model.engine import ClusterKind, EngineState
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError, did_you_mean
 from skep.model.logs import LogLine
@@ -16,6 +17,7 @@ from skep.model.restic import (
     VOLUME_LABEL,
     Backup,
     Cause,
+    CopyVolume,
     Failure,
     JobState,
     Measure,
@@ -27,7 +29,7 @@ from skep.model.restic import (
 from skep.model.runs import Job, JobPart, RunState
 from skep.planner.backups import restic_output
 from skep.planner.backups.policy_checks import access_fault
-from skep.planner.backups.restic_requests import Helper, container_body, service_body
+from skep.planner.backups.restic_requests import Helper, container_body, read_volume, service_body
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.ports import Clock, Engine
 
@@ -212,7 +214,7 @@ class ResticJobs:
     # --- Requests
 
     def _repository(self, order: Order) -> Repository | None:
-        if isinstance(order.action, Measure):
+        if isinstance(order.action, Measure | CopyVolume):
             return None
         if order.repository not in self.repositories:
             hint = did_you_mean(order.repository, self.repositories)
@@ -226,9 +228,9 @@ class ResticJobs:
         order, repository = helper.order, helper.repository
         if repository and not repository.files:
             raise RejectedError(f"a plain Engine has no secrets: add `files` to [repositories.{repository.name}]")
-        if isinstance(order.action, Backup | Measure):
+        if read := read_volume(order.action):
             volumes = await self._jobs.static.engine(order.cluster, source).volumes({})
-            helper = replace(helper, has_volume=any(one.name == order.action.volume for one in volumes))
+            helper = replace(helper, has_volume=any(volume.name == read[0] for volume in volumes))
         return Job(order.cluster, container_body(helper), (source,))
 
     async def _on_swarm(self, helper: Helper, name: str) -> Job:
@@ -238,7 +240,8 @@ class ResticJobs:
             if repository and (fault := access_fault(repository, cluster, secrets, networks)):
                 raise RejectedError(fault)
             network = networks[repository.network] if repository and repository.network else ""
-            is_urgent = isinstance(action := helper.order.action, Backup | Restore) and action.read_all
+            action = helper.order.action
+            is_urgent = action.read_all if isinstance(action, Backup | Restore) else isinstance(action, CopyVolume)
             helper = replace(helper, image=await self._image.reference(cluster, manager, is_urgent=is_urgent))
         return Job(cluster, service_body(helper, name, secrets, network))
 
@@ -300,7 +303,10 @@ async def access_of(manager: Engine, repository: Repository) -> tuple[Mapping[st
 
 def _stored_labels(order: Order, place: _Place) -> dict[str, str]:
     """By these, `marks.py` knows a job that the store has lost."""
-    target = {TARGET_LABEL: "" if place.source else order.node} if isinstance(order.action, Restore) else {}
+    if order.owner:
+        return {HELPER_LABEL: _STORED, OWNER_LABEL: order.owner}
+    writes = isinstance(order.action, Restore | CopyVolume)
+    target = {TARGET_LABEL: "" if place.source else order.node} if writes else {}
     return {HELPER_LABEL: _STORED, VOLUME_LABEL: order.lane, **target}
 
 

@@ -7,9 +7,10 @@ import json
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from datetime import datetime
+from dataclasses import replace
 
 from skep.model import restic
+from skep.model.backup_sets import SetName
 from skep.model.engine import KILLED_CODE
 from skep.model.errors import shortened
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
@@ -17,13 +18,8 @@ from skep.model.logs import LogLine
 from skep.model.restic import Cause, Done, Failure, JobState, Order, Outcome, Repository, Snapshot, SnapshotKind
 from skep.model.runs import RunFailure, RunState, Verdict
 from skep.model.swarm_errors import NODE_DIED_CODE, STOPPED_CODE, is_missing_volume
-from skep.planner.backups.restic_requests import (
-    DISK_FULL_CODE,
-    KIND_TAGS,
-    NO_VOLUME_CODE,
-    ORIGIN_TAG,
-    VOLUME_TAG,
-)
+from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE
+from skep.planner.backups.restic_tags import listing_of, sizes_of, snapshot_of, time_of
 
 MESSAGE_MAX = 600
 
@@ -82,6 +78,7 @@ _HEADLINES = {
     Cause.INTERRUPTED: "restic was interrupted on {node}",
     Cause.OTHER: "restic failed on {node}",
 }
+_LOCAL_HEADLINES = {Cause.DISK_FULL: "the disk of {node} is full", Cause.OTHER: "the copy failed on {node}"}
 _SELF_EVIDENT = (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY, Cause.NO_VOLUME)
 
 
@@ -112,7 +109,7 @@ def _is_incomplete(action: restic.Action, end: Verdict) -> bool:
 
 def _is_listing(action: restic.Action) -> bool:
     """Whether the result is the whole output, and not just its last line."""
-    return isinstance(action, restic.ListSnapshots | restic.Confirm | restic.Retain)
+    return isinstance(action, restic.ListSnapshots | restic.ListSets | restic.Confirm | restic.Retain | restic.Seal)
 
 
 # --- Progress
@@ -165,7 +162,8 @@ def _worded(errors: Sequence[str]) -> Cause | None:
 
 
 def _failure(cause: Cause, order: Order, node: str, detail: str) -> Failure:
-    headline = _HEADLINES[cause].format(repository=order.repository, node=node or "the cluster")
+    headlines = _HEADLINES | _LOCAL_HEADLINES if isinstance(order.action, restic.CopyVolume) else _HEADLINES
+    headline = headlines[cause].format(repository=order.repository, node=node or "the cluster")
     return Failure(cause, f"{headline}: {detail}" if detail and cause not in _SELF_EVIDENT else headline)
 
 
@@ -208,53 +206,49 @@ def backups_s(order: Order, outcome: Outcome, log: Sequence[LogLine]) -> tuple[f
     """The times of the backups beside a confirmed one, from the same cluster and origin."""
     if not (isinstance(order.action, restic.Confirm) and isinstance(outcome, Snapshot)):
         return ()
-    own, listed = (SnapshotKind.BACKUP, outcome.cluster, outcome.origin), map(_snapshot, list_at(_output(log)))
-    return tuple(found.time_s for found in listed if found and (found.kind, found.cluster, found.origin) == own)
+    own, listed = (SnapshotKind.BACKUP, outcome.cluster, outcome.origin), _listing(log).snapshots
+    return tuple(found.time_s for found in listed if (found.kind, found.cluster, found.origin) == own)
 
 
 def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Outcome:
     match order.action:
-        case restic.Backup(volume):
+        case restic.Backup(volume, _, part_of, dump_of):
             summary = _last(log, "summary")
-            id, time_s = str(summary["snapshot_id"]), _time_s(summary["backup_start"])
-            return Snapshot(id, volume, SnapshotKind.DRAFT, time_s, order.cluster, origin, *_sizes(summary))
+            facts = time_of(summary["backup_start"]), order.cluster, origin, *sizes_of(summary)
+            return Snapshot(str(summary["snapshot_id"]), dump_of or volume, SnapshotKind.DRAFT, *facts, part_of=part_of)
         case restic.Measure():
             return _space(object_at(_output(log)))
         case restic.Confirm(_, draft, kind):
-            made = (_snapshot(one) for one in list_at(_output(log)) if value_at(one, "original") == draft)
+            made = (snapshot_of(object_at(one)) for one in list_at(_output(log)) if value_at(one, "original") == draft)
             found = next((one for one in made if one and one.kind is kind), None)
             return found or _failure(Cause.NO_SNAPSHOT, order, node, "")
-        case restic.ListSnapshots() | restic.Retain():
-            listed = filter(None, map(_snapshot, list_at(_output(log))))
-            return restic.Listing(tuple(sorted(listed, key=lambda one: one.time_s)), origin)
+        case restic.ListSnapshots() | restic.ListSets() | restic.Retain():
+            return _visible(order.action, _listing(log, origin))
+        case restic.Seal(backup):
+            return _sealed(backup.name, _listing(log, origin), order, node)
     return Done()
+
+
+def _listing(log: Sequence[LogLine], origin: str = "") -> restic.Listing:
+    return listing_of(list_at(_output(log)), origin)
+
+
+def _visible(action: restic.Action, listing: restic.Listing) -> restic.Listing:
+    if isinstance(action, restic.ListSnapshots) and action.volume:
+        return replace(listing, sets=tuple(backup for backup in listing.sets if not backup.is_readable))
+    return listing
+
+
+def _sealed(name: SetName, listing: restic.Listing, order: Order, node: str) -> Outcome:
+    found = {backup.name: backup for backup in listing.sets if backup.origin == listing.origin}[name]
+    detail = f"{node} finds none of {' and '.join(found.missing) or 'any volume'}"
+    return found if found.is_whole else _failure(Cause.NO_SNAPSHOT, order, node, detail)
 
 
 def _space(found: JsonObject) -> restic.Space:
     free_bytes = number_at(found, "blocks") * number_at(found, "block")
     is_empty = not number_at(found, "entries")
     return restic.Space("entries" in found, is_empty, 0 if is_empty else number_at(found, "kib") * 1024, free_bytes)
-
-
-def _snapshot(listed: Json) -> Snapshot | None:
-    """None for a snapshot that skep has not made."""
-    fields, tags = object_at(listed), [str(tag) for tag in list_at(listed, "tags")]
-    kind = next((kind for kind, tag in KIND_TAGS.items() if tag in tags), None)
-    volume, origin = (
-        next((tag.removeprefix(key) for tag in tags if tag.startswith(key)), "") for key in (VOLUME_TAG, ORIGIN_TAG)
-    )
-    if kind is None or not volume:
-        return None
-    time_s, sizes = _time_s(fields["time"]), _sizes(object_at(fields, "summary"))
-    return Snapshot(str(fields["id"]), volume, kind, time_s, str(fields.get("hostname", "")), origin, *sizes)
-
-
-def _sizes(summary: JsonObject) -> tuple[int, int]:
-    return number_at(summary, "total_bytes_processed"), number_at(summary, "data_added_packed")
-
-
-def _time_s(text: Json) -> float:
-    return datetime.fromisoformat(str(text)).timestamp()
 
 
 def _output(log: Sequence[LogLine]) -> Json:

@@ -14,16 +14,27 @@ from skep.model.json import Json, JsonObject
 from skep.model.placeholders import literal
 from skep.model.restic import CACHE_VOLUME, Order, Repository, SnapshotKind
 from skep.model.swarm_errors import MUST_EXIST
+from skep.planner.backups.restic_tags import (
+    DUMPS,
+    KIND_TAGS,
+    MANUAL_TAG,
+    ORIGIN_TAG,
+    PART_KINDS,
+    SEAL_TAG,
+    SEALS,
+    SET_TAG,
+    STACK_TAG,
+    VOLUME_TAG,
+    VOLUMES,
+    seal_tags,
+    set_tags,
+)
 from skep.planner.render.service_spec import if_set
-
-VOLUMES, ORIGIN_TAG, VOLUME_TAG = "/volumes", "skep.origin=", "skep.volume="
-MANUAL_TAG = "skep.manual="
-KIND_TAGS = {kind: f"skep.{kind}" for kind in SnapshotKind}
 
 NO_VOLUME_CODE, DISK_FULL_CODE = 20, 28
 """Exit codes of the script. restic's own are below 13, and 130."""
 
-_SECRETS, _LOCAL = "/run/secrets", "/repository"
+_SECRETS, _LOCAL, _SOURCE, _EMPTY_CACHE = "/run/secrets", "/repository", "/source", "/tmp/cache"
 
 _FILE_VARIABLES = ("_FILE", "_CACERT", "_CLIENT_CERT", "_CREDENTIALS")
 """Endings of the variables that name a file. Any other variable gets its secret's content."""
@@ -42,6 +53,12 @@ locking() {{
     [ $code = 11 ] || return $code
     call unlock >&2; call --retry-lock 1m "$@"
 }}
+report() {{
+    (while sleep 1; do
+        bytes=$(sed -n 's/^wchar: //p' "/proc/$(pidof "$1")/io" 2>/dev/null)
+        echo '{{"message_type":"status","bytes_done":'$((${{bytes:-0}} >> 20 << 20))'}}'
+    done &)
+}}
 case $1 in
 measure)
     [ -d "$2" ] || {{ stat -f -c '{{"blocks":%a,"block":%S}}' /cache; exit; }}
@@ -49,19 +66,22 @@ measure)
     stat -f -c '{{"blocks":%a,"block":%S,"kib":'"$size"',"entries":'"$entries}}" "$2"; exit;;
 init) call cat config --no-lock >/dev/null; code=$?; [ $code = 10 ] || exit $code;;
 backup) [ -d "$2" ] || exit {NO_VOLUME_CODE};;
+seal) shift; mkdir -p {SEALS} && printf '%s\\n' "$@" | sed -n 's/^--tag=//p' >"$1" || exit; set -- backup "$@";;
+copy-volume)
+    [ -d {_SOURCE} ] || exit {NO_VOLUME_CODE}
+    [ -n "$(ls -A {_SOURCE})" ] || {{ echo 'its source is empty' >&2; exit 1; }}
+    report cp
+    find "$2" -mindepth 1 -delete && cp -a {_SOURCE}/. "$2" && sync -f "$2" & wait $!; exit;;
 read)
-    export RESTIC_CACHE_DIR=/tmp/cache
-    (while sleep 1; do
-        bytes=$(sed -n 's/^wchar: //p' "/proc/$(pidof restic)/io" 2>/dev/null)
-        echo '{{"message_type":"status","bytes_done":'$((${{bytes:-0}} >> 20 << 20))'}}'
-    done &)
+    export RESTIC_CACHE_DIR={_EMPTY_CACHE}
+    report restic
     call stats --no-lock --mode=raw-data "$2" && call dump --no-lock "$2" / >/dev/null; exit;;
 restore)
-    if [ -n "$(find {VOLUMES} -type f -links +1 | head -n 1)" ]; then
+    if [ -n "$(find {VOLUMES} -type f -links +1 2>/dev/null | head -n 1)" ]; then
         locking "$@" --dry-run --overwrite=never --quiet && find {VOLUMES} -type f -links +1 -exec rm -f {{}} + || exit
     fi;;
 esac
-if [ -n "$SKEP_LIST" ]; then locking "$@" >/dev/null && call snapshots --no-lock --path "$SKEP_LIST"
+if [ -n "$SKEP_LIST" ]; then locking "$@" >/dev/null && call snapshots --no-lock "$SKEP_LIST"
 else locking "$@"; fi && if [ -n "$SKEP_IDENTIFY" ]; then call cat config --no-lock >&2; fi
 code=$?
 [ $code = 1 ] && [ "$(stat -f -c %f /cache)" -lt 256 ] && exit {DISK_FULL_CODE}
@@ -80,7 +100,7 @@ rounded to a MiB, or the requests of a job that is stuck would count.
 
 @dataclass(frozen=True, slots=True)
 class Helper:
-    """The job of an order. `repository` is None for a measurement.
+    """The job of an order. `repository` is None for a measurement or a local copy.
 
     origin: the ID of the Swarm or plain Engine.
     has_volume: false if the order's volume is not to be mounted, because it is missing.
@@ -163,37 +183,57 @@ def _variables(helper: Helper, secrets: Mapping[str, str]) -> dict[str, str]:
         **repository.env,
         **files,
         **({"RESTIC_REPOSITORY": url} if url else {}),
-        "RESTIC_CACHE_DIR": "/cache",
+        "RESTIC_CACHE_DIR": _EMPTY_CACHE if isinstance(action, restic.Restore) and action.no_cache else "/cache",
         "RESTIC_PROGRESS_FPS": "1",
         "SKEP_SECRETS": " ".join(name for name in secrets if name not in files),
         "SKEP_SSH": " ".join(option + files[name] for name, option in _SSH_OPTIONS.items() if name in files),
-        "SKEP_LIST": path_of(action.volume) if isinstance(action, restic.Confirm | restic.Retain) else "",
+        "SKEP_LIST": _listed_after(action),
         "SKEP_IDENTIFY": "yes" if _identifies(action) else "",
     }
+
+
+def _listed_after(action: restic.Action) -> str:
+    """The filter of the listing that shows the job's result, if it needs one."""
+    if isinstance(action, restic.Seal):
+        return f"--tag={SET_TAG}{action.backup.id}"
+    return f"--path={path_of(action.volume)}" if isinstance(action, restic.Confirm | restic.Retain) else ""
 
 
 def _identifies(action: restic.Action) -> bool:
     """Whether the job prints the repository's ID. That takes a call, so no job in an outage does."""
     is_backup = isinstance(action, restic.Confirm) and action.kind is SnapshotKind.BACKUP
-    return is_backup or isinstance(action, restic.ListSnapshots)
+    return is_backup or isinstance(action, restic.ListSnapshots | restic.ListSets | restic.Seal)
 
 
-def path_of(volume: str) -> str:
-    """The path of a volume in its snapshots."""
-    return f"{VOLUMES}/{volume}"
+def path_of(volume: str, *, is_dump: bool = False) -> str:
+    """The path of a volume, or of its dump, in its snapshots."""
+    return f"{DUMPS if is_dump else VOLUMES}/{volume}"
+
+
+def read_volume(action: restic.Action) -> tuple[str, str] | None:
+    """The volume that a job reads and must not create, and its path."""
+    match action:
+        case restic.Backup(volume, dump_of=dump_of):
+            return volume, path_of(dump_of or volume, is_dump=bool(dump_of))
+        case restic.Measure(volume):
+            return volume, path_of(volume)
+        case restic.CopyVolume(source=source):
+            return source, _SOURCE
+    return None
 
 
 def _mounts(helper: Helper) -> list[Json]:
     mounts = [_volume(CACHE_VOLUME, "/cache")]
     if helper.repository and helper.repository.folder:
         mounts.append({"Type": "bind", "Source": literal(helper.repository.folder), "Target": _LOCAL})
-    match helper.order.action:
-        case restic.Backup(volume) | restic.Measure(volume) if helper.has_volume:
-            # Docker creates a missing volume, and only then reads its options. This one makes the creation fail.
-            mount = _volume(volume, path_of(volume), DriverConfig={"Options": {MUST_EXIST: "true"}})
-            mounts.append({**mount, "ReadOnly": True})
-        case restic.Restore(volume=volume, source=source, labels=labels):
-            mounts.append(_volume(volume, path_of(source), Labels={key: literal(one) for key, one in labels.items()}))
+    action = helper.order.action
+    if helper.has_volume and (read := read_volume(action)):
+        # Docker creates a missing volume, and only then reads its options. This one makes the creation fail.
+        mounts.append({**_volume(*read, DriverConfig={"Options": {MUST_EXIST: "true"}}), "ReadOnly": True})
+    if isinstance(action, restic.Restore | restic.CopyVolume):
+        path = path_of(action.source, is_dump=isinstance(action, restic.Restore) and action.is_dump)
+        labels = {key: literal(value) for key, value in action.labels.items()}
+        mounts.append(_volume(action.volume, path, Labels=labels))
     return [*mounts]
 
 
@@ -202,18 +242,31 @@ def _volume(name: str, target: str, **options: Json) -> JsonObject:
     return {"Type": "volume", "Source": literal(name), "Target": literal(target), "VolumeOptions": options}
 
 
-def _arguments(helper: Helper) -> Sequence[str]:  # noqa: C901, PLR0911
-    action = helper.order.action
+def _arguments(helper: Helper) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0912
+    action, host, origin = helper.order.action, f"--host={helper.order.cluster}", ORIGIN_TAG + helper.origin
 
-    def own(volume: str, kind: SnapshotKind) -> list[str]:
-        tags = f"{KIND_TAGS[kind]},{VOLUME_TAG}{volume},{ORIGIN_TAG}{helper.origin}"
-        return [f"--host={helper.order.cluster}", f"--tag={tags}"]
+    def own(volume: str, kind: SnapshotKind, *more: str) -> list[str]:
+        return [host, f"--tag={','.join((KIND_TAGS[kind], VOLUME_TAG + volume, origin, *more))}"]
 
     match action:
         case restic.Init():
             return ["init"]
-        case restic.Backup(volume, read_all):
-            return ["backup", path_of(volume), *own(volume, SnapshotKind.DRAFT), *(["--force"] if read_all else [])]
+        case restic.Backup(volume, read_all, part_of, dump_of):
+            kind = SnapshotKind.DUMP if dump_of else SnapshotKind.PART if part_of else SnapshotKind.DRAFT
+            tags = own(dump_of or volume, kind, *(set_tags(part_of) if part_of else ()))
+            return ["backup", path_of(dump_of or volume, is_dump=bool(dump_of)), *tags, *["--force"] * read_all]
+        case restic.Seal(backup):
+            tags = [f"--tag={tag}" for tag in (*seal_tags(backup), origin)]
+            return ["seal", f"{SEALS}/{backup.stack}", host, "--force", *tags]
+        case restic.DiscardSet(name):
+            return ["forget", host, f"--tag={','.join((*set_tags(name), origin))}", "--unsafe-allow-remove-all"]
+        case restic.ListSets(stack):
+            tags = [STACK_TAG + stack] if stack else [SEAL_TAG, *(KIND_TAGS[kind] for kind in PART_KINDS)]
+            return ["snapshots", "--no-lock", *(f"--tag={tag}" for tag in tags)]
+        case restic.Forget(snapshots):
+            return ["forget", *snapshots]
+        case restic.CopyVolume(source=source):
+            return ["copy-volume", path_of(source)]
         case restic.Confirm(_, draft, kind, manual_on):
             added = KIND_TAGS[kind] + (f",{MANUAL_TAG}{manual_on}" if manual_on else "")
             return ["tag", draft, f"--add={added}", f"--remove={KIND_TAGS[SnapshotKind.DRAFT]}"]
@@ -223,11 +276,12 @@ def _arguments(helper: Helper) -> Sequence[str]:  # noqa: C901, PLR0911
             # No lock, so that none of a dead node holds a restore up. SELinux labels belong to the node.
             options = ["--no-lock", "--delete", "--sparse", "--exclude-xattr=security.selinux"]
             overwrite = f"--overwrite={'always' if read_all else 'if-changed'}"
-            return ["restore", f"{snapshot}:{VOLUMES}", f"--target={VOLUMES}", overwrite, *options]
+            folder = DUMPS if action.is_dump else VOLUMES
+            return ["restore", f"{snapshot}:{folder}", f"--target={folder}", overwrite, *options]
         case restic.Read(snapshot):
             return ["read", snapshot]
         case restic.ListSnapshots(volume):
-            return ["snapshots", "--no-lock", *([f"--path={path_of(volume)}"] if volume else [])]
+            return ["snapshots", "--no-lock", *([f"--tag={VOLUME_TAG}{volume}"] if volume else [])]
         case restic.Retain(volume, keep, manual_days):
             spared = [f"--keep-tag={MANUAL_TAG}{day}" for day in manual_days]
             rules = [f"--keep-{rule}={count}" for rule, count in asdict(keep).items() if count]

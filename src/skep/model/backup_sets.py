@@ -1,0 +1,96 @@
+"""A *set* is one backup of a stack. Its *parts* are snapshots, each of a volume's files or of a dump.
+
+A last tiny snapshot, the *seal*, names the parts and makes them count. `planner/backups/restic_tags.py` has the format.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from hashlib import sha256
+
+
+class SetReason(StrEnum):
+    """Why a set was taken."""
+
+    SCHEDULE = "schedule"
+    MANUAL = "manual"
+    RELEASE = "release"
+
+
+@dataclass(frozen=True, slots=True)
+class SetName:
+    """Tells a set from all others. `id` comes from `new_set_id`."""
+
+    stack: str
+    id: str
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """The snapshot of a volume on the node with the name `node`.
+
+    dumped_by: the full name of the service whose dump it holds, or empty if it holds the volume's files.
+    volume_bytes: beside a dump, the size of the volume itself, or 0 if that is unknown.
+    """
+
+    volume: str
+    snapshot: str
+    node: str = ""
+    size_bytes: int = 0
+    dumped_by: str = ""
+    volume_bytes: int = 0
+
+    @property
+    def is_dump(self) -> bool:
+        return bool(self.dumped_by)
+
+
+@dataclass(frozen=True, slots=True)
+class BackupSet:
+    """A set as its seal describes it. `time_s` is the wall time at which its backup began.
+
+    revision: of the stack, when it was backed up.
+    images: by a service's full name, the image that it ran, as `name:tag@digest` if it had a digest.
+
+    A listing adds the other fields. `cluster` and `origin` are as in a `Snapshot`.
+    seals: the IDs of its seals. A repeated job leaves a second one.
+    missing: the volumes whose parts are no longer in the repository.
+    is_readable: false if this version of skep does not understand the seal. It then has no parts.
+    """
+
+    id: str
+    stack: str
+    time_s: float
+    parts: tuple[Part, ...] = ()
+    reason: SetReason = SetReason.MANUAL
+    revision: int = 0
+    images: Mapping[str, str] = field(default_factory=dict)
+    cluster: str = ""
+    origin: str = ""
+    seals: tuple[str, ...] = ()
+    missing: tuple[str, ...] = ()
+    is_readable: bool = True
+
+    @property
+    def name(self) -> SetName:
+        return SetName(self.stack, self.id)
+
+    @property
+    def is_whole(self) -> bool:
+        return self.is_readable and not self.missing
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(part.size_bytes for part in self.parts)
+
+    @property
+    def fault(self) -> str:
+        """Why it cannot be restored, or ""."""
+        if not self.is_readable:
+            return "a newer version of skep has written it, or its tags were changed"
+        return f"the repository has lost its snapshot of {' and '.join(self.missing)}" if self.missing else ""
+
+
+def new_set_id(cluster: str, stack: str, transfer_id: str, created_s: float) -> str:
+    """The ID of a backup's set. A transfer's ID alone may come again, after skep's state has gone back."""
+    return sha256(repr((cluster, stack, transfer_id, created_s)).encode()).hexdigest()[:16]

@@ -1,0 +1,75 @@
+"""Chooses the set that a restore or drill reads."""
+
+from skep.model.backup_sets import BackupSet
+from skep.model.durations import time_text
+from skep.model.errors import NotFoundError, RefusedError
+from skep.model.restic import Listing
+from skep.model.sizes import size_text
+from skep.planner.backups.plans import ID_SHOWN
+
+
+def sets_of(listing: Listing, cluster: str, stack: str) -> list[BackupSet]:
+    """The stack's sets under this cluster's name, whole or not, oldest first."""
+    return [backup for backup in listing.sets if (backup.cluster, backup.stack) == (cluster, stack)]
+
+
+def newest_set(listing: Listing, cluster: str, stack: str, at_s: float = 0.0) -> BackupSet | None:
+    """The newest whole set, up to `at_s` if given. Those of an earlier Swarm count only if this one has none."""
+    whole = [backup for backup in sets_of(listing, cluster, stack) if backup.is_whole and _is_by(backup, at_s)]
+    return ([backup for backup in whole if backup.origin == listing.origin] or whole)[-1] if whole else None
+
+
+def chosen_set(
+    listing: Listing, cluster: str, stack: str, repository: str, *, at_s: float = 0.0, id: str = ""
+) -> BackupSet:
+    """The whole set whose ID starts with `id`, or else `newest_set`. NotFoundError or RefusedError if there is none."""
+    every = [backup for backup in listing.sets if backup.stack == stack]
+    missing = f"repository {repository} has no backup {f'{id} ' if id else ''}of stack {stack}"
+    if id:
+        named = [backup for backup in every if backup.id.startswith(id)]
+        if len(named) > 1:
+            raise RefusedError(f"{len(named)} backups start with {id}. Give more of the ID")
+        if not named:
+            raise NotFoundError(f"{missing}: see `skep stack backups {stack}`")
+        return _whole(named[0])
+    own = sets_of(listing, cluster, stack)
+    if in_time := [backup for backup in own if _is_by(backup, at_s)]:
+        return _whole(newest_set(listing, cluster, stack, at_s) or in_time[-1])
+    if own:
+        raise NotFoundError(f"{missing} up to {time_text(at_s)}. The oldest is of {time_text(own[0].time_s)}")
+    if foreign := [backup for backup in every if backup.is_whole]:
+        way = f"For the newest of cluster {foreign[-1].cluster}, run {_command(foreign[-1])}"
+        raise NotFoundError(f"{missing} of cluster {cluster}. {way}")
+    raise NotFoundError(missing)
+
+
+def passed_over(listing: Listing, chosen: BackupSet, at_s: float = 0.0) -> list[str]:
+    """Warnings for a set that was not chosen by its ID: newer broken ones, and the last of each earlier Swarm."""
+    others = [backup for backup in sets_of(listing, chosen.cluster, chosen.stack) if _is_by(backup, at_s)]
+    broken = [_unusable(backup) for backup in others if backup.time_s > chosen.time_s and not backup.is_whole]
+    return broken + [
+        f"this passes over the backups of stack {last.stack} from before cluster {last.cluster} was rebuilt, or from a "
+        f"namesake. Their last is of {time_text(last.time_s)} and has {size_text(last.size_bytes)}, against "
+        f"{size_text(chosen.size_bytes)}. To take it, run {_command(last)}"
+        for origin, last in {backup.origin: backup for backup in others if backup.is_whole}.items()
+        if origin not in (chosen.origin, listing.origin)
+    ]
+
+
+def _is_by(backup: BackupSet, at_s: float) -> bool:
+    """A time is given in whole seconds."""
+    return not at_s or int(backup.time_s) <= at_s
+
+
+def _whole(backup: BackupSet) -> BackupSet:
+    if not backup.is_whole:
+        raise RefusedError(_unusable(backup))
+    return backup
+
+
+def _unusable(backup: BackupSet) -> str:
+    return f"the backup of stack {backup.stack} of {time_text(backup.time_s)} cannot be restored: {backup.fault}"
+
+
+def _command(backup: BackupSet) -> str:
+    return f"`skep stack restore {backup.stack} --at {backup.id[:ID_SHOWN]}`"
