@@ -198,7 +198,7 @@ class FrontDouble:
         self.doctor, self.checkup = SimpleNamespace(examine=self.examine), Checkup("managers", 0.0, True, ())
         self.disks, self.cleaned = SimpleNamespace(clean=self.clean), tuple[NodeCleaningView, ...]()
         self.maintenance = MaintenanceDouble()
-        self.installed = self.installation = None
+        self.installed = self.installation = self.site_pause = None
         self.alerts = SimpleNamespace(test=self.test_receiver)
         self.node_lists = deque([NodeListView((NODE,))])
         self.drain_effects: tuple[DrainEffectView, ...] = ()

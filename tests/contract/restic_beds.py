@@ -15,6 +15,7 @@ from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.repository.site_pause import SitePause
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
 from skep.docker.engine import DockerEngines
@@ -48,8 +49,9 @@ class Bed(ABC):
 
     def restart(self) -> None:
         """Forget all that a server has in memory."""
-        image = HelperImage(LeaderStore(MemoryStore()), self._image)
-        self.jobs = ResticJobs(Jobs(self._clusters, self._static, "skep"), self.repositories, image, self.clock)
+        store = LeaderStore(MemoryStore())
+        image, pause = HelperImage(store, self._image), SitePause(store, self.clock)
+        self.jobs = ResticJobs(Jobs(self._clusters, self._static, "skep"), self.repositories, image, pause, self.clock)
 
     async def begin(self) -> None:
         self.path, node_id = name(), (await self.engine.info()).node_id

@@ -11,6 +11,7 @@ from skep.model.installed import Installed
 from skep.model.leadership import LeaderView
 from skep.server.store_alerts import OUTBOXES_FILE, StoreAlerts
 from skep.settings import load
+from skep.store.memory import MemoryStore
 from tests.fakes.senders import FakeSenders
 from tests.sim.loop import SimClock, run
 
@@ -32,7 +33,9 @@ def told(folder: Path, story: str, receiver: Receiver = OPS, installed: Installe
             return state == "led"
 
         for life in story.split("restart"):
-            running = asyncio.create_task(StoreAlerts(settings, lambda: VIEW, has_leader, senders, clock).run())
+            running = asyncio.create_task(
+                StoreAlerts(settings, MemoryStore(), lambda: VIEW, has_leader, senders, clock).run()
+            )
             for state, _, seconds in (step.partition(":") for step in life.split()):
                 senders.down = {"ops"} if state == "mute" else set()
                 await clock.sleep(float(seconds))

@@ -20,7 +20,7 @@ from skep.controller.repository.records import RESTORED_PATH
 from skep.model.alerts import Outbox
 from skep.model.doctor import CheckupRecord
 from skep.model.hosts import HostRecord
-from skep.model.installed import ExpectedServers, RepositoryAccess
+from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
 from skep.model.leadership import Home
 from skep.model.maintenance import Maintenance
 from skep.model.nodes import DataDrain
@@ -58,6 +58,7 @@ KINDS: Mapping[str, type | None] = {
     documents.MAINTENANCE_SCHEDULES_PATH: ScheduleStart,
     documents.REPOSITORY_ACCESS_PATH: RepositoryAccess,
     documents.EXPECTED_SERVERS_PATH: ExpectedServers,
+    documents.PAUSES_PATH: PauseRecord,
     documents.UPKEEP_PATH: UpkeepRecord,
     documents.CHECKUPS_PATH: CheckupRecord,
     documents.URLS_PATH: UrlRecord,

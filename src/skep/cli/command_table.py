@@ -444,10 +444,10 @@ def _run_commands() -> tuple[Command, ...]:
     )
 
 
+ASKING = (DRY_RUN, switch("confirmed", "--yes", help="Go ahead without asking."))
 ON_INSTALLATION = (
     argument("path", metavar="[FOLDER]", required=False, completes="file"),
-    DRY_RUN,
-    switch("confirmed", "--yes", help="Go ahead without asking."),
+    *ASKING,
 )
 SECRET = argument("name", metavar="NAME", completes="secret")
 SECRETS_FOLDER = option(
@@ -479,6 +479,7 @@ COMMANDS = (
         ],
         client=False,
     ),
+    Command("resume", "resume:resume", [*ASKING]),
     Command(
         "uninstall",
         "uninstall:uninstall",

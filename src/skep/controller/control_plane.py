@@ -20,6 +20,7 @@ from skep.controller.features.drains import DrainFeature
 from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.maintenance import MaintenanceFeature
 from skep.controller.features.objects import Objects
+from skep.controller.features.pause import PauseFeature
 from skep.controller.features.sets import SetFeature
 from skep.controller.features.urls import UrlFeature
 from skep.controller.loop.reconciler import Actions
@@ -48,6 +49,8 @@ class ControlPlane:
         objects.commands.on_applied.append(backups.restored_keeps.confirm)
         self._features: tuple[Feature, ...] = (core, alerts, backups, drains, checkups, maintenance, urls, sets)
         """They start in this order, on which the seeds of the simulation depend."""
+        self.site_pause = PauseFeature(core)
+        self._features += (self.site_pause,)
         self.installed = own = options.installed
         self.installation = InstallationFeature(core, backups, own) if own else None
         self._features += (self.installation,) if self.installation else ()

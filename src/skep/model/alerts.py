@@ -105,6 +105,7 @@ class Message:
 
     more: open problems that did not fit.
     dropped: resolved problems and events that the receiver will never get, because its outbox was full.
+    rehearsal: the site is paused after a rebuild, so it may not be the real one.
     """
 
     id: str
@@ -114,6 +115,7 @@ class Message:
     events: tuple[Notice, ...] = ()
     more: int = 0
     dropped: int = 0
+    rehearsal: bool = False
 
 
 @dataclass(frozen=True, slots=True)

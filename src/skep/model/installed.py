@@ -81,3 +81,31 @@ class RepositoryDelivery:
     name: str
     change: RepositoryChange
     errors: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class PauseRecord:
+    """The pause of a site that `who` has rebuilt from its backups. `resumed_s` is 0 while it lasts."""
+
+    who: str
+    since_s: float
+    resumed_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class PausedSchedule:
+    """A schedule that waits for the end of the pause. `kind` is a title, such as `job schedules`."""
+
+    kind: str
+    name: str
+    schedule: str
+
+
+@dataclass(frozen=True, slots=True)
+class PauseView:
+    """Whether the site is paused, and the work that a pause holds. `heartbeats` names receivers."""
+
+    is_paused: bool
+    schedules: tuple[PausedSchedule, ...]
+    heartbeats: tuple[str, ...]
+    repositories: tuple[str, ...]

@@ -246,6 +246,9 @@ class Measure:
 _OfSets = Seal | DiscardSet | ListSets | Forget | CopyVolume
 Action = Init | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Retain | Prune | Check | Measure | _OfSets
 
+ReadOnly = Restore | Read | ListSnapshots | Measure
+"""The actions that write nothing to a repository, not even a lock. A paused site runs no others."""
+
 
 @dataclass(frozen=True, slots=True)
 class Order:

@@ -64,7 +64,8 @@ class SharedServer:
 
     async def run(self) -> Never:
         """Leads or follows until cancelled."""
-        alerts = StoreAlerts(self._settings, self.view, self.peers.has_leader, UrlSenders(self._clock), self._clock)
+        senders = UrlSenders(self._clock)
+        alerts = StoreAlerts(self._settings, self._store, self.view, self.peers.has_leader, senders, self._clock)
         async with asyncio.TaskGroup() as group:
             group.create_task(alerts.run(), name="store alerts")
             group.create_task(self._follow(), name="follow")

@@ -2,20 +2,23 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from typing import Never
 
+from skep.controller.repository.site_pause import is_paused
 from skep.model.alerts import Message, Outbox, Receiver, ReceiverAnswer, ReceiverKind
+from skep.model.errors import SkepError
 from skep.model.leadership import LeaderView
 from skep.planner.alerts.lost_store import lost_store_problem, next_outbox
 from skep.planner.alerts.outbox import retry_after_s
 from skep.planner.explain.installed_problems import in_installation
-from skep.ports import Clock, Senders
+from skep.ports import Clock, Senders, Store
 from skep.server.local_document import LocalDocument
 from skep.settings import Settings
 from skep.system.logs import log
 
-OUTBOXES_FILE = "outboxes.json"
+OUTBOXES_FILE, PAUSED_FILE = "outboxes.json", "paused.json"
 
 TICK_S = 2.0
 
@@ -26,13 +29,15 @@ class StoreAlerts:
     def __init__(
         self,
         settings: Settings,
+        store: Store,
         view: Callable[[], LeaderView],
         has_leader: Callable[[], Awaitable[bool]],
         senders: Senders,
         clock: Clock,
     ) -> None:
         self._settings, self._view, self._has_leader = settings, view, has_leader
-        self._senders, self._clock = senders, clock
+        self._store, self._senders, self._clock = store, senders, clock
+        self._is_paused = LocalDocument(settings.state_dir / PAUSED_FILE, bool, False)
         self._outboxes = LocalDocument(settings.state_dir / OUTBOXES_FILE, dict[str, Outbox], {})
         self._lost_s: float | None = clock.monotonic_s()
         """The monotonic time since which no leader is known."""
@@ -43,6 +48,8 @@ class StoreAlerts:
                 if receiver.kind is not ReceiverKind.HEARTBEAT:
                     group.create_task(self._serve(receiver), name=f"store alerts {receiver.name}")
             while True:
+                with suppress(SkepError):
+                    self._is_paused.set(await is_paused(self._store))
                 asked_s = self._clock.monotonic_s()
                 if await self._has_leader():
                     self._lost_s = None
@@ -70,7 +77,7 @@ class StoreAlerts:
             problem = lost_store_problem(self._view(), settings.store.kind, since_s)
             problem = in_installation(problem) if settings.installation else problem
         outbox = self._outboxes.value.get(receiver.name, Outbox())
-        return next_outbox(outbox, receiver, problem, settings.controller, now_s)
+        return next_outbox(outbox, receiver, problem, settings.controller, now_s, is_paused=self._is_paused.value)
 
     def _save(self, receiver: Receiver, outbox: Outbox) -> None:
         self._outboxes.set(self._outboxes.value | {receiver.name: outbox})

@@ -17,7 +17,7 @@ from skep.model.delivery import Delivery
 from skep.model.doctor import CheckupRecord
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.hosts import HostRecord
-from skep.model.installed import ExpectedServers, RepositoryAccess
+from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
 from skep.model.leadership import Home, Host
 from skep.model.lifecycle import Restarted, Stop
 from skep.model.maintenance import Maintenance
@@ -279,6 +279,9 @@ REPOSITORY_ACCESS_PATH = "repository-access/"
 EXPECTED_SERVERS_PATH = "expected-servers/"
 """The prefix of an installation's ExpectedServers."""
 
+PAUSES_PATH = "pauses/"
+"""The prefix of the site's PauseRecord."""
+
 HELPER_IMAGES_PATH = "helper-image/"
 """The prefix of each Swarm's HelperDigest."""
 
@@ -373,6 +376,7 @@ Document = (
     | UpkeepRecord
     | RepositoryAccess
     | ExpectedServers
+    | PauseRecord
     | DataDrain
     | Maintenance
     | StoredRuns

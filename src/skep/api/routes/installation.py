@@ -1,4 +1,4 @@
-"""The routes of `skep install`."""
+"""The routes of `skep install` and `skep resume`."""
 
 from collections.abc import Sequence
 from typing import Annotated
@@ -11,8 +11,9 @@ from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
 from skep.api.schemas import Body, answer, answers
 from skep.controller.features.installation import InstallationFeature
+from skep.controller.features.pause import PauseFeature
 from skep.model.errors import RefusedError
-from skep.model.installed import ExpectedServers, RepositoryDelivery, RepositoryOffer
+from skep.model.installed import ExpectedServers, PauseView, RepositoryDelivery, RepositoryOffer
 
 
 class ServersBody(Body):
@@ -41,7 +42,7 @@ class RepositoriesBody(Body):
         return {name: RepositoryOffer(body.url, body.env, body.network, body.secrets) for name, body in bodies}
 
 
-def installation_router(feature: InstallationFeature | None) -> APIRouter:
+def installation_router(feature: InstallationFeature | None, pause: PauseFeature) -> APIRouter:
     """The routes below /v1/installation. `feature` is None unless the server is installed."""
     router = APIRouter(tags=["installation"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(409, 502))
 
@@ -69,5 +70,21 @@ def installation_router(feature: InstallationFeature | None) -> APIRouter:
     async def deliver(body: RepositoriesBody, request: Request) -> Sequence[RepositoryDelivery]:
         """Test new secrets, and use those that open their repository. This can take minutes. See each `change`."""
         return await installed().repositories.deliver(body.offers(), who(request))
+
+    @router.get("/pause", response_model=answer(PauseView), operation_id="get_site_pause")
+    async def get_pause() -> PauseView:
+        """Show whether the site is paused after a rebuild, and what a resume would start."""
+        return await pause.view()
+
+    @router.post("/pause", response_model=answer(PauseView), operation_id="pause_site")
+    async def pause_site(request: Request) -> PauseView:
+        """Hold schedules, heartbeats and writes to repositories. A site that was resumed is not paused again."""
+        installed()
+        return await pause.pause(who(request))
+
+    @router.post("/resume", response_model=answer(PauseView), operation_id="resume_site")
+    async def resume_site(request: Request) -> PauseView:
+        """End the pause. The site whose backups were restored must be gone."""
+        return await pause.resume(who(request))
 
     return router

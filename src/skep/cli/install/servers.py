@@ -22,3 +22,11 @@ def expect_servers(client: Client, build: str, digests: Mapping[str, str]) -> No
     """`digests` are those of the settings of all managers, by address. Stores nothing if they are unchanged."""
     body = {"build": build, "settings": dict(digests)}
     next(poll(client, lambda: client.post("/v1/installation/servers", body), say))
+
+
+def pause_site(client: Client) -> bool:
+    """Pause a rebuilt site. Returns False if it was resumed before, and so stays active.
+
+    A new server sends heartbeats once it has a group, so call this before the machines are applied.
+    """
+    return bool(next(poll(client, lambda: client.post("/v1/installation/pause"), say))["isPaused"])

@@ -4,6 +4,7 @@ A message is stored before its first attempt and deleted after its acceptance, s
 """
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import count
@@ -12,6 +13,7 @@ from skep.controller.alerts.results import Results
 from skep.controller.alerts.server_health import ALERTS, ServerHealth
 from skep.controller.loop.supervisor import RETRY_S, Supervisor
 from skep.controller.repository.events import EventLog
+from skep.controller.repository.site_pause import SitePause
 from skep.controller.status.overview.monitor import Monitor
 from skep.model.alerts import Message, Outbox, Receiver, ReceiverAnswer, ReceiverKind, Topic
 from skep.model.errors import SkepError, StaleTermError
@@ -37,7 +39,10 @@ HEARTBEAT_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class CourierParts:
-    """The dependencies of all couriers. `controller` signs their messages."""
+    """The dependencies of all couriers. `controller` signs their messages.
+
+    is_new: whether `skep install` may still pause this server's site before it stores the first spec.
+    """
 
     store: Store
     clock: Clock
@@ -48,6 +53,8 @@ class CourierParts:
     controller: str
     supervisor: Supervisor
     health: ServerHealth
+    pause: SitePause
+    is_new: Callable[[], Awaitable[bool]]
 
 
 class Courier:
@@ -95,7 +102,9 @@ class Courier:
         ruled_out = {one.id for one in alerts if monitor.rules_out(one.id, one.kind, one.name, one.cluster)}
         findings = Findings(monitor.known_problems, ruled_out, self._clock.wall_s())
         outbox = watch(self._outbox, self.receiver, findings)
-        self._outbox = compose(outbox, self.receiver, findings, self._parts.controller)
+        self._outbox = compose(
+            outbox, self.receiver, findings, self._parts.controller, is_paused=self._parts.pause.is_on
+        )
 
     async def _save(self) -> None:
         """A moved cursor alone is not worth a write. If the store fails, alerts are needed most, so they go on."""
@@ -141,7 +150,7 @@ class Courier:
         failures = 0
         while True:
             began_s = self._clock.monotonic_s()
-            if not await self._parts.health.is_well():
+            if await self._is_muted() or not await self._parts.health.is_well():
                 await self._clock.sleep(RETRY_S)
                 continue
             answer = await self._attempt(None)
@@ -150,9 +159,16 @@ class Courier:
             self._report(answer, pause_s)
             await self._pause(pause_s)
 
+    async def _is_muted(self) -> bool:
+        """The heartbeat of a rehearsal would hide the death of the real site."""
+        return await self._parts.is_new() or self._parts.pause.is_on
+
     async def test(self) -> ReceiverAnswer:
         """Send a test message or a heartbeat now, past the outbox. If it arrives, a back-off ends at once."""
+        if self.receiver.kind is ReceiverKind.HEARTBEAT and self._parts.pause.is_on:
+            return ReceiverAnswer(False, "the site is paused, and sends no heartbeat until `skep resume`")
         message = blank_message(self._parts.controller, self.receiver, self._clock.wall_s())
+        message = replace(message, rehearsal=self._parts.pause.is_on)
         answer = await self._attempt(None if self.receiver.kind is ReceiverKind.HEARTBEAT else message)
         if answer.accepted and self._is_failing:
             self._retry.set()

@@ -30,6 +30,11 @@ class RunSchedules(Schedules):
         self._scheduler = scheduler
         self._catalog.listeners.append(self._spec_changed)
         self._runs.listeners.append(self._runs_changed)
+        scheduler.pause.listeners.append(self._pause_changed)
+
+    def _pause_changed(self, _: str) -> None:
+        for name in self._scheduler.names:
+            self._status.cache.changed(Key(Kind.WORKLOAD, name))
 
     def _spec_changed(self, key: Key, document: SpecDocument | None) -> None:
         """The view of a schedule shows the pause of its stack."""

@@ -15,7 +15,9 @@ from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import RETRY_S, Supervisor
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.repository.site_pause import SitePause
 from skep.model.errors import NotFoundError
+from skep.model.installed import PausedSchedule
 from skep.model.schedules import ScheduleStart
 from skep.model.stack import Overlap
 from skep.model.timetable import timetable
@@ -73,14 +75,17 @@ class Schedules(Protocol):
 class Scheduler:
     """A leader task. Between due times, it reads nothing and calls no engine."""
 
-    def __init__(self, store: LeaderStore, schedules: Schedules, supervisor: Supervisor, clock: Clock) -> None:
-        self._schedules, self._supervisor, self._clock = schedules, supervisor, clock
+    def __init__(
+        self, store: LeaderStore, schedules: Schedules, pause: SitePause, supervisor: Supervisor, clock: Clock
+    ) -> None:
+        self._schedules, self.pause, self._supervisor, self._clock = schedules, pause, supervisor, clock
         self._starts = Documents(store, schedules.path, ScheduleStart, is_disposable=True)
         self._wake_s: dict[str, float] = {}
         """The wall time at which each schedule is looked at again."""
         self._observed_s = math.inf
         self._holds: dict[str, str] = {}
         self.alarm = Alarm(clock)
+        pause.listeners.append(self._wake_all)
         schedules.attach(self)
 
     @property
@@ -90,6 +95,19 @@ class Scheduler:
     def wake(self, name: str) -> None:
         self._wake_s[name] = -math.inf
         self.alarm.ring()
+
+    def _wake_all(self, _: str) -> None:
+        for name in self.names:
+            self.wake(name)
+
+    async def in_force(self) -> list[PausedSchedule]:
+        """The schedules that fire unless the site is paused."""
+        found = {name: await self._schedules.find(name) for name in sorted(self.names)}
+        return [
+            PausedSchedule(self._schedules.title, name, schedule.start.schedule)
+            for name, schedule in found.items()
+            if schedule and not schedule.suspended
+        ]
 
     def start(self) -> None:
         self._supervisor.start(self._schedules.title, self.run)
@@ -138,6 +156,10 @@ class Scheduler:
             await self._schedules.review(name, None)
             await self._starts.put(name, None)
             return None
+        if self.pause.is_on:  # the schedule starts anew afterwards, so nothing is missed or overdue
+            await self._starts.put(name, None)
+            await self._schedules.review(name, replace(schedule.start, since_s=self._clock.wall_s()))
+            return math.inf
         start = await self._start_of(name, schedule.start)
         facts = ScheduleFacts(
             timetable(start.schedule, start.timezone),
@@ -165,7 +187,7 @@ class Scheduler:
 
     async def _start_of(self, name: str, declared: ScheduleStart) -> ScheduleStart:
         """A new or changed schedule starts with its revision. It is stored, because revisions are pruned."""
-        new = replace(declared, since_s=min(self._clock.wall_s(), declared.since_s))
+        new = replace(declared, since_s=min(self._clock.wall_s(), self.pause.counted_from_s(declared.since_s)))
         if (known := await self._starts.get(name)) and replace(known, since_s=new.since_s) == new:
             return known
         await self._starts.put(name, new)

@@ -7,6 +7,7 @@ from contextlib import suppress
 from skep.controller.backups.policies import Policies
 from skep.controller.loop.alarm import CLOCK_CHECK_S, Alarm
 from skep.controller.repository.documents import Documents
+from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.transfers import TransferRecords
 from skep.model.backup_policy import CoveredVolume, full_name
 from skep.model.errors import RefusedError
@@ -38,10 +39,11 @@ class BackupProblems:
         clock: Clock,
         publish: Callable[[str, Sequence[ProblemView]], None],
         excuses: Callable[[float], bool],
+        pause: SitePause,
     ) -> None:
         self._store, self._policies, self._records, self._clock = store, policies, records, clock
         self._publish, self._excuses, self.alarm = publish, excuses, Alarm(clock)
-        self._upkeep, self._repositories = upkeep, repositories
+        self._upkeep, self._repositories, self._pause = upkeep, repositories, pause
         upkeep.listeners.append(self.alarm.ring)
         policies.listeners.append(self.alarm.ring)
         records.listeners.append(self.alarm.ring)
@@ -89,4 +91,4 @@ class BackupProblems:
                 start = decode(ScheduleStart, stored.value)
                 if (start.schedule, start.timezone) == (covered.policy.schedule, covered.policy.timezone):
                     return start.since_s
-        return min(covered.changed_s, self._clock.wall_s())
+        return min(self._pause.counted_from_s(covered.changed_s), self._clock.wall_s())

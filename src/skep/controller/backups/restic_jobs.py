@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from skep.controller.repository.site_pause import SitePause
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import JobDriver, Jobs
 from skep.model.app_jobs import OWNER_LABEL
@@ -23,6 +24,7 @@ from skep.model.restic import (
     Measure,
     Order,
     Outcome,
+    ReadOnly,
     Repository,
     Restore,
 )
@@ -61,8 +63,11 @@ class _Place:
 class ResticJobs:
     """UnavailableError and NotReadyError mean that the cluster cannot be seen now: repeat the step."""
 
-    def __init__(self, jobs: Jobs, repositories: Mapping[str, Repository], image: HelperImage, clock: Clock) -> None:
+    def __init__(
+        self, jobs: Jobs, repositories: Mapping[str, Repository], image: HelperImage, pause: SitePause, clock: Clock
+    ) -> None:
         self._jobs, self.repositories, self._image, self._clock = jobs, repositories, image, clock
+        self.pause = pause
         self._progress: dict[str, tuple[float, JobState]] = {}
         self._swept: set[tuple[str, str]] = set()
         self._passing: set[str] = set()
@@ -70,6 +75,8 @@ class ResticJobs:
 
     async def create(self, order: Order) -> None:
         """RejectedError if the job cannot start. On a plain Engine this may have to pull the image."""
+        if self.pause.is_on and not isinstance(order.action, ReadOnly):
+            raise RejectedError(self.pause.refusal())
         place = await self._place(order)
         for name, driver in self._drivers(order, place).items():
             own = {HELPER_LABEL: _PASSING} if order.name in self._passing else _stored_labels(order, place)

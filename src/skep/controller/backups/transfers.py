@@ -90,6 +90,8 @@ class Transfers:
         refusals = [*route.refusals, *plans.refusals(stored, sight, records, self._jobs.repositories[repository])]
         if route.on_swarm and (fault := await self._jobs.access_fault(cluster, repository)):
             refusals.append(fault)
+        if request.kind is not TransferKind.RESTORE and self._jobs.pause.is_on:
+            refusals.append(self._jobs.pause.refusal())
         if refusals:
             raise RefusedError("\n".join(refusals))
         stored, of_mounts = await self._places.stops.plan(stored, sight)
@@ -118,6 +120,8 @@ class Transfers:
         stored, notes = plans.with_snapshots(stored, request, read)
         stored, more = plans.with_space(stored, (), spaces)
         plans.require_whole(stored)
+        if self._jobs.pause.is_on and not request.no_save and any(cargo.must_save for cargo in stored.cargo):
+            raise RefusedError(self._jobs.pause.refusal("To replace the data without saving it first, add --no-save"))
         return stored, [*unread, *notes, *more]
 
     async def _listings(self, transfer: Transfer, request: TransferRequest, volume: str) -> _Listings:

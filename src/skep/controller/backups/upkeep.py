@@ -52,12 +52,15 @@ class Upkeep:
             self._policies.listeners.append(alarm.ring)
             self._records.listeners.append(alarm.ring)
             self._documents.listeners.append(alarm.ring)
+            self._jobs.pause.listeners.append(alarm.ring)
             self._supervisor.repeat("retention and checks", partial(self._advance, name), alarm, name)
 
     async def _advance(self, name: str) -> float:
         """Do the task that is due, if any. Returns the time to look again."""
         repository = self._jobs.repositories[name]
         await self._save(name)
+        if self._jobs.pause.is_on:
+            return math.inf
         covered = [one for one in (await self._policies.all()).values() if one.policy.to == name]
         uses, now_s = self._uses(covered), self._clock.wall_s()
 

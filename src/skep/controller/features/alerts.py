@@ -6,6 +6,7 @@ from skep.controller.alerts.results import Results
 from skep.controller.alerts.server_health import ALERTS, ServerHealth
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
+from skep.model.spec import Kind
 
 
 class AlertFeature(Feature):
@@ -13,12 +14,17 @@ class AlertFeature(Feature):
 
     def __init__(self, core: Core) -> None:
         store, clock, supervisor, monitor = core.store, core.clock, core.supervisor, core.status.monitor
-        self._is_on, name = core.options.overview, core.options.controller
+        self._core, self._is_on, name = core, core.options.overview, core.options.controller
         self._health = health = ServerHealth(store, supervisor, clock, name, core.publish)
         supervisor.has_outage = lambda: health.is_store_failing or monitor.has_outage()
         results, senders = Results(core.catalog, core.observations), core.world.senders
-        parts = CourierParts(store, clock, senders, monitor, core.event_log, results, name, supervisor, health)
+        parts = CourierParts(
+            store, clock, senders, monitor, core.event_log, results, name, supervisor, health, core.pause, self._is_new
+        )
         self.alerts = Alerts(core.options.receivers, parts)
+
+    async def _is_new(self) -> bool:
+        return self._core.options.installed is not None and not await self._core.catalog.list(Kind.GROUP)
 
     def start(self, supervisor: Supervisor) -> None:
         if self._is_on:

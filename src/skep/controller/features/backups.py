@@ -40,7 +40,7 @@ class BackupFeature(Feature):
             core.marks,
             Stops(core.mounts, core.previous_logs.save),
         )
-        self.jobs = jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, clock)
+        self.jobs = jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock)
         self._driver = Driver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)
         self.transfers = Transfers(places, jobs, events, clock, world.rng)
         self.policies = policies = Policies(core.catalog, core.topology, core.pins)
@@ -50,7 +50,15 @@ class BackupFeature(Feature):
         self.restored_keeps = RestoredKeeps(repositories, core.catalog, policies, records, clock)
         jobs.listeners.append(self.restored_keeps.note)
         self._problems = BackupProblems(
-            core.store, policies, records, repositories, options.repositories, clock, core.publish, holds.excuses
+            core.store,
+            policies,
+            records,
+            repositories,
+            options.repositories,
+            clock,
+            core.publish,
+            holds.excuses,
+            core.pause,
         )
         self.searches = BackupSearches(places, jobs, core.supervisor, world.rng)
         core.pins.search = self.searches.start

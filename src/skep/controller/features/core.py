@@ -34,6 +34,7 @@ from skep.controller.operations.node_engines import NodeEngines, Replicas
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.restic_repositories import ResticRepositories
+from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.controller.runs.copies import Copies
@@ -70,6 +71,7 @@ class Core(Feature):
         self.world, self.options, self.store, self.clock = world, options, LeaderStore(world.store), world.clock
         self.supervisor = Supervisor(world.clock, options.controller)
         self.kinds: dict[Kind, KindHandler] = {}
+        self.pause, self.schedulers = SitePause(self.store, world.clock), list[Scheduler]()
         self._build_state(world, options)
         self._build_jobs(world, options)
         self._build_status(world, options)
@@ -119,7 +121,7 @@ class Core(Feature):
 
     def _build_status(self, world: Dependencies, options: Options) -> None:
         catalog, clusters, clock, engines = self.catalog, world.clusters, world.clock, self.node_engines
-        self.schedules = ScheduleViews(catalog, self.runs, clock)
+        self.schedules = ScheduleViews(catalog, self.runs, self.pause, clock)
         self.status = Status(
             self.store,
             catalog,
@@ -144,6 +146,7 @@ class Core(Feature):
         self.exec = ExecSessions(self.replicas, engines, self.event_log, clock, world.rng)
 
     async def begin(self, *, is_restored: bool) -> None:
+        await self.pause.load()
         await self.run_records.load()
         await self.stack_records.load()
         await self.node_facts.probes.begin()
@@ -160,7 +163,8 @@ class Core(Feature):
         supervisor.repeat("cluster names", self.identities.update, cluster_changed)
 
     def scheduler(self, schedules: Schedules) -> Scheduler:
-        return Scheduler(self.store, schedules, self.supervisor, self.clock)
+        self.schedulers.append(Scheduler(self.store, schedules, self.pause, self.supervisor, self.clock))
+        return self.schedulers[-1]
 
     async def groups_on(self, cluster: str) -> tuple[Key, ...]:
         places = self.topology.places(await self.catalog.list(Kind.GROUP))

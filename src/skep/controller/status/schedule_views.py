@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple, TypeVar
 
 from skep.controller.repository.revisions import is_paused_by_user
+from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.runs import Runs
 from skep.model.schedules import ScheduleView
@@ -53,6 +54,7 @@ class ScheduleViews:
 
     catalog: SpecCatalog
     runs: Runs
+    pause: SitePause
     clock: Clock
 
     async def list(self) -> list[ScheduleView]:
@@ -64,6 +66,7 @@ class ScheduleViews:
         if (spec := scheduled_spec(document)) is None:
             return None
         history, suspended = await self.runs.history(spec.name), (await suspension(self.catalog, document)).state
+        suspended = suspended or ("paused" if self.pause.is_on else "")
         next_s = next_run_s(timetable(spec.schedule, spec.timezone), history.last_due_s, self.clock.wall_s())
         return ScheduleView(
             spec.name,

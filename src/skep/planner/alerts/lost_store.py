@@ -36,7 +36,7 @@ def lost_store_problem(view: LeaderView, store_kind: str, since_s: float) -> Pro
 
 
 def next_outbox(
-    outbox: Outbox, receiver: Receiver, problem: ProblemView | None, controller: str, now_s: float
+    outbox: Outbox, receiver: Receiver, problem: ProblemView | None, controller: str, now_s: float, *, is_paused: bool
 ) -> Outbox:
     """`problem` is None while a server leads.
 
@@ -48,4 +48,4 @@ def next_outbox(
         findings = Findings({}, (), now_s)
     else:
         findings, receiver = Findings({problem.id: problem}, (), now_s), replace(receiver, wait_s=0.0)
-    return compose(watch(outbox, receiver, findings), receiver, findings, controller)
+    return compose(watch(outbox, receiver, findings), receiver, findings, controller, is_paused=is_paused)

@@ -124,13 +124,15 @@ def collect(outbox: Outbox, events: Sequence[Notice], deploying: Sequence[str]) 
 # --- Messages
 
 
-def compose(outbox: Outbox, receiver: Receiver, findings: Findings, controller: str) -> Outbox:
+def compose(
+    outbox: Outbox, receiver: Receiver, findings: Findings, controller: str, *, is_paused: bool = False
+) -> Outbox:
     """Write the next message, if one is due and the last one was accepted. Events never delay problems."""
     if outbox.message:
         return outbox
     now_s, needing = findings.now_s, _needing(receiver, findings)
     more = len(needing.keys() - {one.alert.id for one in outbox.watched})
-    message = replace(blank_message(controller, receiver, now_s), dropped=outbox.dropped)
+    message = replace(blank_message(controller, receiver, now_s), dropped=outbox.dropped, rehearsal=is_paused)
     if _are_problems_due(outbox, receiver, needing, more, now_s):
         return _with_problems(outbox, receiver, needing, replace(message, more=more))
     if _are_events_due(outbox, receiver, now_s):

@@ -60,6 +60,10 @@ def _leading(message: Message) -> list[Alert]:
 
 def title_of(message: Message) -> str:
     """The most urgent news, such as `Needs you: node worker-2 in prod`."""
+    return f"(Rehearsal or rebuild) {_news(message)}" if message.rehearsal else _news(message)
+
+
+def _news(message: Message) -> str:
     new, still, resolved = (in_state(message, state) for state in AlertState)
     if new:
         return inert(f"Needs you: {_subjects(new, message.more)}")

@@ -1,4 +1,4 @@
-"""Words the problems of skep's own server: background work that keeps failing, and a store that takes no writes."""
+"""Words the problems of skep's own server: work that keeps failing, a store that takes no writes, and a pause."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -51,6 +51,17 @@ def store_problem(controller: str, error: str, since_s: float) -> ProblemView:
     cause = "it cannot write to its store, so it starts no job, backup or repair, and sends no heartbeat"
     problem = _problem(controller, "writes", "StoreNotWritable", cause, error, since_s)
     return replace(problem, advice="Check that the store's disk has free space, and is not read-only.")
+
+
+def pause_problem(controller: str, since_s: float) -> ProblemView:
+    """The problem of a rebuilt site, until a user says that it is the real one."""
+    cause = "the site is paused after `skep install --restore`: it takes no backup, and runs no schedule or heartbeat"
+    return replace(
+        _problem(controller, "pause", "SitePaused", cause, "", since_s),
+        next="it stays so until you resume",
+        advice="If the old site is gone for good, run `skep resume`. After a rehearsal, erase these hosts instead.",
+        command="skep resume",
+    )
 
 
 def _problem(controller: str, topic: str, reason: str, cause: str, error: str, since_s: float) -> ProblemView:

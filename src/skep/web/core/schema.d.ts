@@ -531,6 +531,19 @@ export interface Overview {
   unmanaged: Array<UnmanagedStackView>;
 }
 
+export interface PauseView {
+  isPaused: boolean;
+  schedules: Array<PausedSchedule>;
+  heartbeats: Array<string>;
+  repositories: Array<string>;
+}
+
+export interface PausedSchedule {
+  kind: string;
+  name: string;
+  schedule: string;
+}
+
 export interface PinBody {
   cluster?: string;
   why?: string;

@@ -1,0 +1,41 @@
+"""`skep resume`: ends the pause of a rebuilt site."""
+
+from skep.cli.client import Client
+from skep.cli.install.terminal import Terminal
+from skep.cli.output import say
+
+WARNING = (
+    "warning: the old site must be gone for good. Otherwise both sites run each job, either one's heartbeat hides the "
+    "death of the other, and a later rebuild may restore the wrong site's data. Never resume a rehearsal."
+)
+
+
+def resume(client: Client, dry_run: bool, confirmed: bool) -> None:
+    """Start the schedules, heartbeats and backups of a rebuilt site.
+
+    `skep install --restore` leaves them paused, because it may be a rehearsal. This command shows what will start, and
+    asks. Each schedule starts with its next due time. The old site must be gone for good.
+
+    \b
+    Examples:
+      skep resume --dry-run
+      skep resume --yes
+    """
+    pause, terminal = client.get("/v1/installation/pause"), Terminal(is_confirmed=confirmed)
+    if not pause["isPaused"]:
+        say("No changes: the site is not paused. To resume a stack, use `skep stack resume NAME`.")
+        return
+    sections: dict[str, list[str]] = {}
+    for schedule in pause["schedules"]:
+        sections.setdefault(schedule["kind"].capitalize(), []).append(
+            f"start {schedule['name']}: {schedule['schedule']}"
+        )
+    sections["Heartbeats"] = [f"start {name}" for name in pause["heartbeats"]]
+    sections["Repositories"] = [f"allow backups, retention and checks in {name}" for name in pause["repositories"]]
+    terminal.show(sections, [WARNING])
+    if dry_run:
+        say("Dry run: nothing was changed.")
+        return
+    terminal.confirm()
+    client.post("/v1/installation/resume")
+    say("The site is resumed. To back a stack up now, run `skep stack backup NAME --wait`.")
