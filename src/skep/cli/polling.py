@@ -25,11 +25,13 @@ def poll(
     outage_s: float = OUTAGE_S_MAX,
     deadline_s: float = math.inf,
     pause_s: Callable[[], float] = lambda: POLL_S,
+    extra_s: Callable[[], float] = lambda: 0.0,
 ) -> Iterator[T]:
     """Yield current results of `read` for the caller's verdict: at least one, and more until the monotonic deadline.
 
     A read is retried for `outage_s` while no server responds, and until the deadline while none leads. `say` gets each
     cause once. The final error gets `advice`, or a user would take the work for failed. "Not found" is raised as it is.
+    `extra_s` postpones the deadline.
     """
     give_up_s, told = math.inf, ""
     while True:
@@ -37,7 +39,7 @@ def poll(
             result = _current(client, read)
         except Failure as error:
             give_up_s = math.inf if isinstance(error, Stale) else min(give_up_s, time.monotonic() + outage_s)
-            if not is_outage(error) or time.monotonic() >= min(give_up_s, deadline_s):
+            if not is_outage(error) or time.monotonic() >= min(give_up_s, deadline_s + extra_s()):
                 if not advice or (isinstance(error, Refusal) and error.status == HTTPStatus.NOT_FOUND):
                     raise
                 raise wait_ended(error, advice) from error
@@ -46,7 +48,7 @@ def poll(
             time.sleep(POLL_S)
             continue
         yield result
-        if (left_s := deadline_s - time.monotonic()) <= 0:
+        if (left_s := deadline_s + extra_s() - time.monotonic()) <= 0:
             return
         give_up_s, told = math.inf, ""
         time.sleep(min(pause_s(), left_s))

@@ -37,7 +37,7 @@ REASON_STATES = {"Paused": "Paused", "DeployedElsewhere": "TakenOver"}
 WITHOUT_REASON = ("CrashLooping", "Waiting")
 """States whose reason adds nothing to the message."""
 
-REMARKS = ("ImageMissing", "ImageUnresolved")
+REMARKS = ("ImageMissing", "ImageUnresolved", "DataNotRolledBack")
 """Conditions that an object shows although it is Ready."""
 
 FINAL = ("Refused", "Failed", "Paused", "TakenOver", "HoldsData")

@@ -222,9 +222,13 @@ def goals(changes: Sequence[Mapping[str, Any]], count: bool = False) -> tuple[Go
 
 
 def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bool = False) -> None:
-    """Return once all goals are met. Raises Failure if a goal fails or the time runs out."""
+    """Return once all goals are met. Raises Failure if a goal fails or the time runs out.
+
+    The time starts over after the backup or restore that precedes a deploy of this command.
+    """
     began_s, rivals, urls = time.monotonic(), CompetingChanges(client), UrlWait(client)
     rows: list[Line] = []
+    prepared_s = began_s
     client.on_stale = reject_stale  # for the histories too
 
     def look() -> tuple[dict[str, View], list[Line]]:
@@ -246,10 +250,13 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
             _advice(wanted),
             deadline_s=began_s + timeout_s,
             pause_s=lambda: poll_pause_s(len(rows)),
+            extra_s=lambda: prepared_s - began_s,
         )
         for views, lines in polls:
             rows = [row for line in lines for row in _with_services(line, views.get(line.key))]
             progress.show(rows)
+            if any(goal.own and _is_preparing(views.get(goal.key)) for goal in wanted):
+                prepared_s = time.monotonic()
             if all(line.done for line in lines):
                 break
             if any(line.failed for line in lines):
@@ -264,6 +271,11 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
             raise _with_output(client, wanted, views, messages)
     _warn_if_degraded(views[goal.key] for goal in wanted if not goal.gone)
     _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))
+
+
+def _is_preparing(view: View | None) -> bool:
+    conditions = view["conditions"] if view and not reconcile_error(view) else ()
+    return any(condition["reason"] == "Preparing" for condition in conditions)
 
 
 def _with_urls(line: Line, urls: UrlWait) -> Line:
@@ -293,7 +305,7 @@ def _warn_if_degraded(views: Iterable[View]) -> None:
         if (state := shown_state(view)).word == "Degraded":
             print(f"skep: warning: {view['key']} is Degraded: {state.detail}", file=sys.stderr)
         for condition in view["conditions"]:
-            if condition["reason"] == "BackupsUnread":
+            if condition["reason"] in ("BackupsUnread", "DataNotRolledBack"):
                 print(f"skep: warning: {view['key']}: {plain(condition['message'])}", file=sys.stderr)
 
 
@@ -333,7 +345,8 @@ def _with_services(line: Line, view: View | None) -> list[Line]:
         is_routine = line.word in {"Pending", "Removing"} and not reconcile_error(view)
         return [replace(line, ready="-", detail="") if is_routine else line]
     services = [_service_line(one) for one in view["members"]]
-    is_repeated = line.word == "Progressing" or (line.word == "Removing" and (services or line.detail == line.word))
+    is_rolling = line.word == "Progressing" and not _is_preparing(view)
+    is_repeated = is_rolling or (line.word == "Removing" and (services or line.detail == line.word))
     return [*services, replace(line, detail="") if is_repeated else line]
 
 
@@ -352,7 +365,9 @@ def _with_output(
         times = (_released_s(client, goal.key, goal.generation), _released_s(client, f"workload/{workload}", math.inf))
         return min((one for one in times if one is not None), default=0.0)
 
-    return Failure("\n".join([*messages.values(), *last_outputs(client, list(goals_of), since_s)]))
+    conditions = ((key, condition) for key in sorted(keys) for condition in views[key]["conditions"])
+    notes = [f"{key}: {plain(note['message'])}" for key, note in conditions if note["reason"] == "DataNotRolledBack"]
+    return Failure("\n".join([*messages.values(), *last_outputs(client, list(goals_of), since_s), *notes]))
 
 
 def _troubled(view: View) -> list[str]:

@@ -529,6 +529,8 @@ class ConditionType(StrEnum):
     """A service crashes often, although it is ready in between."""
     BACKUPS_UNREAD = "BackupsUnread"
     """A new volume has started empty, and its repository could not be asked for earlier backups."""
+    DATA_NOT_ROLLED_BACK = "DataNotRolledBack"
+    """A stack has returned to an earlier release, with the data that the later one left."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -636,7 +638,11 @@ class Deploy:
     displaced: the orphans and adopted services that it changes, for a rollback.
     failed_later: the services that exited with an error after it had succeeded, and that nothing restarts.
     unchecked: a rollback that is checked before it starts: it is automatic, or its cluster was unreachable.
-    set_id: the backup of the stack from before it, if any.
+    held: the failure of a step that had to precede it. It has then changed no service.
+    no_backup: the user lets it go past `before_release`.
+    backup_due: it must not start without a set.
+    set_id, set_s, set_repository: the stack's set from before it, or from before the failed release that it follows.
+    data_note: a rollback's notice that the data has not gone back, until a user has dealt with that.
     """
 
     succeeded: bool = False
@@ -647,7 +653,13 @@ class Deploy:
     displaced: tuple[Displaced, ...] = ()
     failed_later: tuple[str, ...] = ()
     unchecked: bool = False
+    held: str = ""
+    no_backup: bool = False
+    backup_due: bool = False
     set_id: str = ""
+    set_s: float = 0.0
+    set_repository: str = ""
+    data_note: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -72,6 +72,7 @@ class Objects:
         core.kinds[Kind.WORKLOAD] = WorkloadKind(parts, self._workload_backend)
         core.kinds[Kind.STACK] = stacks = self._stack_kind(core, world, parts)
         self.stacks, self.service_changes = stacks.requests, ServiceChanges(catalog)
+        self.stack_gates = stacks.gates
         intake = Intake(core.kinds, checks, core.hosts, core.status.second_names)
         writer = SpecWriter(catalog, event_log, observations, predictor, clock, world.rng, core.status.spec_changed)
         self.commands = Commands(intake, writer, core.homes, drains.volumes)

@@ -16,7 +16,7 @@ from skep.controller.repository.stack_history import retried, rollback_target, r
 from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.preview import ServicePreview
-from skep.controller.stacks.reconciler import StackReconciler, WorkloadAccess
+from skep.controller.stacks.reconciler import Gate, StackReconciler, WorkloadAccess
 from skep.controller.stacks.requests import StackRequests, data_request
 from skep.controller.stacks.survey import Survey, Surveyor
 from skep.controller.status.status import Status
@@ -82,6 +82,7 @@ class StackKind(KindHandler):
         self.requests = StackRequests(
             parts.catalog, surveyor, surveyor.objects, services, parts.checks.volumes, self._redeploy_reasons
         )
+        self.gates: list[Gate] = []
         self._reconciler: StackReconciler | None = None
 
     def reconciler(self, records: RecordRepository, actions: Actions) -> StackReconciler:
@@ -90,7 +91,15 @@ class StackKind(KindHandler):
         check_rollback = self.requests.check_rollback
         workloads = WorkloadAccess(status.views_of, status.spec_changed, self._logs.keep_last_failure, check_rollback)
         self._reconciler = StackReconciler(
-            parts.catalog, records, parts.event_log, clusters, workloads, parts.clock, parts.rng, parts.late_calls.hold
+            parts.catalog,
+            records,
+            parts.event_log,
+            clusters,
+            workloads,
+            parts.clock,
+            parts.rng,
+            parts.late_calls.hold,
+            self.gates,
         )
         return self._reconciler
 

@@ -194,7 +194,8 @@ def _is_template(revision: Revision, before: Revision | None) -> bool:
     """Whether the revision changes more than the count, is an automatic rollback, or gave a stack other images."""
     if before is None or revision.removed or before.removed or revision.automatic:
         return True
-    old, new = (replace(one.deploy or Deploy(), failed=False, changes=()) for one in (before, revision))
+    deploys = (before.deploy or Deploy(), revision.deploy or Deploy())
+    old, new = (replace(deploy, failed=False, changes=(), held="", backup_due=False) for deploy in deploys)
     return new not in (Deploy(), old) or not same_but_for_count(before.spec, revision.spec)
 
 

@@ -51,7 +51,7 @@ def adopts(document: SpecDocument) -> bool:
 def retried(document: SpecDocument) -> tuple[StackSpec, Deploy | None]:
     """The spec and deploy that repeat the newest generation. --prune ends with the deploy that succeeded."""
     spec, last = stack_of(document.spec), current_deploy(document)
-    rollback = replace(last, succeeded=False, failed=False, failed_later=()) if last.restores else None
+    rollback = replace(last, succeeded=False, failed=False, failed_later=(), held="") if last.restores else None
     return replace(spec, prune=spec.prune and not last.succeeded), rollback
 
 

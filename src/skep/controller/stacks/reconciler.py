@@ -32,11 +32,14 @@ from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepEr
 from skep.model.lifecycle import Stop
 from skep.model.phrases import UNDONE
 from skep.model.spec import Key, WorkloadSpec
-from skep.model.state import Deploy, Record, ServiceImage
+from skep.model.state import Condition, Deploy, Record, ServiceImage
 from skep.model.views import KeyView
 from skep.planner.stacks.deploy import (
+    DEPLOY_FAILED,
+    OPEN,
     UP,
     ClusterFacts,
+    Gated,
     ServiceState,
     StackFacts,
     StackPlan,
@@ -61,6 +64,12 @@ growing with their square."""
 
 CLUSTER_AGE_S = 10.0
 """Every change of a workload wakes its stack. A prepared cluster is checked again only after this long."""
+
+Gate = Callable[[SpecDocument, str], Awaitable[Gated]]
+"""Advances the work that precedes a stack's deploy on a cluster. It may update the stored deploy.
+
+It is polled once the networks, configs and secrets exist, until the first workload is written or the deploy fails.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +108,10 @@ def _unless_changed(known: Stop | None, following: Stop | None, stored: Stop | N
     return following if stored == known else stored
 
 
+def _conditions_of(document: SpecDocument, record: Record) -> tuple[Condition, ...]:
+    return record.conditions if record.observed_generation == document.generation else ()
+
+
 def _is_untried(workload: SpecDocument, record: Record) -> bool:
     if workload.fault or not stopped_by(workload):
         return False
@@ -118,12 +131,15 @@ class StackReconciler:
         clock: Clock,
         rng: random.Random,
         lingers: Callable[[Key], str] = lambda key: "",
+        gates: Sequence[Gate] = (),
     ) -> None:
         """`lingers` says why a deleted stack must stay although nothing is left of it, or returns ""."""
         self._catalog, self._records, self._event_log, self._lingers = catalog, records, event_log, lingers
         self._clusters, self._workloads, self._clock, self._rng = clusters, workloads, clock, rng
         self.owned = OwnedWorkloads(catalog)
         self._checks: dict[Key, _ClusterCheck] = {}
+        self._gates = gates
+        self._gated: dict[Key, tuple[int, Gated]] = {}
         self._errors: dict[Key, str] = {}
         self._locks: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
 
@@ -139,6 +155,7 @@ class StackReconciler:
             result = ReconcileResult(POLL_S)
         except SkepError as error:
             self._errors[key] = str(error)
+            self._gated.pop(key, None)
             await self._event_log.flush()
             raise
         self._errors.pop(key, None)
@@ -158,6 +175,7 @@ class StackReconciler:
         check = await self._check_cluster(document, record, round)
         document = await self._checked(document, check)
         record = await self._with_cluster(document, record, check)
+        document = await self._pass_gates(document, record, check)
         facts = await self._facts(document, record, check.cluster, check.facts)
         if document.removed and not (facts.services or facts.cluster.hold or (facts.prune and facts.cluster.unmanaged)):
             if not (hold := await self._clusters.remove_objects(document, check.cluster, record) or self._lingers(key)):
@@ -171,7 +189,7 @@ class StackReconciler:
         document = await self._note_late_failures(document, check.cluster, plan)
         if plan.failure and not (deploy := current_deploy(document)).failed:
             document = await self._catalog.set_deploy(document, replace(deploy, failed=True), self._records.term)
-        may_roll_back = plan.failure and not (deployed_elsewhere(facts) or facts.awaits_start)
+        may_roll_back = plan.failure and not (deployed_elsewhere(facts) or facts.awaits_start or facts.gated.failure)
         if may_roll_back and await self._roll_back(document, plan.failure):
             return ReconcileResult(0.0)
         await self._act(document, check, plan)
@@ -252,6 +270,30 @@ class StackReconciler:
             return document
         return await self._catalog.set_deploy(document, replace(deploy, unchecked=False), self._records.term)
 
+    async def _pass_gates(self, document: SpecDocument, record: Record, check: _ClusterCheck) -> SpecDocument:
+        """Poll the gates in order, up to the first that is closed. Returns the document as they have left it."""
+        key, deploy, found = document.key, current_deploy(document), check.facts
+        if self._gated.get(key) == (document.generation, OPEN):
+            return document
+        is_blocked = document.paused or found.hold or found.object_error or found.refusal
+        has_failed = deploy.held or any(known.reason == DEPLOY_FAILED for known in _conditions_of(document, record))
+        if document.removed or deploy.succeeded or has_failed or is_blocked or await self._reached(document):
+            self._gated.pop(key, None)
+            return document
+        gated = OPEN
+        for gate in self._gates:
+            gated, stored = await gate(document, check.cluster), await self._catalog.get(key)
+            if stored is None or stored.generation != document.generation:
+                raise ConflictError(f"{key} was changed by another request")
+            document = stored
+            if gated != OPEN:
+                break
+        self._gated[key] = (document.generation, gated)
+        if not gated.failure:
+            return document
+        deploy = replace(current_deploy(document), held=gated.failure)
+        return await self._catalog.set_deploy(document, deploy, self._records.term)
+
     async def _facts(self, document: SpecDocument, record: Record, cluster: str, found: ClusterFacts) -> StackFacts:
         owned, deploy = await self.owned.of(document.key.name), current_deploy(document)
         views = {view.name: view for view in await self._workloads.views(list(owned.values()))}
@@ -259,7 +301,10 @@ class StackReconciler:
         has_vanished = any(one.vanished == workload.generation for workload, one in await self._reached(document))
         untried = {name for name, one in owned.items() if _is_untried(one, records[name])}
         services = await self.owned.facts(document, cluster, owned, views)
+        generation, gated = self._gated.get(document.key, (0, OPEN))
         return StackFacts(
+            gated=Gated(gated.hold if generation == document.generation else "", deploy.held),
+            data_note=deploy.data_note,
             vanished=removal_hold(document.key.name) if has_vanished else "",
             generation=document.generation,
             services=tuple(replace(one, is_untried=True) if one.name in untried else one for one in services),
@@ -274,7 +319,7 @@ class StackReconciler:
             restores=deploy.restores,
             cannot_undo=stack_of(document.spec).rollback_on_failure and not any(successful(document)),
             undone=document.history[0].why if is_automatic(document) else "",
-            conditions=record.conditions if record.observed_generation == document.generation else (),
+            conditions=_conditions_of(document, record),
         )
 
     async def _images(self, document: SpecDocument) -> tuple[ServiceImage, ...]:
@@ -442,6 +487,7 @@ class StackReconciler:
 
     async def _forget(self, key: Key) -> None:
         self._checks.pop(key, None)
+        self._gated.pop(key, None)
         self._clusters.objects.forget(key)
         await self._records.confirm(key)
         await self._records.erase(key)

@@ -261,6 +261,9 @@ _DEPLOY_AGAIN = replace(
 )
 """Replaces the rule for DeployFailed if a network, config or secret is missing."""
 
+_DEPLOY_HELD = Rule(AT_ONCE, "the deploy of generation {generation} is held", _FIX_AND_RETRY, _RETRY, "")
+"""Replaces it if the work before the deploy has failed, so that there is nothing to roll back."""
+
 SIDE_RULES = {
     "Paused": Rule(
         NEVER, "rollouts paused {paused}", "Resume them when you are ready.", Remedy("resume", "{kind}", "{name}"), ""
@@ -271,6 +274,13 @@ SIDE_RULES = {
     "Halted": Rule(NEVER, "{halted}", "It starts again by itself once its volume is ready.", "skep volume ls", ""),
     "RollFailed": Rule(
         AT_ONCE, "skep rolled back a failed release", "Apply a corrected spec.", "skep {kind} history {name}", ""
+    ),
+    "DataNotRolledBack": Rule(
+        AT_ONCE,
+        "was rolled back, but its data was not",
+        "Check the application. To keep the present data and clear this notice, run `skep stack backup {name}`.",
+        "skep stack backups {name}",
+        "",
     ),
     "Orphaned": Rule(NEVER, "has orphaned services", "To remove them, deploy with --prune.", next=""),
     "RemovedElsewhere": Rule(
@@ -380,7 +390,8 @@ def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule
         return _frequent_rule(facts.crashes)
     if reason == "CrashLooping":
         return _crash_rule(facts.release, stated[reason], _CRASH_CAUSES.get(cause) if cause else None)
-    return _DEPLOY_AGAIN if reason == "DeployFailed" and "ObjectMissing" in stated else RULES[reason]
+    closer = _DEPLOY_AGAIN if "ObjectMissing" in stated else _DEPLOY_HELD if "DeployHeld" in stated else None
+    return closer if closer and reason == "DeployFailed" else RULES[reason]
 
 
 def _frequent_rule(crashes: CrashHistory) -> Rule:
@@ -415,7 +426,7 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
         stated.keys() & {"Orphaned", "NotApplied", "NotPinned", "BackupsUnread", "Unrepaired", "ScaledToZero"}
     ):
         yield replace(_problem(facts, reason, SIDE_RULES[reason], stated[reason]), attention=Attention.ON_PURPOSE)
-    for reason in sorted(stated.keys() & {"DataLeftBehind", "DriftReturns"}):
+    for reason in sorted(stated.keys() & {"DataLeftBehind", "DataNotRolledBack", "DriftReturns"}):
         yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
     for reason in (
         "RollFailed",

@@ -18,6 +18,8 @@ from skep.planner.explain.messages import DEPLOYED_ELSEWHERE, HALTED, STOPPED, E
 DEPLOY_FAILED = "DeployFailed"
 REMOVED_ELSEWHERE = "RemovedElsewhere"
 STACK_REMOVED = "StackRemoved"
+PREPARING = "Preparing"
+DEPLOY_HELD = "DeployHeld"
 
 TOLERATED_S = {
     ConditionType.NAME_CONFLICT: 0.0,
@@ -109,6 +111,21 @@ class ClusterFacts:
 
 
 @dataclass(frozen=True, slots=True)
+class Gated:
+    """The state of the work that precedes a deploy, such as a backup. Without either field, the deploy may start.
+
+    hold: the work that is under way. No deadline runs meanwhile, so the work needs its own limits.
+    failure: ends the deploy, which is not rolled back.
+    """
+
+    hold: str = ""
+    failure: str = ""
+
+
+OPEN = Gated()
+
+
+@dataclass(frozen=True, slots=True)
 class StackFacts:
     """The inputs of a plan. All times are wall times.
 
@@ -120,6 +137,7 @@ class StackFacts:
     conditions: those of the previous plan, if it was for this generation.
     removed_elsewhere: the services that another tool has removed during this generation.
     vanished: the reason to wait if another tool has removed all of them at once.
+    data_note: as in `Deploy`.
     """
 
     generation: int
@@ -136,6 +154,8 @@ class StackFacts:
     conditions: tuple[Condition, ...] = ()
     removed_elsewhere: frozenset[str] = frozenset()
     vanished: str = ""
+    gated: Gated = OPEN
+    data_note: str = ""
 
     @property
     def awaits_start(self) -> bool:
@@ -172,7 +192,7 @@ def plan_stack(facts: StackFacts, wall_s: float) -> StackPlan:
     """Plan the next steps. A failed deploy takes no more steps, but still succeeds if its services become ready."""
     states = {service.name: _status(facts, service, wall_s) for service in facts.services}
     unmanaged = facts.cluster.unmanaged if facts.prune and not facts.succeeded else ()
-    hold = facts.cluster.hold or facts.cluster.object_error
+    hold = facts.cluster.hold or facts.cluster.object_error or facts.gated.hold or facts.gated.failure
     is_up = all(status.state in (*UP, ServiceState.STOPPED, ServiceState.ORPHANED) for status in states.values())
     ready = is_up and not (hold or unmanaged or facts.removed)
     failure = "" if ready or facts.succeeded or facts.removed else _failure(facts, states, wall_s)
@@ -237,7 +257,7 @@ def _unreached_status(facts: StackFacts, service: ServiceFacts, awaited: str, fa
     if failure:
         return ServiceStatus(ServiceState.WAITING, "was skipped because the deploy failed")
     if not facts.paused:
-        return ServiceStatus(ServiceState.WAITING, awaited)
+        return ServiceStatus(ServiceState.WAITING, "waits for the deploy to start" if facts.gated.hold else awaited)
     if service.unchanged and service.view and service.view.converged:
         return _stop_status(service.view) if service.view.stopped else _up_status(service.view)
     return ServiceStatus(ServiceState.WAITING, "waits for the stack to be resumed")
@@ -342,8 +362,8 @@ def _failure(facts: StackFacts, states: Mapping[str, ServiceStatus], wall_s: flo
     before = {one.reason: one for one in facts.conditions}
     if ended := before.get(DEPLOY_FAILED) or before.get(DEPLOYED_ELSEWHERE):
         return ended.message
-    if facts.cluster.refusal:
-        return facts.cluster.refusal
+    if refusal := facts.cluster.refusal or facts.gated.failure:
+        return refusal
     missing_s = wall_s - before["ObjectMissing"].since_s if "ObjectMissing" in before else 0.0
     if facts.cluster.object_error and (facts.cluster.needs_deploy or missing_s >= OBJECT_ERROR_S):
         return facts.cluster.object_error
@@ -394,6 +414,11 @@ def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
         yield Condition(ConditionType.WAITING, True, STACK_REMOVED, facts.vanished)
     elif hold := facts.cluster.hold or facts.cluster.object_error:
         yield Condition(ConditionType.WAITING, True, "Held" if facts.cluster.hold else "ObjectMissing", hold)
+    elif facts.gated.failure:
+        yield Condition(ConditionType.WAITING, True, DEPLOY_HELD, "the deploy has changed no service")
+    if facts.data_note:
+        kind = ConditionType.DATA_NOT_ROLLED_BACK
+        yield Condition(kind, True, kind.value, facts.data_note)
     if facts.undone:
         yield Condition(ConditionType.ROLLED_BACK, True, "RollFailed", facts.undone)
     unmanaged = () if plan.remove_unmanaged or facts.removed else facts.cluster.unmanaged
@@ -434,7 +459,7 @@ def _progress(facts: StackFacts, plan: StackPlan) -> tuple[bool, str, str]:
         return (False, "ServiceFailed", failure) if failure else (True, "Repairing", "")
     if pause := next(_pauses(facts), ""):
         return False, "Paused", pause
-    return True, "RollingBack" if facts.restores else "Updating", ""
+    return True, PREPARING if facts.gated.hold else "RollingBack" if facts.restores else "Updating", facts.gated.hold
 
 
 def _pauses(facts: StackFacts) -> Iterator[str]:
