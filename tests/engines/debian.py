@@ -87,6 +87,15 @@ def programs(*names: str) -> Path:
     return cached(names[0], RELEASE, extract)
 
 
+def files(*packages: str) -> Path:
+    """A folder with the files of these packages and of their dependencies."""
+
+    def extract(folder: Path) -> None:
+        _mmdebstrap("--variant=extract", f"--include={','.join(packages)}", RELEASE, str(folder / "root"))
+
+    return cached(packages[0], (RELEASE, packages), extract) / "root"
+
+
 def _build(folder: Path) -> None:
     (folder / "apt").mkdir()
     scripts = {"FOLDER": str(folder), "FILL_REPOSITORY": _FILL_REPOSITORY, "CONFIGURE": _CONFIGURE}

@@ -84,9 +84,8 @@ def _home() -> Path:
 
 def _server_entries() -> list[Entry]:
     home = _home()
-    programs = [
-        home / "bin" / name for name in ("initdb", "postgres", "psql", "pg_ctl", "pg_isready", "pg_dump", "pg_dumpall")
-    ]
+    clients = ("psql", "pg_isready", "pg_dump", "pg_dumpall", "pg_restore", "dropdb")
+    programs = [home / "bin" / name for name in ("initdb", "postgres", "pg_ctl", *clients)]
     modules = [home / "lib" / name for name in ("plpgsql.so", "dict_snowball.so", "hstore.so")]
     shared = [path for path in Path("/usr/share/postgresql", home.name).rglob("*") if path.is_file()]
     return [

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 from skep.ports import Clock
 
 if TYPE_CHECKING:
+    from tests.fakes.databases import FakeDatabases
     from tests.fakes.probes import FakeProbes
     from tests.fakes.restic import FakeRestic
 
@@ -95,6 +96,7 @@ class Kernel:
     violations: list[str] = field(default_factory=list)
     history: list[str] = field(default_factory=list)
     acting: bool = False
+    databases: "FakeDatabases | None" = None
     restic: "FakeRestic | None" = None
     probes: "FakeProbes | None" = None
 

@@ -13,6 +13,7 @@ from skep.model.images import unaliased
 from skep.model.json import JsonObject
 from skep.model.restic import HELPER_LABEL
 from skep.model.swarm_errors import MUST_EXIST
+from tests.fakes.databases import role_of
 from tests.fakes.probes import Condition
 from tests.fakes.tasks import (
     SimService,
@@ -249,6 +250,8 @@ class Orchestrator:
 
     def _stopped(self, service: SimService, task: SimTask) -> None:
         if not task.over:
+            if _is_copy(service) and task.state == "running" and (node := self._swarm.nodes.get(task.node_id)):
+                task.exit_code = self._kernel.databases.stop_copy(node.host, json.loads(task.made_of)["ContainerSpec"])
             task.state, task.message, task.since_s = "shutdown", "shutdown", self._kernel.clock.wall_s()
             self._end_container(task)
             if task.moved and self._is_watched(service, task):
@@ -386,13 +389,16 @@ class Orchestrator:
             mine[node.id] += 1
             every[node.id] += 1
             task.node_id, task.state, task.message, task.error = node.id, "preparing", "preparing", ""
-            self._kernel.later(self._kernel.spread(self._kernel.timings.task_start_s), self._start, service, task, node)
+            start_s = self._kernel.spread(self._kernel.timings.task_start_s)
+            start_s += self._kernel.databases.times_s["copy"] if _is_copy(service) else 0.0
+            self._kernel.later(start_s, self._start, service, task, node)
 
     def _start(self, service: SimService, task: SimTask, node: "SimNode") -> None:
         if task.state != "preparing" or not node.host.alive or self._fails_by_chance(service, task):
             return
         container = json.loads(task.made_of)["ContainerSpec"]
         restic = self._kernel.restic if HELPER_LABEL in (container.get("Labels") or {}) else None
+        restic = self._kernel.databases if role_of(container) else restic
         for mount in container["Mounts"] if restic else ():
             if MUST_EXIST in json.dumps(mount) and mount["Source"] not in node.host.volumes:
                 self._fail(service, task, "rejected", f'create {mount["Source"]}: invalid option: "{MUST_EXIST}"')
@@ -408,7 +414,8 @@ class Orchestrator:
         task.container_id = self._kernel.identity(64)
         for mount in container.get("Mounts") or []:
             if mount.get("Type") == "volume" and (name := mount.get("Source")):
-                node.host.volumes.setdefault(name, Volume(name, {}, wall_s))
+                labels = (mount.get("VolumeOptions") or {}).get("Labels") if restic else None
+                node.host.volumes.setdefault(name, Volume(name, labels or {}, wall_s))
         told = _EXIT.search(task.template)
         if restic:
             restic.start(task.id, node.host, container, partial(_process, task), partial(self._exit, service, task))
@@ -523,6 +530,10 @@ class Orchestrator:
 
     def _end_container(self, task: SimTask) -> None:
         task.container_id = ""
+
+
+def _is_copy(service: SimService) -> bool:
+    return role_of(service.spec) == "copy"
 
 
 def _process(task: SimTask) -> str:

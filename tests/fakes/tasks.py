@@ -47,6 +47,7 @@ class SimTask:
     misplaced: bool = False
     login: str = ""
     constraints: tuple[str, ...] = ()
+    exit_code: int | None = None
 
     @property
     def template(self) -> str:
@@ -180,6 +181,7 @@ def shown_task(service: SimService, task: SimTask) -> Task:
         reserved=_reserved(task.made_of),
         image=task.image,
         run=_run(task.made_of),
+        exit_code=task.exit_code,
     )
 
 

@@ -6,6 +6,7 @@ from random import Random
 
 from skep.model.lookups import LookupFailure
 from skep.ports import Clock
+from tests.fakes.databases import FakeDatabases
 from tests.fakes.engine import FakeEngine, FakeEngines
 from tests.fakes.host import Host
 from tests.fakes.instances import Machine, Machines, SimInstances
@@ -27,6 +28,7 @@ class World:
     ) -> None:
         self.kernel = Kernel(clock, random, faults or Faults(), timings or Timings())
         self.restic = self.kernel.restic = FakeRestic(self.kernel)
+        self.databases = self.kernel.databases = FakeDatabases(self.restic)
         self.probes = self.kernel.probes = FakeProbes(self.kernel)
         self.registry: dict[str, str] = {}
         self.registry_failure: LookupFailure | None = None

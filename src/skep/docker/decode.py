@@ -784,6 +784,8 @@ def read_service(answer: ServiceAnswer) -> Service:
 
 class _ContainerStatus(Struct, rename="pascal"):
     container_id: str = field(name="ContainerID", default="")
+    pid: int = field(name="PID", default=0)
+    exit_code: int | None = None
 
 
 class _PortStatuses(Struct, rename="pascal"):
@@ -849,7 +851,14 @@ def read_task(answer: TaskAnswer) -> Task:
         run=run,
         networks=networks,
         job_iteration=answer.job_iteration.index if answer.job_iteration else None,
+        exit_code=_exit_code(status),
     )
+
+
+def _exit_code(status: _TaskStatus) -> int | None:
+    """A node that cannot inspect the container repeats its last report, with a process ID and code 0."""
+    container, has_ended = status.container_status, status.state in ("complete", "shutdown", "failed")
+    return container.exit_code if has_ended and container and container.container_id and not container.pid else None
 
 
 @recent

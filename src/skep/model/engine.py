@@ -182,7 +182,7 @@ class Task:
     """A task of a service, in its current state since `since_s`. `ports` are host-mode (published, target) pairs.
     `template` and `placement` are the service's hashes from when the task was created. `oom_killed` is not in a
     manager's listing: the controller asks the task's node. `run` names the run that it belongs to, if any. `networks`
-    are the IDs of those that its spec names."""
+    are the IDs of those that its spec names. `exit_code` is None until its node has reported its container's end."""
 
     id: str
     service_id: str
@@ -205,6 +205,7 @@ class Task:
     oom_killed: bool = False
     run: str = ""
     networks: tuple[str, ...] = ()
+    exit_code: int | None = None
 
     @property
     def runs(self) -> bool:

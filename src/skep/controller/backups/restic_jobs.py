@@ -261,7 +261,8 @@ class ResticJobs:
         if part.end is None:
             if part.has_started:
                 return await self._running(order, driver, part)
-            return JobState(await self._closed_node(order) if part.detail else None, detail=part.detail)
+            closed = await self._jobs.closed_node(order.cluster, order.node) if part.detail and order.node else None
+            return JobState(closed, detail=part.detail)
         has_succeeded, action = part.end.state is RunState.SUCCEEDED, order.action
         log: Sequence[LogLine] = ()
         if restic_output.has_result(action) if has_succeeded else part.end.exit_code is not None:
@@ -285,22 +286,6 @@ class ResticJobs:
                 state = restic_output.progress(order, self._used_by(order), part.node_name, log)
             self._progress[order.name] = self._clock.monotonic_s(), state
         return state
-
-    async def _closed_node(self, order: Order) -> Failure | None:
-        """Why the order's node takes no task. A node is `unknown` for a moment after an election."""
-        if not order.node:
-            return None
-        async with self._jobs.manager(order.cluster) as manager:
-            node = next(iter(await manager.nodes({"id": [order.node]})), None)
-        if node is None:
-            return Failure(Cause.NODE_DOWN, f"node {order.node} has left the Swarm")
-        if node.state == "down":
-            return Failure(Cause.NODE_DOWN, f"node {node.name} is down")
-        if node.availability != "active":
-            return Failure(
-                Cause.NOT_STARTED, f"node {node.name} takes no jobs: its availability is {node.availability}"
-            )
-        return None
 
 
 async def access_of(manager: Engine, repository: Repository) -> tuple[Mapping[str, str], Mapping[str, str]]:

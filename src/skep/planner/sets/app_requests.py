@@ -1,0 +1,272 @@
+"""Builds the services that dump, copy, load and verify a database. `app_outcomes.py` judges how they end.
+
+They get only the fields of the original that are listed here, so no label, alias, port or data reaches them by default.
+"""
+
+import posixpath
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Literal
+
+from skep.model.app_jobs import AppOrder, AppRole
+from skep.model.json import Json, JsonObject, list_at, map_strings, number_at, object_at, value_at
+from skep.model.placeholders import literal, with_workload
+from skep.model.restic import HELPER_LABEL
+from skep.model.swarm_errors import MUST_EXIST
+from skep.planner.render.service_spec import NANOSECONDS, if_set
+
+FOLDER = "/skep-scratch"
+
+FULL_CODE, EMPTY_CODE, CUT_CODE, LINK_CODE = 228, 229, 230, 231
+"""Exit codes of the scripts, far from those of programs and signals."""
+
+ERROR_LINES = 5
+
+GRACE_S = 300
+"""A loaded copy gets at least this long to write its memory to the disk."""
+
+_SHARED = (
+    *("Image", "Env", "Dir", "User", "Groups", "Secrets", "Configs"),
+    *("Privileges", "CapabilityAdd", "CapabilityDrop", "Ulimits"),
+)
+_OF_ROLE = {
+    AppRole.DUMP: ("ReadOnly", "Hosts", "DNSConfig"),
+    AppRole.COPY: ("Command", "Args", "Hostname", "Init", "StopSignal", "StopGracePeriod", "Sysctls"),
+    AppRole.LOAD: ("ReadOnly",),
+    AppRole.VERIFY: ("ReadOnly",),
+}
+
+_SOCKETS = re.compile(r"/(var(/lib)?)?|/(run|tmp|dev|proc|sys|var/run|var/lib/docker)(/.*)?|.*\b(sock|socket)s?")
+"""A host's paths that usually are or hold sockets, which work also in a read-only mount."""
+
+COMMAND_SCRIPT = f"""
+role=$1 folder=$2; shift 2
+trap 'exit 143' TERM INT
+size() {{ set -- $(ls -ln "$folder/dump"); echo "$5"; }}
+fail() {{ [ "$(stat -f -c %a "$folder" 2>/dev/null)" -lt 256 ] 2>/dev/null && exit {FULL_CODE}; exit $1; }}
+hide() {{
+    while IFS= read -r line || [ -n "$line" ]; do
+        for file; do
+            [ -r "$file" ] && while read -r secret || [ -n "$secret" ]; do
+                for word in "$secret" "${{secret#*=}}" "${{secret##*:}}"; do
+                    [ ${{#word}} -ge 4 ] && case $line in *"$word"*)
+                        line="${{line%%"$word"*}}[hidden]${{line##*"$word"}}"
+                    esac
+                done
+            done <"$file"
+        done
+        printf '%s\\n' "$line"
+    done
+}}
+exec 3</dev/null 4>/dev/null
+case $role in
+dump)
+    until [ -w "$folder" ]; do sleep 0.2 2>/dev/null || sleep 1; done
+    true >"$folder/dump" || fail 1
+    exec 4>>"$folder/dump";;
+load)
+    [ -s "$folder/dump" ] && [ "$(size)" = "$(cat "$folder/size")" ] || exit {CUT_CODE}
+    exec 3<"$folder/dump";;
+esac
+while sleep 2 >/dev/null && kill -0 $$; do
+    if [ $role = dump ]; then size; else read -r _ position </proc/$$/fdinfo/3; echo "$position"; fi
+done 2>/dev/null &
+progress=$!
+(
+    code=$({{
+        {{ sh -c 'eval "$SKEP_COMMAND"' <&3 2>&1 >&4 3<&- 4>&- 5>&-; echo $? >&5; }} |
+            tail -n {ERROR_LINES} | hide "$@" >&2
+    }} 5>&1)
+    exit "${{code:-1}}"
+) &
+wait $!; code=$?
+kill $progress
+[ $code = 0 ] || fail $code
+[ $role = dump ] || exit 0
+[ -s "$folder/dump" ] || fail {EMPTY_CODE}
+size >"$folder/size" || fail 1
+"""
+"""For any POSIX shell. Its log has the bytes done on stdout, and the command's last errors on stderr.
+
+Its further arguments are the files of the secrets. skep does not know their contents, so they are hidden here.
+"""
+
+_HEALTH_SCRIPT = """
+cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | {
+    while read -r _ address _ state _; do
+        case $state/$address in */*7F:*|*/00000000000000000000000001000000:*) ;; 0A/*) exit 0;; esac
+    done
+    exit 1
+} && exec "$@"
+"""
+"""An image runs its init scripts on a temporary server, which passes many health checks, but listens only locally."""
+
+Chore = Literal["open", "check", "empty"]
+
+CHORE_SCRIPT = f"""
+chore=$1; cd "$2" || exit; shift 2
+case $chore in
+open) chmod 777 .;;
+empty) find . -mindepth 1 -delete;;
+check)
+    [ -n "$(find . -type f -size +0 | head -n 1)" ] || exit {EMPTY_CODE}
+    find . -type l ! -name '*.sock' -exec readlink {{}} ';' | while read -r link; do
+        for mount; do case $link/ in "$mount"/*) exit {LINK_CODE};; esac; done
+    done;;
+esac
+"""
+"""Lets any user write a scratch volume, empties one, or checks that a copy has left all its data in its volume."""
+
+
+@dataclass(frozen=True, slots=True)
+class Original:
+    """The spec of a stack's service, the order's command, and the full name of the volume that its dump replaces."""
+
+    spec: JsonObject = field(repr=False)
+    command: str = field(repr=False)
+    dump_of: str
+
+    @property
+    def name(self) -> str:
+        return str(self.spec["Name"])
+
+    @property
+    def container(self) -> JsonObject:
+        return object_at(self.spec, "TaskTemplate", "ContainerSpec")
+
+    @property
+    def mounts(self) -> list[JsonObject]:
+        return [object_at(mount) for mount in list_at(self.container, "Mounts")]
+
+    @property
+    def health_test(self) -> Sequence[Json]:
+        """The words of its health check. Empty if it relies on that of its image."""
+        kind, *words = list_at(self.container, "Healthcheck", "Test") or ["NONE"]
+        return {"CMD": words, "CMD-SHELL": ["sh", "-c", *words]}.get(str(kind), [])
+
+
+def order_fault(order: AppOrder, original: Original) -> str:
+    """Why the order cannot be carried out with this service, or ""."""
+    if order.role is not AppRole.COPY:
+        return "" if original.command else f"service {original.name} has no x-skep.{order.role}"
+    if original.dump_of and original.dump_of not in dict(order.volumes):
+        return f"the backup has no dump of volume {original.dump_of}, which x-skep.dump_of of {original.name} names"
+    missing = dict(order.volumes).keys() - {mount.get("Source") for mount in original.mounts}
+    return f"service {original.name} does not mount volume {min(missing)}" if missing else ""
+
+
+def app_service(order: AppOrder, original: Original, labels: Mapping[str, str]) -> JsonObject:
+    """The order's service, without IDs. It reserves nothing, because the original may hold most of the node."""
+    container = {key: value for key, value in original.container.items() if key in _SHARED + _OF_ROLE[order.role]}
+    container |= _copy(order, original, labels) if order.role is AppRole.COPY else _command(order, original, labels)
+    for key in container.keys() & {"Env", "Mounts", "Hostname"}:
+        container[key] = map_strings(container[key], lambda text: with_workload(text, original.name))
+    template = object_at(original.spec, "TaskTemplate")
+    live = [value_at(network, "Target") for network in list_at(template, "Networks")]
+    networks = live if order.role is AppRole.DUMP else [order.name if order.role is AppRole.COPY else order.copy]
+    return _service(
+        order.name,
+        order.node,
+        {**labels, HELPER_LABEL: order.role.value},
+        {**container, **if_set(Image=order.image)},
+        Networks=[{"Target": network} for network in networks],
+        Resources=if_set(Limits=value_at(template, "Resources", "Limits")),
+    )
+
+
+def copy_network(order: AppOrder, labels: Mapping[str, str]) -> JsonObject:
+    """An internal network has no gateway, so not even a published port can be reached from it."""
+    return {"Name": order.name, "Driver": "overlay", "Internal": True, "CheckDuplicate": True, "Labels": labels}
+
+
+def chore_service(
+    chore: Chore, name: str, node: str, volume: str, image: str, labels: Mapping[str, str], words: Sequence[str] = ()
+) -> JsonObject:
+    """A job of skep's own image on a volume. Only `open` creates the volume."""
+    mount = _mount(volume, labels if chore == "open" else None)
+    container: JsonObject = {
+        "Image": image,
+        "User": "0:0",
+        "Command": ["sh", "-c", CHORE_SCRIPT, "skep"],
+        "Args": [chore, FOLDER, *words],
+        "Mounts": [{**mount, "ReadOnly": chore == "check"}],
+        "Healthcheck": {"Test": ["NONE"]},
+    }
+    return _service(name, node, {**labels, HELPER_LABEL: chore}, container)
+
+
+def left_out(order: AppOrder, original: Original) -> list[str]:
+    """The targets of the mounts that the copy does not get."""
+    others = (mount for mount in original.mounts if mount.get("Source") not in dict(order.volumes))
+    return [str(mount["Target"]) for mount in others if not _is_harmless(mount)]
+
+
+def other_data(original: Original) -> list[str]:
+    """The targets of the writable mounts beside the volume of the dump."""
+    others = (mount for mount in original.mounts if mount.get("Source") != original.dump_of)
+    return [posixpath.normpath(str(m["Target"])) for m in others if m.get("Type") != "tmpfs" and not m.get("ReadOnly")]
+
+
+def _command(order: AppOrder, original: Original, labels: Mapping[str, str]) -> JsonObject:
+    is_dump = order.role is AppRole.DUMP
+    own = {"SKEP_HOST": original.name if is_dump else order.copy, "SKEP_COMMAND": literal(original.command)}
+    variables = [entry for entry in list_at(original.container, "Env") if str(entry).partition("=")[0] not in own]
+    files = (str(value_at(secret, "File", "Name")) for secret in list_at(original.container, "Secrets"))
+    mounts = [mount for mount in original.mounts if mount.get("Type") == "tmpfs"]
+    if order.role is not AppRole.VERIFY:
+        mounts.append({**_mount(order.dump, labels if is_dump else None), "ReadOnly": not is_dump})
+    return {
+        "Command": ["sh", "-c", COMMAND_SCRIPT, "skep"],
+        "Args": [order.role.value, FOLDER, *(posixpath.join("/run/secrets", file) for file in files)],
+        "Env": [*variables, *map("=".join, own.items())],
+        "Mounts": mounts,
+        "Healthcheck": {"Test": ["NONE"]},
+    }
+
+
+def _copy(order: AppOrder, original: Original, labels: Mapping[str, str]) -> JsonObject:
+    """The health check runs each second, and never ends the copy: a load may drop the database that it asks for."""
+    volumes, mounts = dict(order.volumes), []
+    for mount in original.mounts:
+        if (volume := volumes.get(str(mount.get("Source")))) and volume != mount["Source"]:
+            kept = if_set(**{key: value_at(mount, "VolumeOptions", key) for key in ("NoCopy", "Subpath")})
+            mounts.append({**mount, "Source": volume, "VolumeOptions": {**kept, "Labels": labels}})
+        elif volume or _is_harmless(mount):
+            mounts.append({**mount})
+    check: dict[str, Json] = {**object_at(original.container, "Healthcheck"), "Retries": 2**30}
+    if original.health_test:
+        wrapper = ["sh", "-c", _HEALTH_SCRIPT, "skep"] if original.dump_of else []
+        check |= {"Test": ["CMD", *wrapper, *original.health_test], "Interval": NANOSECONDS, "StartPeriod": 0}
+    grace = max(GRACE_S * NANOSECONDS, number_at(original.container, "StopGracePeriod")) if original.dump_of else None
+    return {"Mounts": mounts, "Healthcheck": check, **if_set(StopGracePeriod=grace)}
+
+
+def _is_harmless(mount: JsonObject) -> bool:
+    """Whether a copy keeps the mount: memory, or a host's files that it can only read, such as its settings."""
+    if mount.get("Type") == "bind" and mount.get("ReadOnly"):
+        paths = (posixpath.normpath("/" + str(mount[end]).lstrip("/")) for end in ("Source", "Target"))
+        return not any(map(_SOCKETS.fullmatch, paths))
+    return mount.get("Type") == "tmpfs"
+
+
+def _mount(volume: str, labels: Mapping[str, str] | None) -> JsonObject:
+    """Without `labels`, the volume must exist."""
+    options: JsonObject = {"Labels": labels} if labels else {"DriverConfig": {"Options": {MUST_EXIST: "true"}}}
+    return {"Type": "volume", "Source": volume, "Target": FOLDER, "VolumeOptions": {"NoCopy": True, **options}}
+
+
+def _service(name: str, node: str, labels: Mapping[str, str], container: JsonObject, **more: Json) -> JsonObject:
+    return {
+        "Name": name,
+        "Labels": labels,
+        "Mode": {"Replicated": {"Replicas": 1}},
+        "TaskTemplate": {
+            **more,
+            "ContainerSpec": {**container, "Labels": labels},
+            "Placement": {"Constraints": [f"node.id=={node}"]},
+            "RestartPolicy": {"Condition": "none"},
+            "LogDriver": {"Name": "json-file", "Options": {"max-size": "8m", "max-file": "2"}},
+        },
+        "EndpointSpec": {"Mode": "dnsrr"},
+    }

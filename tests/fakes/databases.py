@@ -1,0 +1,126 @@
+"""The dumps, copies, loads and verifications of the simulated world. It is `World.databases`.
+
+A database is the rows of `World.restic` in the first volume that its service writes.
+"""
+
+from collections.abc import Callable, Generator
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from skep.model.logs import LogLine
+from skep.model.restic import HELPER_LABEL
+from skep.planner.sets.app_requests import CUT_CODE, EMPTY_CODE, FOLDER, FULL_CODE
+from tests.fakes.restic import TICK_S, Content, FakeRestic, writers
+
+if TYPE_CHECKING:
+    from tests.fakes.host import Host
+
+ROLES = ("dump", "copy", "load", "verify", "open", "check", "empty")
+
+Steps = Generator[None, None, int]
+"""Yields at each tick, and returns the exit code."""
+
+
+class FakeDatabases:
+    """`calls` has the host's name and the role of each container that has started.
+
+    times_s: by role, how long it works. That of a copy lasts until it is healthy.
+    failures: by role, its exit code and its error. Without one, `verify` passes if the copy has a row.
+    stop_code: of a copy. Its volume is torn from the load until it stops with 0.
+    """
+
+    def __init__(self, restic: FakeRestic) -> None:
+        self.restic, self.kernel = restic, restic.kernel
+        self.times_s = {"dump": 3.0, "copy": 2.0, "load": 3.0}
+        self.failures: dict[str, tuple[int, str]] = {}
+        self.stop_code = 0
+        self.calls: list[tuple[str, str]] = []
+        self._loaded: set[tuple[str, str]] = set()
+
+    def start(
+        self, id: str, host: "Host", container: Any, state: Callable[[], str], end: Callable[[int], None]
+    ) -> None:
+        """As `FakeRestic.start`."""
+        role, log, booted_s = role_of(container), list[LogLine](), host.started_s
+        self.restic.logs[id] = host, log
+        self.calls.append((host.name, role))
+        if role == "copy" and any(writers(host, volume) for volume in _written(container)):
+            self.kernel.violations.append("a copy has started on the volume of a running service")
+        if role == "copy" and role not in self.failures:
+            return
+        steps = self._steps(role, host, container, log)
+
+        def tick() -> None:
+            if host.running and host.started_s == booted_s and state() == "running":
+                try:
+                    if host.alive:
+                        next(steps)
+                    self.kernel.later(TICK_S, tick)
+                except StopIteration as stop:
+                    end(stop.value)
+
+        tick()
+
+    def stop_copy(self, host: "Host", container: Any) -> int:
+        for volume in _written(container):
+            if (host.name, volume) in self._loaded and not self.stop_code:
+                self.restic.put(host, volume, replace(self._content(host, volume), torn=False))
+            self._loaded.discard((host.name, volume))
+        return self.stop_code
+
+    def _steps(self, role: str, host: "Host", container: Any, log: list[LogLine]) -> Steps:
+        if role in self.failures:
+            log.append(LogLine(0, True, self.failures[role][1]))
+            return self.failures[role][0]
+        scratch = next((mount["Source"] for mount in container["Mounts"] if mount["Target"] == FOLDER), "")
+        if role in ("open", "check", "empty"):
+            yield
+            if role == "empty":
+                self.restic.put(host, scratch, Content())
+            return EMPTY_CODE if role == "check" and not self._content(host, scratch).size_bytes else 0
+        name = dict(entry.partition("=")[::2] for entry in container["Env"])["SKEP_HOST"]
+        if (server := _server(host, name)) is None:
+            log.append(LogLine(0, True, f"could not translate host name {name}"))
+            return 1
+        source, target = (server, (host, scratch)) if role != "load" else ((host, scratch), server)
+        content = self._content(*source)
+        if role == "load" and (content.torn or not content.size_bytes):
+            return CUT_CODE
+        if role != "verify":
+            self.restic.put(*target, Content(torn=True))
+        for _ in range(round(self.times_s.get(role, TICK_S) / TICK_S)):
+            yield
+        if _server(host, name) != server:
+            return 1
+        return int(not content.rows) if role == "verify" else self._write(role, *target, content)
+
+    def _write(self, role: str, host: "Host", volume: str, content: Content) -> int:
+        if content.size_bytes >= self.restic.free_bytes[host.name]:
+            return FULL_CODE
+        written = Content(content.rows, content.size_bytes or 1, role == "load", next(self.restic.numbers))
+        self.restic.put(host, volume, written)
+        self._loaded.add((host.name, volume))
+        self.kernel.changed(f"{role} on {host.name} wrote {volume}", by_us=True)
+        return 0
+
+    def _content(self, host: "Host", volume: str) -> Content:
+        return self.restic.content(host, volume) or Content()
+
+
+def role_of(container: Any) -> str:
+    """One of ROLES, or ""."""
+    role = (container.get("Labels") or {}).get(HELPER_LABEL)
+    return role if role in ROLES else ""
+
+
+def _written(container: Any) -> list[str]:
+    return [m["Source"] for m in container.get("Mounts") or () if m["Type"] == "volume" and not m.get("ReadOnly")]
+
+
+def _server(client: "Host", name: str) -> "tuple[Host, str] | None":
+    """The host and the volume of a running service."""
+    for node in client.swarm.nodes.values() if client.swarm else ():
+        for service, container in client.swarm.services.running_on(node.id):
+            if service == name and node.host.alive:
+                return node.host, (_written(container) or [container["Mounts"][0]["Source"]])[0]
+    return None
