@@ -414,7 +414,7 @@ class Orchestrator:
         task.container_id = self._kernel.identity(64)
         for mount in container.get("Mounts") or []:
             if mount.get("Type") == "volume" and (name := mount.get("Source")):
-                labels = (mount.get("VolumeOptions") or {}).get("Labels") if restic else None
+                labels = (mount.get("VolumeOptions") or {}).get("Labels")
                 node.host.volumes.setdefault(name, Volume(name, labels or {}, wall_s))
         told = _EXIT.search(task.template)
         if restic:

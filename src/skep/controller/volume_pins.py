@@ -131,16 +131,18 @@ class Pins:
         pins = (decode(Pin, one.value) for one in await self._store.list(pin_path(cluster)))
         return {pin.volume: pin for pin in pins}
 
-    async def read(self, cluster: str, manager: Engine, volumes: Collection[str] | None = None) -> SwarmData:
+    async def read(
+        self, cluster: str, manager: Engine, volumes: Collection[str] | None = None, names: Collection[str] = ()
+    ) -> SwarmData:
         """The whole Swarm, for `planner/volumes/sites.py`. With `volumes`, only their services' tasks are listed.
 
-        restic's jobs are left out: they mount a volume also where it does not live.
+        `names` adds other services. restic's jobs are left out: they mount a volume also where it does not live.
         """
         services = [one for one in await manager.services() if HELPER_LABEL not in one.labels]
         if volumes is None:
             tasks = await manager.tasks({})
         else:
-            users = [one.id for one in services if any(volume in volumes for volume in local_volumes(one.spec))]
+            users = [one.id for one in services if one.name in names or {*local_volumes(one.spec)} & {*volumes}]
             tasks = await manager.tasks({"service": users}) if users else ()
         return SwarmData(await manager.nodes(), services, tasks, await self.stored(cluster))
 
@@ -344,9 +346,7 @@ class Pins:
     async def _has_kept(self, cluster: str, volume: str, node: Node) -> bool:
         """Whether a machine that has joined again has its data. A restore creates the volume before it is whole."""
         seen, record = await self.look_for(cluster, volume, [node]), self.transfers.of(cluster, volume)
-        is_target = any(
-            one.is_active and volume in one.volumes and one.target_id == node.id for one in record.transfers
-        )
+        is_target = self.transfers.target_id(cluster, volume) == node.id
         return bool(seen.has) and not is_target and all(one.node_id != node.id for one in record.old_copies)
 
     async def _first_pin(

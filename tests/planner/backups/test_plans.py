@@ -24,7 +24,7 @@ from skep.model.transfers import (
 from skep.model.volumes import Pin, without_pins
 from skep.planner.backups import plans
 from skep.planner.backups.plans import EngineVolumes, Route
-from skep.planner.backups.steps import Sight, User
+from skep.planner.backups.sight import Sight, User
 from skep.planner.volumes.changes import Survey, survey_of
 from skep.planner.volumes.sites import SwarmData, sites
 from tests.planner.backups.swarms import node, service
@@ -214,7 +214,7 @@ def test_a_later_deploy_can_rule_out_the_target(spec, why) -> None:
     ],
 )
 def test_only_a_coming_pin_changes_the_node(stored, expected) -> None:
-    assert plans.changes_node(stored) is expected
+    assert bool(plans.node_changes(stored)) is expected
 
 
 HOLDER, BARE, SILENT = EngineVolumes("a", "a", ["data"]), EngineVolumes("b", "b"), EngineVolumes("c", "c", error="down")

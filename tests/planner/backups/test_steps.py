@@ -10,7 +10,8 @@ from skep.model import restic
 from skep.model.restic import Cause, Done, Failure, JobState, Snapshot, SnapshotKind, Space
 from skep.model.transfers import Cargo, Step, StoredJob, StoredTransfer, Transfer, TransferKind, TransferState
 from skep.planner.backups import steps
-from skep.planner.backups.steps import Facts, Sight, User, Wait, advance
+from skep.planner.backups.sight import Sight, User
+from skep.planner.backups.steps import Facts, Wait, advance
 
 NOW_S = 10_000.0
 DATA, LOG = Cargo("data", "A", "a", snapshot="old"), Cargo("log", "A", "a", snapshot="old")

@@ -200,7 +200,8 @@ class Driver:
             work.progress_s = self._clock.monotonic_s()
         self._records.show(transfer, _progress(stored, waits[0], facts.jobs) if waits else None)
         if after and not after.transfer.is_active:
-            await self._event_log.announce(f"cluster/{transfer.cluster}", *end_event(after.transfer))
+            if not transfer.stack:
+                await self._event_log.announce(f"cluster/{transfer.cluster}", *end_event(after.transfer))
             self._places.clusters.announce(transfer.cluster)  # a group may have waited for one of its nodes
         elif after and after.transfer.step is not transfer.step:
             log.info("transfer", volume=transfer.volume, kind=transfer.kind.value, step=after.transfer.step.value)
@@ -215,8 +216,9 @@ class Driver:
             except UnavailableError:
                 work.doubted[job.name] = self._clock.monotonic_s()
                 raise
-        for user in facts.sight.users if facts.sight and stored.transfer.step is Step.STOP else ():
-            if user.is_unsettled:
+        for user in facts.sight.users if facts.sight else ():
+            is_due = stored.transfer.step is Step.STOP and user.is_unsettled
+            if (is_due or user.may_stop) and user.name not in stored.queued:
                 self._wake(Key(Kind.WORKLOAD, user.name))
         if pins := steps.due_pins(stored, self._completed(stored, work, facts)):
             await self._places.pin(stored.transfer.cluster, pins)

@@ -92,7 +92,8 @@ async def hold_of_run(marks: Marks, catalog: SpecCatalog, run: Run) -> str:
     """Why the run must not start now, or ""."""
     document = await catalog.get(Key(Kind.WORKLOAD, run.workload))
     spec = spec_of(document.spec) if document else None
-    if not (isinstance(spec, WorkloadSpec) and spec.mounts):
+    if not isinstance(spec, WorkloadSpec):
         return ""
-    await marks.recall(run.cluster)
+    if spec.mounts:
+        await marks.recall(run.cluster)
     return run_hold(spec, run.created_s, marks.records.open(run.cluster))

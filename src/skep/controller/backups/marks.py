@@ -14,7 +14,7 @@ from skep.controller.volume_pins import Pins, change_mark
 from skep.model.copy_marks import Mark, marks_on
 from skep.model.engine import ClusterKind
 from skep.model.restic import VOLUME_LABEL
-from skep.model.transfers import StoredTransfer
+from skep.model.transfers import StoredTransfer, TransferKind
 from skep.planner.backups import marks
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.volumes.sites import SwarmData
@@ -35,7 +35,7 @@ class Marks:
     async def set_due(self, stored: StoredTransfer) -> None:
         """Set the marks of this state of a transfer. Only a new one costs a call."""
         cluster = stored.transfer.cluster
-        if not (stored.on_swarm and stored.transfer.target_id):
+        if not stored.on_swarm or stored.transfer.kind is TransferKind.BACKUP:
             return
         for (node_id, volume), mark in marks.due_marks(stored, await self._pins.declared(cluster)).items():
             if self._sent.get((node_id, volume)) != mark and cluster in await self._jobs.clusters.names():

@@ -13,6 +13,7 @@ from skep.controller.clusters.topology import unplaced
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.revisions import stopped_by
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import running_revisions
 from skep.controller.runs.records import RunRecords
 from skep.controller.volume_pins import LOOK_S, Pins, constrain
 from skep.controller.workloads.swarm.group_readiness import is_newer
@@ -26,17 +27,19 @@ from skep.model.runs import RUN_LABEL
 from skep.model.service_drain import is_settled
 from skep.model.service_update import has_completed
 from skep.model.spec import Key, Kind, WorkloadSpec
-from skep.model.transfers import Step, StoredTransfer, TransferKind, TransferRequest
+from skep.model.stack import Dependency
+from skep.model.state import Record
+from skep.model.transfers import Dependant, Step, StoredTransfer, StoredTransfers, TransferKind, TransferRequest
 from skep.model.volumes import local_volumes, volumes_on
-from skep.planner.backups import plans
+from skep.planner.backups import plans, turns
 from skep.planner.backups.plans import EngineVolumes, Route
-from skep.planner.backups.records import concerns, mounted
-from skep.planner.backups.steps import Sight, User, watched_nodes
+from skep.planner.backups.records import concerns, disturbs, keeps_stopped, mounted
+from skep.planner.backups.sight import Sight, User, guarded_volumes, watched_nodes, will_start
 from skep.planner.render.service_spec import WORKLOAD_LABEL, canary_name
 from skep.planner.stacks.on_engine import with_restart
-from skep.planner.volumes.changes import survey_of, would_rerun
+from skep.planner.volumes.changes import Survey, survey_of, would_rerun
 from skep.planner.volumes.sites import SwarmData, pin_to, site_of
-from skep.ports import Engine
+from skep.ports import Clock, Engine
 from skep.store.documents import SpecDocument, spec_of
 
 TASK_LABEL = "com.docker.swarm.task.id"
@@ -50,6 +53,7 @@ class _Declared:
 
     spec: WorkloadSpec
     user: User
+    is_job: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +70,7 @@ class Places:
     engine_of: Callable[[str, Node], Awaitable[Engine | None]]
     marks: Marks
     stops: Stops
+    clock: Clock
 
     # --- Requests
 
@@ -99,14 +104,18 @@ class Places:
         await self.marks.recall(cluster)
         if (engines := await self.engine_volumes(cluster)) is not None:
             return plans.route_on_engines(request, engines, await self.specs(cluster))
+        return plans.route_on_swarm(request, *await self.survey(cluster, request.node))
+
+    async def survey(self, cluster: str, node: str, more: Sequence[WorkloadSpec] = ()) -> tuple[Survey, Node | None]:
+        """A Swarm as if it also had the workloads `more`, and its node with this name, if any is given."""
         if cluster in self.pins.shared:
             raise RefusedError(f"the volumes of cluster {cluster} are on no node: its settings say shared_volumes")
-        node_id = await self.find_node(request.node, cluster) if request.node else ""
+        node_id = await self.find_node(node, cluster) if node else ""
         data = await self._read(cluster, None)
         if node_id and data.node(node_id) is None:
-            raise NotFoundError(f"node {request.node} has just left the Swarm")
-        survey = survey_of(data, await self.specs(cluster), await self.pins.sites(cluster, data))
-        return plans.route_on_swarm(request, survey, data.node(node_id))
+            raise NotFoundError(f"node {node} has just left the Swarm")
+        specs = {spec.name: spec for spec in (*await self.specs(cluster), *more)}
+        return survey_of(data, [*specs.values()], await self.pins.sites(cluster, data)), data.node(node_id)
 
     def is_plain(self, cluster: str) -> bool:
         """Whether the cluster is known to consist of plain Engines."""
@@ -127,9 +136,9 @@ class Places:
             return replace(found, error=str(error) or f"no response within {LOOK_S:g} s")
         return replace(found, volumes={one.name for one in volumes})
 
-    async def _read(self, cluster: str, volumes: Collection[str] | None) -> SwarmData:
+    async def _read(self, cluster: str, volumes: Collection[str] | None, names: Collection[str] = ()) -> SwarmData:
         try:
-            return await self.pins.read(cluster, await self.clusters.manager(cluster), volumes)
+            return await self.pins.read(cluster, await self.clusters.manager(cluster), volumes, names)
         except UnavailableError:
             self.clusters.doubt(cluster)
             raise
@@ -154,20 +163,32 @@ class Places:
 
     async def sight(self, stored: StoredTransfer) -> Sight:
         """The workloads are read first. Once one has taken notice of the stop, the cluster shows all that it did."""
+        if stored.transfer.stack and stored.transfer.step in (Step.QUEUED, Step.WAIT):
+            stored = replace(stored, dependants=await self._dependants(stored) if will_start(stored) else ())
         declared = await self._declared(stored)
         sight = await (self._on_swarm if stored.on_swarm else self._on_engine)(stored, declared)
         users = {name: one.user for name, one in declared.items()} | {one.name: one for one in sight.users}
         users |= {one.name: one for one in self._runs(stored, declared)}
-        return replace(sight, users=tuple(users.values()))
+        return replace(sight, users=tuple(users.values()), dependants=stored.dependants)
+
+    async def _dependants(self, stored: StoredTransfer) -> tuple[Dependant, ...]:
+        """A user of the volumes may belong to another stack."""
+        users, graph = await self._declared(replace(stored, dependants=())), dict[str, tuple[Dependency, ...]]()
+        for stack in sorted({user.spec.stack.stack for user in users.values() if user.spec.stack}):
+            if (document := await self.catalog.get(Key(Kind.STACK, stack))) and not document.fault:
+                graph.update(turns.graph_of(running_revisions(document)))
+        return turns.dependants_of(users, graph)
 
     async def _declared(self, stored: StoredTransfer) -> dict[str, _Declared]:
         found, cluster = {}, stored.transfer.cluster
         for document in await self.catalog.list(Kind.WORKLOAD):
             spec = spec_of(document.spec)
-            if not (isinstance(spec, WorkloadSpec) and spec.mounts and concerns(stored, spec)):
+            if not (isinstance(spec, WorkloadSpec) and (spec.mounts or spec.stack) and concerns(stored, spec)):
                 continue
             if (self.observations.made_in(document.key) or spec.cluster) in ("", cluster):
-                found[spec.name] = _Declared(spec, await self._user(stored, document, spec))
+                user = await self._user(stored, document, spec)
+                if user.is_managed or not user.is_bystander:
+                    found[spec.name] = _Declared(spec, user, _is_job(stored, spec))
         return found
 
     async def _user(self, stored: StoredTransfer, document: SpecDocument, spec: WorkloadSpec) -> User:
@@ -177,21 +198,34 @@ class Places:
         should_run = has_replicas and not stopped_by(document) and not is_foreign
         is_starting = any(one.kind is not ActionKind.STOP for one in record.ledger.entries)
         has_noticed = seen is not None and seen.desired.stopped and not is_starting
-        is_job = spec.restart.once or bool(record.ledger.completed)
+        is_job = _is_job(stored, spec) or bool(record.ledger.completed)
+        is_held = any(keeps_stopped(volume, spec) for volume in self._damaged(stored))
+        is_wanted = should_run and not is_job and not is_held
         return User(
             spec.name,
             is_managed=not is_foreign,
-            is_wanted=should_run and not is_job and not mounted(spec) & self._damaged(stored),
+            is_wanted=is_wanted,
             is_releasing=should_run and not is_job and record.begun > record.settled and is_newer(document, record),
             is_unsettled=document.removed or (has_replicas and not is_foreign and not has_noticed),
+            is_bystander=not disturbs(stored, spec),
+            may_stop=is_wanted and self._may_stop(stored, document.key, record),
         )
 
-    def _damaged(self, stored: StoredTransfer) -> set[str]:
+    def _may_stop(self, stored: StoredTransfer, key: Key, record: Record) -> bool:
+        """A reconcile that began during the halt still sends the stop. Only a later one shows that none will."""
+        if not (stored.queued and stored.transfer.failed_step is Step.STOP):
+            return False
+        seen, age_s = self.observations.seen(key), abs(self.clock.wall_s() - stored.turn_s)
+        if seen is None or seen.desired.stopped or self.clock.monotonic_s() - seen.at_s >= age_s:
+            return True
+        return any(entry.kind is ActionKind.STOP for entry in record.ledger.entries)
+
+    def _damaged(self, stored: StoredTransfer) -> list[StoredTransfers]:
         """The volumes on which no service starts, even after this transfer."""
         transfer, records = stored.transfer, self.pins.transfers
-        marked = {one.volume for one in records.open(transfer.cluster) if one.damage}
-        others = {one for one in marked.difference(transfer.volumes) if records.of(transfer.cluster, one).damage}
-        return marked if stored.outcome else others
+        marked = [document for document in records.open(transfer.cluster) if document.damage]
+        others = (document for document in marked if document.volume not in transfer.volumes)
+        return marked if stored.outcome else [one for one in others if records.of(one.cluster, one.volume).damage]
 
     def _runs(self, stored: StoredTransfer, workloads: Collection[str]) -> Iterator[User]:
         """The runs that the transfer waits for. Later ones wait for it."""
@@ -203,18 +237,25 @@ class Places:
 
     async def _on_swarm(self, stored: StoredTransfer, declared: Mapping[str, _Declared]) -> Sight:
         transfer, nodes = stored.transfer, watched_nodes(stored)
-        volumes, data = transfer.volumes, await self._read(transfer.cluster, transfer.volumes)
-        is_backup = transfer.kind is TransferKind.BACKUP
-        services = [one for one in data.services if {*local_volumes(one.spec, written=is_backup)}.intersection(volumes)]
+        volumes, data = transfer.volumes, await self._read(transfer.cluster, transfer.volumes, declared)
+        is_backup, guarded = transfer.kind is TransferKind.BACKUP, {*guarded_volumes(stored)}
+        services = [one for one in data.services if guarded.intersection(local_volumes(one.spec, written=is_backup))]
         found = [pin for volume in volumes if (pin := site_of(data, volume).pin)]
         pins = {pin.volume: pin.node_id for pin in found}
-        users = [_service_user(data, one, declared, nodes, pins) for one in services]
+        alive = {node.id for node in data.nodes if transfer.stack and node.state != "down"}  # for the order of its stop
+        users = [
+            replace(_service_user(data, one, declared, {*nodes, *alive}, pins), is_bystander=False) for one in services
+        ]
+        others = (service for service in data.services if service.name in declared and service not in services)
+        users += [_service_user(data, service, declared, alive, pins) for service in others if transfer.stack]
         if transfer.step in (Step.QUEUED, Step.WAIT):
             users += await self._strangers(stored, [one for one in data.nodes if one.id in nodes])
-        specs = await self.specs(transfer.cluster) if plans.changes_node(stored) else ()
+        changes = plans.node_changes(stored)
+        specs = await self.specs(transfer.cluster) if changes else ()
         return Sight(
             users,
-            misfit=plans.late_misfit(transfer, data, specs),
+            misfit=next(filter(None, (plans.late_misfit(change, data, specs) for change in changes)), ""),
+            is_blank=transfer.step is Step.STOP and await self._is_blank(stored, data),
             marks={task.id for one in services for task in data.tasks_of(one) if task.node_id in nodes},
             nodes={one.id: plans.closed_why(one) for one in data.nodes},
             pins=pins,
@@ -222,6 +263,13 @@ class Places:
             loose=[one.name for one in _loose(data, volumes)] if transfer.step in (Step.QUEUED, Step.CONSTRAIN) else (),
             labels={volume: one.id for one in data.nodes for volume in volumes_on(one) if pins.get(volume) == one.id},
         )
+
+    async def _is_blank(self, stored: StoredTransfer, data: SwarmData) -> bool:
+        for cargo in stored.cargo:
+            node = data.node(cargo.target_id) if cargo.is_new else None
+            if not (node and (await self.pins.look_for(stored.transfer.cluster, cargo.volume, [node])).lacks):
+                return False
+        return True
 
     async def _strangers(self, stored: StoredTransfer, nodes: Sequence[Node]) -> list[User]:
         """Containers that belong to no service. Only a node's own engine shows them, and a copy needs no way to it."""
@@ -268,6 +316,12 @@ class Places:
         return ""
 
 
+def _is_job(stored: StoredTransfer, spec: WorkloadSpec) -> bool:
+    """A migration need not have the mode of a job. It is one if another service waits for it to complete."""
+    needs = (need for dependant in stored.dependants for need in dependant.needs)
+    return spec.restart.once or any((need.service, need.condition) == (spec.name, "completed") for need in needs)
+
+
 def _loose(data: SwarmData, volumes: Sequence[str]) -> list[Service]:
     """The services that Swarm may start on another node. A job that has finished starts nowhere."""
     names = {name for volume in volumes for name in site_of(data, volume).unpinned}
@@ -276,7 +330,7 @@ def _loose(data: SwarmData, volumes: Sequence[str]) -> list[Service]:
 
 
 def _mounting(containers: Sequence[Container], stored: StoredTransfer) -> list[Container]:
-    users = (one for one in containers if any(volume.name in stored.transfer.volumes for volume in one.volumes))
+    users = (one for one in containers if any(volume.name in guarded_volumes(stored) for volume in one.volumes))
     return [one for one in users if HELPER_LABEL not in one.labels]
 
 
@@ -291,7 +345,7 @@ def _service_user(
     left = [task for task in unended(service, tasks) if task.node_id in nodes or not task.node_id]
     homes = {pins[volume] for volume in local_volumes(service.spec, written=True) if volume in pins}
     is_up = any(task.runs and (not homes or task.node_id in homes) for task in tasks)
-    is_job = RUN_LABEL in service.labels or (own is not None and own.spec.restart.once)
+    is_job = RUN_LABEL in service.labels or (own is not None and own.is_job)
     is_managed = is_job or any(service.name == canary_name(name) for name in declared)
     user = own.user if own else User(service.name, is_managed=is_managed)
     return replace(

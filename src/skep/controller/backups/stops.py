@@ -6,7 +6,8 @@ from dataclasses import dataclass, replace
 from skep.controller.node_facts.mounts import RealMounts
 from skep.model.errors import RefusedError
 from skep.model.transfers import Step, StoredTransfer
-from skep.planner.backups.steps import Sight, StopCheck
+from skep.planner.backups.sight import Sight
+from skep.planner.backups.steps import StopCheck
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +22,8 @@ class Stops:
         transfer = stored.transfer
         report = await self.mounts.for_request(transfer.cluster, _services(stored, sight))
         if Step.STOP not in stored.steps:
-            missed = [f"the snapshot lacks {files.place}" for files in report.files if files.covered == transfer.volume]
+            hidden = (files for files in report.files if files.covered in transfer.volumes)
+            missed = [f"the snapshot lacks {files.place}" for files in hidden]
             return replace(stored, transfer=replace(transfer, warning="; ".join(missed))), [*missed, *report.notes]
         if report.refusals:
             raise RefusedError("\n".join(report.refusals))

@@ -15,6 +15,7 @@ from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.model.restic import Cause, Failure, Listing, Order, SnapshotKind, Space
 from skep.model.spec import Mount
 from skep.model.transfers import (
+    Reservation,
     SnapshotView,
     Step,
     StoredTransfer,
@@ -105,9 +106,8 @@ class Transfers:
             notes.append(f"repository {repository} is a folder, so the move works only if both nodes share that")
         return stored, plans.plan_view(stored, sight, [*of_mounts, *notes])
 
-    def _rival(self, new: Transfer) -> Transfer | None:
-        records = (self.records.of(new.cluster, volume) for volume in (new.volume, *new.volumes))
-        return next((one.active for one in records if one.active), None)
+    def _rival(self, new: Transfer) -> Reservation | None:
+        return self.records.holder(new.cluster, (new.volume, *new.volumes))
 
     async def _probe_restore(
         self, stored: StoredTransfer, request: TransferRequest
@@ -166,7 +166,7 @@ class Transfers:
         except (RefusedError, NotFoundError) as error:
             if not request.due_s:
                 raise
-            if active := self.records.of(cluster, request.volume).active:
+            if active := self.records.holder(cluster, [request.volume]):
                 return await self._record(request, cluster, TransferState.SKIPPED, f"{subject_of(active)} was running")
             if await self._awaits_restore(cluster, request.volume):
                 await self.records.change(cluster, request.volume, lambda now: replace(now, excused_s=request.due_s))

@@ -12,6 +12,7 @@ from skep.controller.backups.problems import BackupProblems
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.restored_keeps import RestoredKeeps
 from skep.controller.backups.searches import BackupSearches
+from skep.controller.backups.stack_cargo import StackCargo
 from skep.controller.backups.stops import Stops
 from skep.controller.backups.transfers import Transfers
 from skep.controller.backups.upkeep import Upkeep
@@ -39,9 +40,11 @@ class BackupFeature(Feature):
             core.node_engines.if_known,
             core.marks,
             Stops(core.mounts, core.previous_logs.save),
+            clock,
         )
         self.jobs = jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock)
         self._driver = Driver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)
+        self.stack_cargo = StackCargo(places, jobs, clock, world.rng)
         self.transfers = Transfers(places, jobs, events, clock, world.rng)
         self.policies = policies = Policies(core.catalog, core.topology, core.pins)
         holds = core.maintenance_holds

@@ -20,7 +20,7 @@ from skep.model.nodes import Availability, drain_of, summary_of
 from skep.model.plan import HostChange
 from skep.model.service_drain import OWN_LABELS
 from skep.model.state import HEALTH, Desired, Entry, Life, Member, Observed, Phase, Record, Role
-from skep.model.transfers import Transfer
+from skep.model.transfers import Reservation
 from skep.model.volumes import Pin, VolumeState, volumes_on
 from skep.node_drain import NodeDrain
 from skep.planner.backups.marks import needs_fallback, released
@@ -125,12 +125,13 @@ class _Guarded:
             await removal.undo()
 
 
-def _in_transfer(member: Member, busy: Mapping[str, Transfer]) -> Sequence[str]:
+def _in_transfer(member: Member, busy: Mapping[str, Reservation]) -> Sequence[str]:
     """The volumes that are being copied from or to the machine."""
-    return busy[member.node.id].volumes if member.node and member.node.id in busy else ()
+    use = busy.get(member.node.id) if member.node else None
+    return (use.volumes or (f"scratch of stack {use.stack}",)) if use else ()
 
 
-def _with_volumes(member: Member, pins: Mapping[str, Pin], busy: Mapping[str, Transfer]) -> Member:
+def _with_volumes(member: Member, pins: Mapping[str, Pin], busy: Mapping[str, Reservation]) -> Member:
     volumes = _volumes_of(member, pins.values()).union(member.node.volumes if member.node else ())
     volumes.update(_in_transfer(member, busy), member.node.fallbacks if member.node else ())
     return replace(member, volumes=tuple(sorted(volumes))) if volumes and member.life is not Life.GONE else member

@@ -146,9 +146,10 @@ class RepositoryDeliveries:
     async def _await_transfers(self, name: str) -> None:
         """All steps of a transfer must reach the same repository, and any transfer may create it."""
         until_s = self.clock.monotonic_s() + TRANSFERS_S
-        while busy := [record for record in self.transfers.all() if record.active and record.active.repository == name]:
+        while busy := next((use for use in self.transfers.in_use() if use.repository == name), None):
             if self.clock.monotonic_s() >= until_s:
-                raise RefusedError(f"volume {busy[0].volume} is being copied. Run `skep install` again afterwards")
+                subject = f"stack {busy.stack}" if busy.stack else f"volume {busy.volume}"
+                raise RefusedError(f"{subject} is being copied. Run `skep install` again afterwards")
             await self.clock.sleep(1.0)
 
     # --- The Swarm's secrets

@@ -27,6 +27,7 @@ from skep.model.plan import ActionKind
 from skep.model.service_drain import is_updating
 from skep.model.spec import Kind
 from skep.node_drain import NodeDrain
+from skep.planner.backups.reports import subject_of
 from skep.planner.explain.object_problems import listing
 from skep.planner.maintenance.steps import Facts, command_id, needs_urls, ports_to_try
 from skep.planner.volumes.sites import SwarmData
@@ -140,7 +141,7 @@ async def _of_swarm(parts: MaintenanceParts, stored: StoredRound, facts: Facts) 
     node = swarm.node(stored.move.source_id if stored.move else round.node_id)
     if round.step in (Step.CHECK, Step.DRAIN, Step.SPREAD):
         busy = parts.transfers.busy_nodes(cluster).items()
-        transfers = {id: f"the {one.kind} of volume {one.volume}" for id, one in busy}
+        transfers = {id: subject_of(one) for id, one in busy}
         if parts.holds.is_starting_backup(cluster):
             transfers = {other.id: "a backup that is starting" for other in swarm.nodes} | transfers
         facts = replace(facts, transfers=transfers, predict=await parts.queue.predictor(cluster))

@@ -30,6 +30,7 @@ from skep.model.overview import ProblemView
 from skep.model.spec import Key
 from skep.model.transfers import Transfer, TransferKind, TransferRequest, TransferState
 from skep.node_drain import POLL_S
+from skep.planner.backups.reports import subject_of
 from skep.planner.backups.targets import after_move, movable, targets
 from skep.planner.explain.drain_effects import harm
 from skep.planner.explain.problems import data_drain_problem
@@ -228,8 +229,8 @@ class DataDrains:
         return self._in_the_way(drain, move)
 
     def _in_the_way(self, drain: DataDrain, move: DrainMove) -> str:
-        active = (self._transfers.records.of(drain.cluster, volume).active for volume in move.volumes)
-        return next((f"waiting for the {one.kind} of volume {one.volume}" for one in active if one), "")
+        active = self._transfers.records.holder(drain.cluster, move.volumes)
+        return f"waiting for {subject_of(active)}" if active else ""
 
     async def _hand_over(self, drain: DataDrain) -> str:
         nodes = await (await self._clusters.manager(drain.cluster)).nodes({"id": [drain.node_id]})

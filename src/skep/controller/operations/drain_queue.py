@@ -156,7 +156,7 @@ class DrainQueue:
             data = after_move(data, move.volumes, node.id, move.target_id)
             node = data.node(node.id) or node
         transfer = self._pins.transfers.busy_nodes(cluster).get(node.id)
-        if transfer and not any(transfer.volume in move.volumes for move in moves):
+        if transfer and not any({transfer.volume, *transfer.volumes} & {*move.volumes} for move in moves):
             first.append(transfer_effect(transfer))
         return (*first, *predict(node, data))
 

@@ -128,7 +128,7 @@ class Volumes:
 
         def completed(view: VolumeView) -> VolumeView:
             record, policy = self._transfers.of(cluster, view.name), policies.get(view.name)
-            target = record.active.target_id if record.active else ""
+            target = self._transfers.target_id(cluster, view.name)
             copies = self._old_copies(cluster, view.name, nodes) if nodes else {c.node_id: c for c in record.old_copies}
             return replace(
                 view,
@@ -239,9 +239,8 @@ class Volumes:
 
     def _require_idle(self, cluster: str, volumes: Iterable[str]) -> None:
         """Call this under the lock of the pins, without which no transfer starts."""
-        for volume in volumes:
-            if active := self._transfers.of(cluster, volume).active:
-                raise RefusedError(busy_refusal(active))
+        if active := self._transfers.holder(cluster, volumes):
+            raise RefusedError(busy_refusal(active))
 
     def _require_no_writer(self, cluster: str, volumes: Iterable[str], node_id: str) -> None:
         for volume in volumes:

@@ -60,6 +60,12 @@ def successful(document: SpecDocument) -> list[Revision]:
     return [one for one in readable(since_deletion(document)[1:]) if one.deploy and one.deploy.succeeded]
 
 
+def running_revisions(document: SpecDocument) -> list[StackSpec]:
+    """The newest revision. Until its deploy has succeeded, the last successful one comes before it."""
+    last = [] if current_deploy(document).succeeded else successful(document)[:1]
+    return [*(stack_of(revision.spec) for revision in last), stack_of(document.spec)]
+
+
 def since_deletion(document: SpecDocument) -> list[Revision]:
     """The revisions since the stack was last deleted, newest first."""
     return list(takewhile(lambda revision: not revision.removed, document.history))

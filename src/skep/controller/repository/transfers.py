@@ -1,13 +1,13 @@
 """Stores the transfers of each volume in one document. The leader has them all in memory, so reads never wait."""
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.model.backup_policy import full_name
-from skep.model.transfers import Step, StoredTransfer, StoredTransfers, Transfer, TransferRecord
+from skep.model.transfers import Reservation, Step, StoredTransfer, StoredTransfers, Transfer, TransferRecord
 from skep.store.documents import TRANSFERS_PATH
 
 
@@ -32,6 +32,8 @@ class TransferRecords:
         self.listeners: list[Callable[[str, str], None]] = []
         self.load = self._documents.load
         self._documents.listeners.append(self._note)
+        self.reservations: Callable[[], Iterable[Reservation]] = tuple
+        """Returns those of the active backups, restores and drills of stacks."""
         self.is_leading = False
         """Whether a leader has loaded them all, and may act on them."""
 
@@ -135,6 +137,34 @@ class TransferRecords:
     def _keys(self) -> Iterator[tuple[str, str]]:
         return ((document.cluster, document.volume) for document in self._documents.known.values())
 
-    def busy_nodes(self, cluster: str) -> dict[str, Transfer]:
-        """An active transfer for each node that one needs, by the node's ID."""
-        return {id: one for one in self._active(cluster) for id in (one.source_id, one.target_id) if id}
+    def of_stack(self, cluster: str, stack: str) -> list[StoredTransfer]:
+        """The kept transfers of the stack's volumes as a whole, with their progress."""
+        documents = (document for document in self._documents.known.values() if document.cluster == cluster)
+        found = (stored for document in documents for stored in document.transfers if stored.transfer.stack == stack)
+        return [replace(stored, transfer=self._shown(stored.transfer)) for stored in found]
+
+    # --- Volumes and nodes in use
+
+    def in_use(self, but_stack: str = "") -> Iterator[Reservation]:
+        """The needs of all active transfers, and the reservations of all stacks but this one."""
+        for stored in self.unfinished():
+            if (transfer := stored.transfer).is_active:
+                nodes = tuple(id for cargo in stored.cargo for id in (cargo.home_id, stored.target_of(cargo)[0]) if id)
+                needs = Reservation(transfer.cluster, transfer.stack, transfer.kind, transfer.volumes, nodes)
+                yield replace(needs, repository=transfer.repository, volume=transfer.volume)
+        yield from (reservation for reservation in self.reservations() if reservation.stack != but_stack)
+
+    def holder(self, cluster: str, volumes: Iterable[str], but_stack: str = "") -> Reservation | None:
+        """The transfer or reservation that has any of these volumes."""
+        names, uses = set(volumes), (use for use in self.in_use(but_stack) if use.cluster == cluster)
+        return next((use for use in uses if names.intersection((use.volume, *use.volumes))), None)
+
+    def busy_nodes(self, cluster: str) -> dict[str, Reservation]:
+        """A transfer or reservation for each node that one needs, by the node's ID."""
+        return {id: use for use in self.in_use() if use.cluster == cluster for id in use.node_ids}
+
+    def target_id(self, cluster: str, volume: str) -> str:
+        """The node to which an active transfer copies the volume, or ""."""
+        active = (stored for each in self.open(cluster) for stored in each.transfers if stored.transfer.is_active)
+        targets = (stored.target_of(cargo) for stored in active for cargo in stored.cargo if cargo.volume == volume)
+        return next((id for id, _ in targets), "")

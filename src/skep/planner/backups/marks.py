@@ -50,11 +50,12 @@ def due_marks(stored: StoredTransfer, specs: Sequence[WorkloadSpec]) -> dict[tup
     served = {volume for spec in specs if not (spec.schedule or spec.restart.once) for volume in mounted(spec)}
     is_moving = transfer.step is Step.PIN and not stored.outcome
     for cargo in stored.cargo:
+        target_id, _ = stored.target_of(cargo)
         if cargo.fill:
-            states[transfer.target_id, cargo.volume] = CopyState.WHOLE if cargo.fill in _COMPLETE else CopyState.PARTIAL
-        elif transfer.step is Step.START and cargo.home_id == transfer.target_id and not cargo.was_partial:
-            states[transfer.target_id, cargo.volume] = CopyState.WHOLE  # from now on, its saved data is outdated
-        if is_moving and cargo.home_id not in ("", transfer.target_id) and cargo.volume in served:
+            states[target_id, cargo.volume] = CopyState.WHOLE if cargo.fill in _COMPLETE else CopyState.PARTIAL
+        elif transfer.step is Step.START and cargo.home_id == target_id and not cargo.was_partial:
+            states[target_id, cargo.volume] = CopyState.WHOLE  # from now on, its saved data is outdated
+        if is_moving and cargo.home_id not in ("", target_id) and cargo.volume in served:
             states[cargo.home_id, cargo.volume] = CopyState.FALLBACK
     return {copy: Mark(state, _stamp(transfer)) for copy, state in states.items()}
 
@@ -108,7 +109,7 @@ def _is_outdated(stored: StoredTransfer, cargo: Cargo, node: Node) -> bool:
     transfer, mark = stored.transfer, marks_on(node).get(cargo.volume)
     if mark is None or not transfer.is_active:
         return False
-    if mark.transfer_ms != _stamp(transfer) or node.id != transfer.target_id:
+    if mark.transfer_ms != _stamp(transfer) or node.id != stored.target_of(cargo)[0]:
         return mark.transfer_ms > _stamp(transfer)
     if not cargo.fill:
         return not stored.outcome
@@ -137,8 +138,9 @@ def with_marks(document: StoredTransfers, data: SwarmData, transfers: Sequence[S
 
 def _overrules(stored: StoredTransfer, volume: str, node: Node, mark: Mark) -> bool:
     """Whether the transfer is still at work on the copy, or has written it since. A Swarm can go back in time too."""
-    transfer, fill = stored.transfer, next((cargo.fill for cargo in stored.cargo if cargo.volume == volume), "")
-    if not fill or transfer.target_id != node.id:
+    here = (cargo for cargo in stored.cargo if (cargo.volume, stored.target_of(cargo)[0]) == (volume, node.id))
+    transfer, fill = stored.transfer, next((cargo.fill for cargo in here), "")
+    if not fill:
         return False
     is_at_work = transfer.is_active and (transfer.step is not Step.DONE or fill in _COMPLETE)
     return is_at_work or (mark.state is not CopyState.PARTIAL and _stamp(transfer) > mark.transfer_ms)
@@ -151,7 +153,7 @@ def _damaged(document: StoredTransfers, node: str) -> StoredTransfers:
         f"starts on it. Choose a backup or the saved data from `skep volume history {volume}`, and run `skep volume "
         f"restore {volume} --at ID --yes`. To use the copy as it is, run `skep volume pin {volume} --force`"
     )
-    return replace(document, damage=document.damage or damage)
+    return document if document.damage else replace(document, damage=damage, dependants=())
 
 
 def job_of(labels: Mapping[str, str], engine: str = "") -> StoredJob:

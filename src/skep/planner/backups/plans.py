@@ -19,6 +19,7 @@ from skep.model.sizes import size_text
 from skep.model.spec import WorkloadSpec
 from skep.model.transfers import (
     Cargo,
+    Reservation,
     Step,
     StoredTransfer,
     Transfer,
@@ -39,7 +40,8 @@ from skep.model.volumes import (
 from skep.planner.backups.policy_checks import why_unsuited
 from skep.planner.backups.records import mounted
 from skep.planner.backups.reports import ID_SHOWN, describe_step, subject_of
-from skep.planner.backups.steps import Sight, is_live, is_worth_saving, steps_of, unmanaged_refusal
+from skep.planner.backups.sight import Sight
+from skep.planner.backups.steps import is_live, is_worth_saving, steps_of, unmanaged_refusal
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.volumes import changes
@@ -48,6 +50,8 @@ from skep.planner.volumes.pins import unmet
 from skep.planner.volumes.sites import SwarmData, site_of
 
 BACKUP, RESTORE, MOVE = TransferKind.BACKUP, TransferKind.RESTORE, TransferKind.MOVE
+
+ADD_NODE = "Add --node with the node that shall get the data"
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,8 +106,8 @@ def route_on_swarm(request: TransferRequest, survey: Survey, named: Node | None)
         advice = did_you_mean(volume, survey.sites) or ": see `skep volume ls`"
         raise NotFoundError(f"skep keeps no volume named {volume}{advice}")
     if request.kind is BACKUP:
-        return Route((_cargo(survey, volume),), refusals=tuple(_source_refusals(survey, volume)))
-    if request.kind is RESTORE and (why := _why_unpinnable(survey.specs, volume)):
+        return Route((cargo_of(survey, volume),), refusals=tuple(source_refusals(survey, volume)))
+    if request.kind is RESTORE and (why := why_unpinnable(survey.specs, volume)):
         raise RefusedError(f"skep cannot restore into volume {volume}: {why}")
     if request.as_name and site.services:
         raise RefusedError(f"{listing(list(site.services))} mounts volume {volume}. Choose another name for --as")
@@ -111,19 +115,19 @@ def route_on_swarm(request: TransferRequest, survey: Survey, named: Node | None)
     is_in_place = site.pin is None or site.pin.node_id == target.id
     volumes = [volume] if request.kind is RESTORE and is_in_place else changes.together(survey, volume)
     if request.kind is MOVE:
-        refusals = [why for one in volumes for why in _source_refusals(survey, one)]
+        refusals = [why for one in volumes for why in source_refusals(survey, one)]
         refusals += _move_refusals(survey, volumes, target)
     else:
-        refusals = list(filter(None, (_why_no_single_copy(survey, one) for one in volumes)))
+        refusals = list(filter(None, (why_no_single_copy(survey, one) for one in volumes)))
     if why := closed_why(target):
         refusals.append(f"node {target.name} {why}")
     elif not (site.node and is_in_place):
-        refusals += _misfits(survey, volumes, target)
-    cargo = tuple(_cargo(survey, one) for one in volumes)
+        refusals += misfits(survey, volumes, target)
+    cargo = tuple(cargo_of(survey, one) for one in volumes)
     return Route(cargo, target.id, target.name, refusals=tuple(dict.fromkeys(refusals)))
 
 
-def _cargo(survey: Survey, volume: str) -> Cargo:
+def cargo_of(survey: Survey, volume: str) -> Cargo:
     """A restored volume gets the labels with which its service would have created it."""
     pin, labels = survey.site(volume).pin, _declared_labels(survey.specs, volume)
     for service in survey.data.users(volume):
@@ -137,13 +141,14 @@ def _declared_labels(specs: Sequence[WorkloadSpec], volume: str) -> dict[str, st
     return {name: value for spec in specs for one in spec.mounts if one.source == volume for name, value in one.labels}
 
 
-def _why_unpinnable(specs: Sequence[WorkloadSpec], volume: str) -> str:
+def why_unpinnable(specs: Sequence[WorkloadSpec], volume: str) -> str:
     """Without a pin, skep could neither see all writers stop, nor start them on the new copy."""
     mounts = [one for spec in specs for one in spec.mounts if one.type == "volume" and one.source == volume]
     return "" if any(volume in kept_volumes(one) for one in specs) else next(map(why_unsuited, mounts), "")
 
 
-def _why_no_single_copy(survey: Survey, volume: str) -> str:
+def why_no_single_copy(survey: Survey, volume: str) -> str:
+    """Why no one copy on a node is the volume's data, or ""."""
     site = survey.site(volume)
     if site.state is VolumeState.REMOTE:
         return f"volume {volume} is not on a node's disk"
@@ -153,12 +158,14 @@ def _why_no_single_copy(survey: Survey, volume: str) -> str:
     return changes.two_copies(site) if site.pin and site.pin.strayed_to else ""
 
 
-def _source_refusals(survey: Survey, volume: str) -> Iterator[str]:
+def source_refusals(survey: Survey, volume: str, stack: str = "") -> Iterator[str]:
+    """Why the volume cannot be read, alone or for the backup of a `stack`."""
     site = survey.site(volume)
-    if why := _why_no_single_copy(survey, volume):
+    if why := why_no_single_copy(survey, volume):
         yield why
     elif site.state is VolumeState.LOST:
-        yield f"the node of volume {volume} has left the Swarm. Restore it with `skep volume restore {volume}`"
+        command = f"skep stack restore {stack}" if stack else f"skep volume restore {volume}"
+        yield f"the node of volume {volume} has left the Swarm. Restore it with `{command}`"
     elif site.node is None:
         yield f"the node of volume {volume} is unknown. Name it with `skep volume pin {volume} NODE`"
     elif why := closed_why(site.node):
@@ -178,7 +185,7 @@ def _move_refusals(survey: Survey, volumes: Sequence[str], target: Node) -> Iter
             yield f"{service.name} writes volume {min(loose)} with several replicas and no pin, and would not follow it"
 
 
-def _misfits(survey: Survey, volumes: Sequence[str], node: Node) -> list[str]:
+def misfits(survey: Survey, volumes: Sequence[str], node: Node) -> list[str]:
     """Why the services of these volumes could not run on the node."""
     excluded, data = changes.excluded(survey, volumes, node), survey.data
     found = [f"node {node.name} does not meet {which} of {name}" for name, which in excluded.items()]
@@ -193,18 +200,24 @@ def _misfits(survey: Survey, volumes: Sequence[str], node: Node) -> list[str]:
     return found
 
 
-def changes_node(stored: StoredTransfer) -> bool:
-    """Whether the transfer has yet to take its services to another node."""
+def node_changes(stored: StoredTransfer) -> list[Transfer]:
+    """The transfer's share for each node to which it has yet to take services."""
     transfer = stored.transfer
-    is_ahead = not stored.outcome and Step.PIN in (transfer.step, *stored.steps)
-    return is_ahead and transfer.source_id not in ("", transfer.target_id)
+    if stored.outcome or Step.PIN not in (transfer.step, *stored.steps):
+        return []
+    targets = {cargo.volume: stored.target_of(cargo) for cargo in stored.cargo}
+    new = {targets[cargo.volume] for cargo in stored.cargo if cargo.home_id not in ("", targets[cargo.volume][0])}
+    return [
+        replace(transfer, target_id=id, target=name, volumes=tuple(v for v in targets if targets[v][0] == id))
+        for id, name in sorted(new)
+    ]
 
 
 def late_misfit(transfer: Transfer, data: SwarmData, specs: Sequence[WorkloadSpec]) -> str:
     """Why the services could not start on the target after all, or "". A deploy may have come since the plan."""
     target = data.node(transfer.target_id)
     for volume in transfer.volumes:
-        if why := _why_unpinnable(specs, volume):
+        if why := why_unpinnable(specs, volume):
             return f"volume {volume} can no longer be pinned: {why}"
     for spec in (one for one in specs if one.mode == "replicated" and {*kept_volumes(one)} & {*transfer.volumes}):
         if target and (constraints := unmet(spec, target)):
@@ -218,7 +231,7 @@ def late_misfit(transfer: Transfer, data: SwarmData, specs: Sequence[WorkloadSpe
 def _default_target(request: TransferRequest, survey: Survey) -> Node:
     """The volume's own node. If it has none, the node of its companions, or the best one for its services."""
     volume, data = request.volume, survey.data
-    site, add = survey.site(volume), "Add --node with the node that shall get the data"
+    site = survey.site(volume)
     if request.kind is MOVE:
         raise RefusedError("a move needs a node")
     if request.as_name and (own := survey.site(request.as_name).node):
@@ -226,15 +239,15 @@ def _default_target(request: TransferRequest, survey: Survey) -> Node:
     if site.pin and site.pin.strayed_to and not request.as_name:
         raise RefusedError(changes.two_copies(site))
     if site.node and (why := closed_why(site.node)):
-        raise RefusedError(f"volume {volume} is on node {site.node.name}, which {why}. {add}")
+        raise RefusedError(f"volume {volume} is on node {site.node.name}, which {why}. {ADD_NODE}")
     volumes = changes.together(survey, volume)
     if beside := next((node for one in volumes if (node := survey.site(one).node)), None):
         return beside
-    fitting = [node for node in data.nodes if not closed_why(node) and not _misfits(survey, volumes, node)]
+    fitting = [node for node in data.nodes if not closed_why(node) and not misfits(survey, volumes, node)]
     if not fitting:
         raise RefusedError(f"no node can run {listing(list(site.services)) or 'a job'}. Add a node first")
     if len(fitting) > 1 and not site.services:
-        raise RefusedError(f"no service mounts volume {volume} yet, so skep cannot choose its node. {add}")
+        raise RefusedError(f"no service mounts volume {volume} yet, so skep cannot choose its node. {ADD_NODE}")
     return min(fitting, key=lambda node: (len(volumes_on(node)), node.role == "manager", node.name))
 
 
@@ -318,11 +331,6 @@ def new_transfer(
 ) -> StoredTransfer:
     """`records` has the record of each volume of the route."""
 
-    def was_partial(cargo: Cargo) -> bool:
-        record, target = records[cargo.volume], route.target_id
-        is_damaged = bool(record.damage) and cargo.home_id in ("", target)
-        return is_damaged or any(one.node_id == target and not one.is_whole for one in record.old_copies)
-
     first, during = route.cargo[0], request.during or (policy.while_ if policy else "stopped")
     transfer = replace(
         bare,
@@ -334,7 +342,7 @@ def new_transfer(
     )
     return StoredTransfer(
         replace(transfer, message=describe_step(transfer)),
-        tuple(replace(one, was_partial=was_partial(one)) for one in route.cargo),
+        tuple(replace(one, was_partial=was_partial(one, route.target_id, records[one.volume])) for one in route.cargo),
         route.on_swarm,
         steps_of(request.kind, stops=request.kind is not BACKUP or during == "stopped", saves=not request.no_save),
         since_s=bare.created_s,
@@ -342,10 +350,16 @@ def new_transfer(
     )
 
 
-def busy_refusal(active: Transfer) -> str:
+def was_partial(cargo: Cargo, target_id: str, record: TransferRecord) -> bool:
+    """Whether the target's copy is incomplete."""
+    is_damaged = bool(record.damage) and cargo.home_id in ("", target_id)
+    return is_damaged or any(copy.node_id == target_id and not copy.is_whole for copy in record.old_copies)
+
+
+def busy_refusal(active: Transfer | Reservation) -> str:
     """The refusal of any change to a volume that has this transfer."""
-    volume = active.volume
-    return f"{subject_of(active)} is running. Run `skep volume wait {volume}` or `skep volume cancel {volume}` first"
+    noun, name = ("stack", active.stack) if active.stack else ("volume", active.volume)
+    return f"{subject_of(active)} is running. Run `skep {noun} wait {name}` or `skep {noun} cancel {name}` first"
 
 
 def refusals(
@@ -357,7 +371,8 @@ def refusals(
     if Step.STOP not in stored.steps:
         return
     if unmanaged := unmanaged_refusal(sight):
-        yield unmanaged + (", or add `--while running`" if stored.transfer.kind is BACKUP else "")
+        way = ", or give its volume `while: running`" if stored.transfer.stack else ", or add `--while running`"
+        yield unmanaged + (way if stored.transfer.kind is BACKUP else "")
     host = re.search(r"//(?:[^/]*@)?(?:tasks\.)?([^:/]+)", repository.url) if repository.network else None
     for name in (one.name for one in sight.users if host and host[1] in (one.name, one.name.partition("_")[2])):
         yield f"{name} serves repository {repository.name}, and would be stopped for the copy. Use another repository"
@@ -488,11 +503,15 @@ def _is_empty(space: Space) -> bool:
 # --- The plan
 
 
+def stopped_services(stored: StoredTransfer, sight: Sight) -> tuple[str, ...]:
+    """The services that a new transfer would stop."""
+    wanted = (user for user in sight.users if Step.STOP in stored.steps and user.is_wanted)
+    return tuple(sorted(user.name for user in wanted if user.is_up or stored.transfer.kind is not BACKUP))
+
+
 def plan_view(stored: StoredTransfer, sight: Sight, notes: Sequence[str]) -> TransferPlanView:
     """The plan of a new transfer. `notes` are those on its snapshots and space."""
-    transfer, is_stopping = stored.transfer, Step.STOP in stored.steps
-    is_down = (one for one in sight.users if is_stopping and one.is_wanted)
-    stops = tuple(sorted(one.name for one in is_down if one.is_up or transfer.kind is not BACKUP))
+    transfer, stops = stored.transfer, stopped_services(stored, sight)
     return TransferPlanView(
         transfer.kind,
         transfer.volume,
@@ -549,12 +568,12 @@ def _steps(stored: StoredTransfer, services: str) -> Iterator[str]:
 
 
 def _losses(stored: StoredTransfer) -> Iterator[str]:
-    target = stored.transfer.target
     for one in stored.cargo if stored.transfer.kind is RESTORE else ():
-        volume, since = one.volume, time_text(one.snapshot_s)
-        if one.snapshot and one.must_save and Step.SAVE not in stored.steps:
+        volume, since, target = one.volume, time_text(one.snapshot_s), stored.target_of(one)[1]
+        has_backup = one.snapshot or one.is_dump
+        if has_backup and one.must_save and Step.SAVE not in stored.steps:
             yield f"the present data of volume {volume} on {target} is not saved, so nothing can bring it back"
-        if not one.snapshot:
+        if not has_backup:
             copy = "its old copy" if one.must_save else "an empty volume"
             yield f"volume {volume} has no backup, and its services will run on {copy} on {target}"
         elif not is_live(stored, one):
@@ -565,7 +584,8 @@ def _losses(stored: StoredTransfer) -> Iterator[str]:
 
 def _notes(stored: StoredTransfer, sight: Sight) -> Iterator[str]:
     transfer = stored.transfer
-    if Step.STOP not in stored.steps and (writers := [one.name for one in sight.users if one.is_up]):
+    writers = [one.name for one in sight.users if one.is_up]
+    if writers and Step.STOP not in stored.steps and not transfer.stack:
         yield f"{listing(writers)} goes on writing, so the snapshot of a database's files may be useless"
     if busy := [one.name for one in sight.users if one.is_busy]:
         yield f"it first waits until {listing(busy)} has ended"
@@ -574,7 +594,7 @@ def _notes(stored: StoredTransfer, sight: Sight) -> Iterator[str]:
     for one in stored.cargo:
         if transfer.kind is MOVE and one.must_save and is_worth_saving(stored, one):
             yield f"{transfer.target} may have an old copy of volume {one.volume}. It is saved, and then replaced"
-        if transfer.target_id and one.home_id != transfer.target_id and one.home_id in sight.nodes:
+        if stored.target_of(one)[0] not in ("", one.home_id) and one.home_id in sight.nodes:
             yield (
                 f"the old copy stays until `skep volume rm {one.volume} --node {one.home}`, or until a group removes "
                 f"its machine. A group waits until the services have run for {duration_text(TRIAL_S)}"

@@ -17,7 +17,8 @@ from skep.model.transfers import (
     TransferKind,
     TransferState,
 )
-from skep.planner.backups.reports import ID_SHOWN, subject_of
+from skep.planner.backups.reports import ID_SHOWN, subject_of, undo_commands
+from skep.planner.backups.sight import guarded_volumes, will_start
 from skep.planner.backups.steps import is_live
 
 KEPT = 10
@@ -29,7 +30,7 @@ def with_transfer(document: StoredTransfers, new: StoredTransfer) -> StoredTrans
     seen: Counter[object] = Counter()
     kept = []
     for one in (new, *document.transfers):
-        seen[sort := (one.transfer.kind, one.transfer.state)] += 1
+        seen[sort := (one.transfer.kind, one.transfer.state, one.transfer.stack)] += 1
         if seen[sort] <= KEPT or one.spent:
             kept.append(one)
     return replace(document, transfers=tuple(kept), last_due_s=max(document.last_due_s, new.transfer.due_s))
@@ -37,15 +38,17 @@ def with_transfer(document: StoredTransfers, new: StoredTransfer) -> StoredTrans
 
 def noted(stored: StoredTransfer, cargo: Cargo, document: StoredTransfers) -> StoredTransfers:
     """The document of one of an active transfer's volumes, with all that follows from the transfer's state."""
-    transfer = stored.transfer
+    transfer, (target_id, target) = stored.transfer, stored.target_of(cargo)
     if cargo.fill == "partial" and is_live(stored, cargo):
-        document = replace(document, damage=document.damage or _damage(stored, cargo))
+        if not document.damage:
+            dependants = tuple(dependant.name for dependant in stored.dependants)
+            document = replace(document, damage=_damage(stored, cargo), dependants=dependants)
     elif cargo.fill == "partial":
-        document = with_old_copy(document, OldCopy(transfer.target, transfer.target_id, transfer.created_s, False))
+        document = with_old_copy(document, OldCopy(target, target_id, transfer.created_s, False))
     elif cargo.fill == "undone":
         document = replace(document, damage="")
     elif cargo.fill == "pinned":
-        document = pinned(document, transfer.target_id, OldCopy(cargo.home, cargo.home_id, stored.halted_s))
+        document = pinned(document, target_id, OldCopy(cargo.home, cargo.home_id, stored.halted_s))
     if transfer.step is not Step.DONE:
         return document
     if cargo.size_bytes is not None and (cargo.fill == "pinned" or transfer.kind is not TransferKind.RESTORE):
@@ -62,11 +65,14 @@ def _damage(stored: StoredTransfer, cargo: Cargo) -> str:
     again = (
         f"skep volume restore {transfer.volume} --as {volume}" if transfer.as_name else f"skep volume restore {volume}"
     )
-    again += f" --from {cargo.repository or transfer.repository}"
+    again += f" --from {cargo.repository or transfer.repository} --at {cargo.snapshot[:ID_SHOWN]}"
     back = f"`skep volume restore {volume} --from {transfer.repository} --at {cargo.saved[:ID_SHOWN]} --yes`"
+    if transfer.stack:
+        again = f"skep stack restore {transfer.stack}" + (f" --at {stored.set_id}" if stored.set_id else "")
+        back = f"`{' && '.join(undo_commands(stored))}`"
     return (
-        f"a restore has left volume {volume} on {transfer.target} incomplete, so no service starts on it. Run "
-        f"`{again} --at {cargo.snapshot[:ID_SHOWN]} --yes` again"
+        f"a restore has left volume {volume} on {stored.target_of(cargo)[1]} incomplete, so no service starts on it. "
+        f"Run `{again} --yes` again"
         + (f", or return to the earlier data with {back}" if cargo.saved else "")
         + f". To use the copy as it is, run `skep volume pin {volume} --force`"
     )
@@ -120,9 +126,23 @@ def mounted(spec: WorkloadSpec, *, written: bool = False) -> frozenset[str]:
     return frozenset(one.source for one in mounts)
 
 
-def concerns(stored: StoredTransfer, spec: WorkloadSpec) -> bool:
+def disturbs(stored: StoredTransfer, spec: WorkloadSpec) -> bool:
     """Whether the transfer must not run beside the workload's containers. Readers do not disturb a backup."""
-    return not mounted(spec, written=stored.transfer.kind is TransferKind.BACKUP).isdisjoint(stored.transfer.volumes)
+    return not mounted(spec, written=stored.transfer.kind is TransferKind.BACKUP).isdisjoint(guarded_volumes(stored))
+
+
+def concerns(stored: StoredTransfer, spec: WorkloadSpec) -> bool:
+    """Whether the workload disturbs the transfer, or depends on one that stops for it."""
+    return disturbs(stored, spec) or any(dependant.name == spec.name for dependant in stored.dependants)
+
+
+def _halts(stored: StoredTransfer, spec: WorkloadSpec) -> bool:
+    return stored.is_halted != (spec.name in stored.queued) and concerns(stored, spec)
+
+
+def keeps_stopped(document: StoredTransfers, spec: WorkloadSpec) -> bool:
+    """Whether the volume is half-restored, and the workload needs it."""
+    return bool(document.damage) and (document.volume in mounted(spec) or spec.name in document.dependants)
 
 
 def halt_of(spec: WorkloadSpec, documents: Iterable[StoredTransfers]) -> Halt | None:
@@ -130,28 +150,29 @@ def halt_of(spec: WorkloadSpec, documents: Iterable[StoredTransfers]) -> Halt | 
     if spec.mode == "replicated" and not spec.count:
         return None
     documents = list(documents)
-    halting = [one for each in documents for one in each.transfers if one.is_halted and concerns(one, spec)]
+    halting = [one for each in documents for one in each.transfers if _halts(one, spec)]
     if halting:
         first = min(halting, key=lambda one: (not one.deadline_s, one.deadline_s))
         limit = f", for at most {duration_text(first.stop_s)}" if first.deadline_s else ""
+        limit = limit if first.is_halted else ", until its dependencies are ready"
         return Halt(f"stopped for {subject_of(first.transfer)}{limit}", first.deadline_s)
-    damaged = (one.volume for one in documents if one.damage and one.volume in mounted(spec))
+    damaged = (one.volume for one in documents if keeps_stopped(one, spec))
     return next((Halt(f"stopped because volume {volume} is not completely restored") for volume in damaged), None)
 
 
 def stopper_of(spec: WorkloadSpec, documents: Iterable[StoredTransfers]) -> Transfer | None:
     """An active transfer that will stop the workload, or has yet to see it start again."""
     active = (one for each in documents for one in each.transfers if one.transfer.is_active and concerns(one, spec))
-    return next((one.transfer for one in active if Step.START in (one.transfer.step, *one.steps)), None)
+    return next((one.transfer for one in active if will_start(one)), None)
 
 
 def run_hold(spec: WorkloadSpec, created_s: float, documents: Iterable[StoredTransfers]) -> str:
     """Why a run of the workload must not start now, or "". The transfer waits for runs that came before it."""
     for document in documents:
         for one in (one for one in document.transfers if one.transfer.is_active and concerns(one, spec)):
-            step = one.transfer.step
-            if one.is_halted or step is Step.BACKUP or (step is Step.WAIT and created_s > one.since_s):
+            step, is_stopped = one.transfer.step, one.is_halted or spec.name in one.queued
+            if is_stopped or step is Step.BACKUP or (step is Step.WAIT and created_s > one.since_s):
                 return f"waiting for {subject_of(one.transfer)}"
-        if document.damage and document.volume in mounted(spec):
+        if keeps_stopped(document, spec):
             return f"waiting until volume {document.volume} is completely restored"
     return ""

@@ -3,7 +3,7 @@
 from skep.model.durations import duration_text
 from skep.model.restic import Cause
 from skep.model.sizes import size_text
-from skep.model.transfers import SAVING, Step, Transfer, TransferKind, TransferState
+from skep.model.transfers import SAVING, Reservation, Step, StoredTransfer, Transfer, TransferKind, TransferState
 from skep.planner.explain.object_problems import listing
 
 ID_SHOWN = 8
@@ -27,6 +27,8 @@ _STEPS = {
     Step.STOP: "stopping {services}",
     Step.BACKUP: "copying to {repository}",
     Step.RESTORE: "copying to {target}",
+    Step.MARK: "marking the new volumes as partial",
+    Step.LOAD: "waiting until the dumps are loaded",
     Step.UNDO: "returning to the earlier data on {target}",
     Step.PIN: "setting the pin",
     Step.START: "starting {services}",
@@ -47,6 +49,8 @@ def way_past(transfer: Transfer, volume: str, cause: Cause) -> str:
     """Sentences to follow the error of a step that guards the target's data, or ""."""
     intact = f". The data on {transfer.target} is untouched."
     if transfer.step is Step.READ and cause is Cause.DAMAGED:
+        if transfer.stack:
+            return f"{intact} Choose another set with --at"
         return f"{intact} Choose another snapshot with --at, or restore its readable files with --as NAME"
     if transfer.step not in SAVING or cause not in (Cause.DAMAGED, Cause.READ_ONLY, Cause.DISK_FULL, Cause.INCOMPLETE):
         return ""
@@ -55,9 +59,22 @@ def way_past(transfer: Transfer, volume: str, cause: Cause) -> str:
     return f"{intact} To replace it with no way back, add --no-save"
 
 
-def subject_of(transfer: Transfer) -> str:
-    """`the move of volume shop_data`."""
-    return f"the {transfer.kind} of volume {transfer.volume}"
+def undo_commands(stored: StoredTransfer) -> tuple[str, ...]:
+    """The commands that return a stack to the data that its restore has replaced. Empty if none of that is kept."""
+    transfer, commands = stored.transfer, []
+    for cargo in stored.cargo:
+        if cargo.home_id not in ("", cargo.target_id):
+            commands += [f"skep volume pin {cargo.volume} {cargo.home} --force"] if cargo.fill == "pinned" else []
+        elif cargo.saved and cargo.fill in ("partial", "pinned"):
+            saved = f"--from {transfer.repository} --at {cargo.saved[:ID_SHOWN]}"
+            commands.append(f"skep volume restore {cargo.volume} {saved} --yes --wait")
+    stack = transfer.stack
+    return (f"skep stack stop {stack} --wait", *commands, f"skep stack start {stack}") if commands else ()
+
+
+def subject_of(transfer: Transfer | Reservation) -> str:
+    """`the move of volume shop_data`, or `the backup of stack shop`."""
+    return f"the {transfer.kind} of " + (f"stack {transfer.stack}" if transfer.stack else f"volume {transfer.volume}")
 
 
 def _title(transfer: Transfer) -> str:

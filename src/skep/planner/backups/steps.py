@@ -10,15 +10,18 @@ Each state is stored before anything is done for it, and all that is done can be
 
 import hashlib
 import math
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model import restic
 from skep.model.backup_policy import utc_day
+from skep.model.backup_sets import SetName
 from skep.model.durations import duration_text
 from skep.model.restic import Cause, Failure, JobState, Order, Snapshot, SnapshotKind, Space
 from skep.model.transfers import SAVING, Cargo, Step, StoredJob, StoredTransfer, TransferKind, TransferState
-from skep.planner.backups.reports import EMPTY_SNAPSHOT, describe_step, way_past
+from skep.planner.backups import turns
+from skep.planner.backups.reports import EMPTY_SNAPSHOT, describe_step, subject_of, way_past
+from skep.planner.backups.sight import Sight, User, guarded_volumes, watched_nodes
 from skep.planner.explain.object_problems import listing
 
 STALL_S = 600.0
@@ -31,7 +34,7 @@ WAIT_S = 1800.0
 """The longest wait for runs, jobs and releases before the stop."""
 
 END_S = 180.0
-"""The longest wait for the end of a job that has written to the target."""
+"""The longest wait for the end of a job that has written to the target, or for a dependency on a node that is down."""
 
 LOCKED_S = 2400.0
 """A step is repeated for this long while the repository is locked, unless services wait. A lock lasts 30 minutes."""
@@ -62,51 +65,6 @@ def steps_of(kind: TransferKind, *, stops: bool = True, saves: bool = True) -> t
 
 
 # --- Facts
-
-
-@dataclass(frozen=True, slots=True)
-class User:
-    """A service, run or container that mounts a volume of the transfer. A backup minds only those that write.
-
-    is_active: it has a container on the transfer's nodes, or is about to get one.
-    is_up: it runs where the pin says.
-    is_wanted: it should run all the time, apart from this transfer.
-    is_busy: it is a job that runs, and would run again after a stop.
-    is_releasing: a start would finish or repeat a release.
-    is_unsettled: its workload has not yet taken notice of the stop, or is being deleted. A removed service shows no
-        tasks while its containers stop.
-    """
-
-    name: str
-    is_managed: bool = True
-    is_active: bool = False
-    is_up: bool = False
-    is_wanted: bool = False
-    is_busy: bool = False
-    is_releasing: bool = False
-    is_unsettled: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Sight:
-    """The cluster as it concerns one transfer.
-
-    marks: the tasks or containers that the users have had on the transfer's nodes.
-    nodes: by ID, why a node takes no containers, or "". A node that has left the Swarm is missing.
-    pins, labels: by volume, the node that its pin names, and the one that has its label.
-    strays: by volume, another node on which a service has run without the data.
-    loose: the services that lack the constraint.
-    misfit: why the services could no longer follow their volumes to the target.
-    """
-
-    users: Sequence[User] = ()
-    marks: Collection[str] = ()
-    nodes: Mapping[str, str] = field(default_factory=dict)
-    pins: Mapping[str, str] = field(default_factory=dict)
-    labels: Mapping[str, str] = field(default_factory=dict)
-    strays: Mapping[str, str] = field(default_factory=dict)
-    loose: Sequence[str] = ()
-    misfit: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +111,7 @@ PREPARE_STOP = Wait("looking for files that the stop would delete", WAIT_S + STA
 
 def needs_sight(stored: StoredTransfer) -> bool:
     """Whether the present step depends on the volume's users, nodes or pins."""
-    return stored.transfer.step not in (*EXCLUSIVE, Step.QUEUED, Step.MEASURE, Step.DONE)
+    return stored.transfer.step not in (*EXCLUSIVE, Step.QUEUED, Step.MEASURE, Step.MARK, Step.DONE)
 
 
 def advance(stored: StoredTransfer, facts: Facts) -> Turn:
@@ -176,10 +134,13 @@ def advance(stored: StoredTransfer, facts: Facts) -> Turn:
 def _next(stored: StoredTransfer, now_s: float) -> StoredTransfer:
     """Enter the next step that has work."""
     step, *rest = stored.steps or (Step.DONE,)
+    queued = {Step.STOP: turns.needed_by(stored.dependants), Step.START: turns.queued_at_start(stored)}
     stored = replace(
         _with(stored, step=step),
         steps=tuple(rest),
         since_s=now_s,
+        queued=queued.get(step, ()),
+        turn_s=now_s,
         retry_s=0.0,
         jobs=(),
         spent=(*stored.spent, *stored.jobs),
@@ -189,6 +150,9 @@ def _next(stored: StoredTransfer, now_s: float) -> StoredTransfer:
         return _next(stored, now_s)
     if step is Step.START:
         stored = replace(stored, is_halted=False, deadline_s=0.0)
+    elif step is Step.MARK:
+        cargo = (replace(cargo, fill="partial") if cargo.loads_in_place else cargo for cargo in stored.cargo)
+        stored = replace(stored, cargo=tuple(cargo))
     elif step is Step.PIN:
         stored = replace(stored, deadline_s=0.0)
     elif step is Step.DONE:
@@ -222,7 +186,7 @@ def _way_back(stored: StoredTransfer) -> tuple[Step, ...]:
         return stored.steps  # the services may have written to the target by now
     if step is Step.PIN or any(is_live(stored, one) and one.fill for one in stored.cargo):
         return (Step.UNDO, Step.PIN, Step.START, Step.TIDY)
-    return (Step.START, Step.TIDY) if stored.is_halted else (Step.TIDY,)
+    return (Step.START, Step.TIDY) if stored.is_halted or stored.queued else (Step.TIDY,)
 
 
 def expired(stored: StoredTransfer, now_s: float) -> StoredTransfer:
@@ -251,7 +215,7 @@ def abandoned(stored: StoredTransfer, error: str, now_s: float) -> StoredTransfe
 
 def is_live(stored: StoredTransfer, cargo: Cargo) -> bool:
     """Whether the transfer writes to the very copy that the volume's services use."""
-    return stored.transfer.kind is TransferKind.RESTORE and cargo.home_id in ("", stored.transfer.target_id)
+    return stored.transfer.kind is TransferKind.RESTORE and cargo.home_id in ("", stored.target_of(cargo)[0])
 
 
 def is_worth_saving(stored: StoredTransfer, cargo: Cargo) -> bool:
@@ -259,11 +223,9 @@ def is_worth_saving(stored: StoredTransfer, cargo: Cargo) -> bool:
     return is_live(stored, cargo) or not cargo.was_partial
 
 
-def watched_nodes(stored: StoredTransfer) -> dict[str, str]:
-    """The names of the nodes on which the transfer reads or writes, by ID."""
-    transfer = stored.transfer
-    source = {} if transfer.kind is TransferKind.RESTORE else {transfer.source_id: transfer.source}
-    return source | ({transfer.target_id: transfer.target} if transfer.target_id else {})
+def needs_saving(stored: StoredTransfer, space: Space) -> bool:
+    """A stack's volume is saved even if it is empty, since the others can only be undone together with it."""
+    return space.exists and (not space.is_empty or bool(stored.transfer.stack and Step.SAVE in stored.steps))
 
 
 # --- Steps without jobs
@@ -296,12 +258,13 @@ def _obstacle(stored: StoredTransfer, sight: Sight) -> str:
 
 
 def _repinned(stored: StoredTransfer, sight: Sight) -> str:
-    target = stored.transfer.target_id
     if sight.strays and stored.transfer.kind is not TransferKind.RESTORE:
         volume, node = min(sight.strays.items())
         return f"a service of volume {volume} has started on node {node} meanwhile, without its data"
-    moved = (one for one in stored.cargo if sight.pins.get(one.volume, "") not in ("", one.home_id or target))
-    return next((f"volume {one.volume} was pinned to another node meanwhile" for one in moved), sight.misfit)
+    for cargo in stored.cargo:
+        if sight.pins.get(cargo.volume, "") not in ("", cargo.home_id or stored.target_of(cargo)[0]):
+            return f"volume {cargo.volume} was pinned to another node meanwhile"
+    return sight.misfit
 
 
 def _if_harmless(stored: StoredTransfer, facts: Facts, then: StoredTransfer) -> Turn:
@@ -330,13 +293,18 @@ def _constrain(stored: StoredTransfer, facts: Facts) -> Turn:
 
 
 def _wait(stored: StoredTransfer, facts: Facts) -> Turn:
-    sight, kind, stops = _seen(facts), stored.transfer.kind, Step.STOP in stored.steps
+    sight, stops = _seen(facts), Step.STOP in stored.steps
     if stops and (obstacle := _obstacle(stored, sight)):
         return failed(stored, obstacle, facts.now_s)
+    if sight.dependants != stored.dependants:
+        return replace(stored, dependants=sight.dependants)
     if busy := _names(one for one in sight.users if one.is_busy):
         return Wait(f"waiting until {busy} has ended", WAIT_S)
-    if not stops:
-        return _next(stored, facts.now_s)
+    return _halt(stored, facts) if stops else _next(stored, facts.now_s)
+
+
+def _halt(stored: StoredTransfer, facts: Facts) -> Turn:
+    sight, kind = _seen(facts), stored.transfer.kind
     if kind is not TransferKind.RESTORE and (releasing := _names(one for one in sight.users if one.is_releasing)):
         return Wait(f"waiting until the release of {releasing} has succeeded or is rolled back", WAIT_S)
     if rival := _rival(stored, facts.others):
@@ -351,16 +319,38 @@ def _stop(stored: StoredTransfer, facts: Facts) -> Turn:
     sight = _seen(facts)
     if obstacle := _obstacle(stored, sight):
         return failed(stored, obstacle, facts.now_s)
-    if awaited := _names(one for one in sight.users if one.is_active or one.is_unsettled):
+    if (queued := turns.queued_to_stop(stored, sight)) != stored.queued:
+        return replace(stored, queued=queued)
+    due = (user for user in sight.users if user.name not in queued)
+    if awaited := _names(user for user in due if user.is_active or user.is_unsettled):
         return Wait(f"waiting for {awaited} to stop", stored.stop_s)
+    if sight.is_blank:
+        stored = replace(stored, steps=tuple(step for step in stored.steps if step is not Step.MEASURE))
     return _next(replace(stored, marks=tuple(sorted(sight.marks)), term=facts.term), facts.now_s)
+
+
+def _mark(stored: StoredTransfer, facts: Facts) -> Turn:
+    """The driver has set the marks of this state before it asks for the next one."""
+    return _earlier_writer(stored, facts.others, stored.cargo) or _next(stored, facts.now_s)
+
+
+def _load(stored: StoredTransfer, facts: Facts) -> Turn:
+    """The restore of the stack limits the time of its load, and cancels the transfer if that fails."""
+    sight = _seen(facts)
+    if why := _breach(stored, sight, facts.term) or _obstacle(stored, sight):
+        return failed(stored, why, facts.now_s)
+    return _next(stored, facts.now_s) if stored.is_loaded else Wait()
 
 
 def _home_of(stored: StoredTransfer, cargo: Cargo) -> tuple[str, str]:
     """The ID and name of the node on which the volume's services start."""
-    transfer = stored.transfer
-    has_moved = cargo.fill == "pinned" or is_live(stored, cargo) or (transfer.target_id and not stored.outcome)
-    return (transfer.target_id, transfer.target) if has_moved else (cargo.home_id, cargo.home)
+    target = stored.target_of(cargo)
+    has_moved = cargo.fill == "pinned" or is_live(stored, cargo) or (target[0] and not stored.outcome)
+    return target if has_moved else (cargo.home_id, cargo.home)
+
+
+def _home_trouble(stored: StoredTransfer, sight: Sight) -> str:
+    return next(filter(None, (_node_trouble(sight, *_home_of(stored, cargo)) for cargo in stored.cargo)), "")
 
 
 def due_pins(stored: StoredTransfer, facts: Facts) -> dict[str, str]:
@@ -369,19 +359,19 @@ def due_pins(stored: StoredTransfer, facts: Facts) -> dict[str, str]:
         return {one.volume: one.home_id for one in stored.cargo if one.volume not in _seen(facts).labels}
     if stored.transfer.step is not Step.PIN or not stored.on_swarm or _pin_blocker(stored, facts):
         return {}
-    sight, homes = _seen(facts), {one.volume: _home_of(stored, one)[0] for one in stored.cargo}
+    existing = (cargo for cargo in stored.cargo if cargo.fill or not cargo.is_new)  # a pin would pass for data
+    sight, homes = _seen(facts), {cargo.volume: _home_of(stored, cargo)[0] for cargo in existing}
     return {volume: id for volume, id in homes.items() if id in sight.nodes and sight.labels.get(volume) != id}
 
 
 def _pin_blocker(stored: StoredTransfer, facts: Facts) -> Wait | None:
-    is_used = not stored.outcome or any(one.fill == "undone" for one in stored.cargo)
-    return _earlier_writer(stored, facts.others) if is_used else None
+    used = [cargo for cargo in stored.cargo if not stored.outcome or cargo.fill == "undone"]
+    return _earlier_writer(stored, facts.others, used)
 
 
 def _pin(stored: StoredTransfer, facts: Facts) -> Turn:
-    transfer = stored.transfer
     can_return = not stored.outcome and not any(is_live(stored, one) for one in stored.cargo)
-    trouble = _node_trouble(_seen(facts), transfer.target_id, transfer.target) or _seen(facts).misfit
+    trouble = _home_trouble(stored, _seen(facts)) or _seen(facts).misfit
     if can_return and trouble:
         return failed(stored, trouble, facts.now_s)
     if blocker := _pin_blocker(stored, facts):
@@ -394,6 +384,8 @@ def _pin(stored: StoredTransfer, facts: Facts) -> Turn:
 
 
 def _start(stored: StoredTransfer, facts: Facts) -> Turn:
+    if stored.queued:
+        return _start_next(stored, facts)
     sight, transfer = _seen(facts), stored.transfer
     awaited = _names(one for one in sight.users if one.name in transfer.services and one.is_wanted and not one.is_up)
     if not awaited:
@@ -404,13 +396,27 @@ def _start(stored: StoredTransfer, facts: Facts) -> Turn:
         )
     if transfer.outage_s:
         return _with(stored, outage_s=0.0)
-    id, name = _home_of(stored, stored.cargo[0])
-    if trouble := _node_trouble(sight, id, name):
+    if trouble := _home_trouble(stored, sight):
         back = f"`skep volume pin {transfer.volume} {transfer.source} --force`"
         way = f". To return to the old copy, without what it may have written since, run {back}"
         has_moved = transfer.kind is TransferKind.MOVE and not stored.outcome
         return failed(stored, f"{awaited} waits for its data, because {trouble}{way if has_moved else ''}", facts.now_s)
-    return Wait(f"waiting for {awaited} to run on {name}, which has its data", STALL_S)
+    place = "" if transfer.stack else f" on {_home_of(stored, stored.cargo[0])[1]}, which has its data"
+    return Wait(f"waiting for {awaited} to run{place}", STALL_S)
+
+
+def _start_next(stored: StoredTransfer, facts: Facts) -> Turn:
+    """Start the dependants whose turn has come. In the end they start without a dependency that does not return."""
+    sight, waited_s = _seen(facts), abs(facts.now_s - stored.turn_s)
+    waiting = turns.awaited(stored, sight, waited_s)
+    if len(waiting) < len(stored.queued):
+        return replace(stored, queued=tuple(waiting), turn_s=facts.now_s)
+    late = sorted({name for names in waiting.values() for name in names}.difference(waiting))
+    limit_s, held = END_S if _home_trouble(stored, sight) else STALL_S, listing([*waiting])
+    if waited_s < limit_s:
+        return Wait(f"waiting for {listing(late)} to be ready before starting {held}")
+    warning = f"{listing(late)} was not ready after {duration_text(limit_s)}, so {held} started without it"
+    return _warned(replace(stored, dependants=turns.without_needs(stored.dependants, late)), warning)
 
 
 def _stay_up(stored: StoredTransfer, facts: Facts) -> Turn:
@@ -426,8 +432,9 @@ def _stay_up(stored: StoredTransfer, facts: Facts) -> Turn:
 
 
 def _end(stored: StoredTransfer, facts: Facts) -> Turn:
-    if stored.transfer.kind is TransferKind.BACKUP and not stored.outcome and stored.cargo[0].size_bytes == 0:
-        stored = _warned(stored, EMPTY_SNAPSHOT)
+    empty = [cargo.volume for cargo in stored.cargo if cargo.size_bytes == 0]
+    if stored.transfer.kind is TransferKind.BACKUP and not stored.outcome and empty:
+        stored = _warned(stored, f"{', '.join(empty)}: {EMPTY_SNAPSHOT}" if stored.transfer.stack else EMPTY_SNAPSHOT)
     return _with(stored, state=stored.outcome or TransferState.SUCCEEDED)
 
 
@@ -436,6 +443,8 @@ _STEPS: Mapping[Step, Callable[[StoredTransfer, Facts], Turn]] = {
     Step.CONSTRAIN: _constrain,
     Step.WAIT: _wait,
     Step.STOP: _stop,
+    Step.MARK: _mark,
+    Step.LOAD: _load,
     Step.PIN: _pin,
     Step.START: _start,
     Step.DONE: _end,
@@ -448,17 +457,20 @@ def _pending(stored: StoredTransfer) -> list[Cargo]:
     """The volumes for which the present step has yet to succeed."""
 
     def has_work(one: Cargo) -> bool:
+        is_copied = bool(one.snapshot) and not one.is_dump
         work = {
             Step.INIT: not stored.has_repository,
             Step.LOCK: one.must_save,
-            Step.READ: bool(one.snapshot) and one.must_save and is_worth_saving(stored, one) and not one.is_read,
-            Step.MEASURE: bool(one.snapshot or stored.transfer.kind is TransferKind.MOVE)
+            Step.READ: is_copied and one.must_save and is_worth_saving(stored, one) and not one.is_read,
+            Step.MEASURE: bool(one.snapshot or one.is_dump or stored.transfer.kind is TransferKind.MOVE)
             and is_worth_saving(stored, one),
             Step.SAVE: one.must_save and is_worth_saving(stored, one),
             Step.READ_BACK: bool(one.saved) and not one.is_read_back,
             Step.KEEP: bool(one.saved),
             Step.FIRST_RESTORE: bool(one.snapshot),
-            Step.RESTORE: bool(one.snapshot),
+            Step.FIRST_BACKUP: not one.is_running,
+            Step.BACKUP: not stored.transfer.stack or one.volume in guarded_volumes(stored),
+            Step.RESTORE: is_copied or bool(one.scratch),
             Step.UNDO: is_live(stored, one) and one.fill == "partial" and bool(one.saved) and not one.was_partial,
             Step.TIDY: stored.has_drafts,
         }
@@ -480,9 +492,20 @@ def _work(stored: StoredTransfer, facts: Facts) -> Turn:
             stored = replace(stored, jobs=jobs, spent=(*stored.spent, replace(job, has_ended=not state.may_run)))
             if isinstance(state.outcome, Failure):
                 return _after_failure(stored, job, state.outcome, now_s)
+            if isinstance(state.outcome, Space) and (surprise := _surprise(stored, job.volume, state.outcome)):
+                return failed(stored, surprise, now_s)
             stored = _after_success(stored, job, state.outcome)
             return stored if _pending(stored) else _next(stored, now_s)
     return _watch(stored, facts) if stored.jobs else _launch(stored, facts)
+
+
+def _surprise(stored: StoredTransfer, volume: str, space: Space) -> str:
+    """Why a stack's volume must not be filled after all, or "". Nobody has agreed to the loss of its data."""
+    cargo = next(cargo for cargo in stored.cargo if cargo.volume == volume)
+    is_unsaved = bool(stored.transfer.stack) and not cargo.must_save and Step.SAVE not in stored.steps
+    if (cargo.loads_in_place or is_unsaved) and space.exists and not space.is_empty:
+        return f"volume {volume} on {cargo.target} has got data since the plan. It is untouched"
+    return ""
 
 
 def _breach(stored: StoredTransfer, sight: Sight, term: int) -> str:
@@ -491,7 +514,7 @@ def _breach(stored: StoredTransfer, sight: Sight, term: int) -> str:
         return moved
     if not stored.is_halted:
         return ""
-    active = _names(one for one in sight.users if one.is_active)
+    active = _names(one for one in sight.users if one.is_active and not one.is_bystander)
     if active or not set(sight.marks) <= set(stored.marks):
         return f"{active or 'a service'} was started during the copy, and may have written to the volume"
     is_unseen = not stored.on_swarm and stored.transfer.step is Step.BACKUP and term != stored.term
@@ -515,7 +538,10 @@ def _launch(stored: StoredTransfer, facts: Facts) -> Turn:
         return _next(replace(stored, steps=(*reads, step, *stored.steps)), facts.now_s)
     if 0 < stored.retry_s - facts.now_s <= RETRY_S:
         return Wait(f"{stored.transfer.message}: about to try again")
-    if (step in RESTORES or step is Step.SAVE) and (writer := _earlier_writer(stored, facts.others)):
+    if step is Step.UNDO:  # a dead node must not keep the others from their data
+        pending = [cargo for cargo in pending if not _earlier_writer(stored, facts.others, [cargo])] or pending
+    written = pending if step is Step.UNDO else stored.cargo
+    if (step in RESTORES or step is Step.SAVE) and (writer := _earlier_writer(stored, facts.others, written)):
         return writer
     if (step in BACKUPS or step in EXCLUSIVE) and (rival := _rival(stored, facts.others)):
         return Wait(rival)
@@ -523,7 +549,8 @@ def _launch(stored: StoredTransfer, facts: Facts) -> Turn:
     jobs = tuple(_job(stored, one, stored.serial + number) for number, one in enumerate(pending, 1))
     for one in pending if step in RESTORES else ():
         stored = _with_cargo(stored, one.volume, fill="partial")
-    return replace(stored, jobs=jobs, serial=stored.serial + len(jobs), has_drafts=stored.has_drafts or step in BACKUPS)
+    has_drafts = stored.has_drafts or (step in BACKUPS and not _set_of(stored))
+    return replace(stored, jobs=jobs, serial=stored.serial + len(jobs), has_drafts=has_drafts)
 
 
 def _missing_reads(stored: StoredTransfer) -> list[Step]:
@@ -534,13 +561,13 @@ def _missing_reads(stored: StoredTransfer) -> list[Step]:
     return [step for step in reads if _pending(_with(stored, step=step))]
 
 
-def _earlier_writer(stored: StoredTransfer, others: Sequence[StoredTransfer]) -> Wait | None:
+def _earlier_writer(stored: StoredTransfer, others: Sequence[StoredTransfer], cargo: Iterable[Cargo]) -> Wait | None:
     """A job that was given up may still write to the target, for as long as its node is cut off."""
-    transfer = stored.transfer
+    transfer, targets = stored.transfer, {item.volume: stored.target_of(item) for item in cargo}
     spent = (job for one in (stored, *others) if one.transfer.cluster == transfer.cluster for job in one.spent)
     for job in (job for job in spent if not job.is_sealed):
-        if job.step in RESTORES and job.node == transfer.target_id and job.volume in transfer.volumes:
-            return Wait(f"waiting until job {job.name} on {transfer.target} has certainly ended", END_S)
+        if job.step in RESTORES and job.volume in targets and job.node == targets[job.volume][0]:
+            return Wait(f"waiting until job {job.name} on {targets[job.volume][1]} has certainly ended", END_S)
     return None
 
 
@@ -553,7 +580,7 @@ def _rival(stored: StoredTransfer, others: Sequence[StoredTransfer]) -> str:
         shares = (step in BACKUPS and bool(one.jobs)) or (bool(one.deadline_s) and step in (Step.STOP, Step.BACKUP))
         is_reserved = one.is_halted and _will_keep(one) and not stored.is_halted
         if (step in EXCLUSIVE and one.jobs) or (is_exclusive and shares) or is_reserved:
-            return f"waiting for the {one.transfer.kind} of volume {one.transfer.volume} in repository {repository}"
+            return f"waiting for {subject_of(one.transfer)} in repository {repository}"
     return ""
 
 
@@ -565,7 +592,7 @@ def _will_keep(stored: StoredTransfer) -> bool:
 def _job(stored: StoredTransfer, cargo: Cargo, serial: int) -> StoredJob:
     transfer, step = stored.transfer, stored.transfer.step
     is_on_target = step in (*RESTORES, *SAVING, Step.MEASURE) or transfer.kind is TransferKind.RESTORE
-    node = transfer.target_id if is_on_target else transfer.source_id
+    node = stored.target_of(cargo)[0] if is_on_target else transfer.source_id or cargo.home_id
     digest = hashlib.sha256(repr((transfer.cluster, transfer.volume, transfer.id, transfer.created_s)).encode())
     return StoredJob(
         f"skep-{transfer.kind}-{digest.hexdigest()[:10]}-{serial}",
@@ -574,6 +601,12 @@ def _job(stored: StoredTransfer, cargo: Cargo, serial: int) -> StoredJob:
         "" if stored.is_anywhere and step in EXCLUSIVE else node,
         cargo.saved if step in (Step.READ_BACK, Step.KEEP, Step.UNDO) else cargo.snapshot,
     )
+
+
+def _set_of(stored: StoredTransfer) -> SetName | None:
+    """The set to which the transfer's snapshots belong. Its seal confirms them, or they are discarded with it."""
+    transfer = stored.transfer
+    return SetName(transfer.stack, stored.set_id) if transfer.stack and transfer.kind is TransferKind.BACKUP else None
 
 
 def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
@@ -585,7 +618,9 @@ def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
     source = transfer.volume if transfer.as_name and step is Step.RESTORE else volume
     action: restic.Action
     if step in BACKUPS:
-        action = restic.Backup(volume, read_all=step is not Step.FIRST_BACKUP)
+        action = restic.Backup(volume, read_all=step is not Step.FIRST_BACKUP, part_of=_set_of(stored))
+    elif step is Step.RESTORE and cargo.scratch:
+        action, repository = restic.CopyVolume(volume, cargo.scratch, labels), ""
     elif step in RESTORES:
         action = restic.Restore(volume, job.snapshot, source, read_all=step is not Step.FIRST_RESTORE, labels=labels)
     elif step in (Step.READ, Step.READ_BACK):
@@ -608,7 +643,7 @@ def _after_success(stored: StoredTransfer, job: StoredJob, outcome: restic.Outco
     if isinstance(outcome, Space):
         if stored.transfer.kind is TransferKind.RESTORE:  # the target may have been empty at the time of the plan
             stored = replace(stored, steps=(Step.READ, *stored.steps))
-        return _with_cargo(stored, volume, must_save=outcome.exists and not outcome.is_empty)
+        return _with_cargo(stored, volume, must_save=needs_saving(stored, outcome))
     if not isinstance(outcome, Snapshot):
         stored = _with_cargo(stored, volume, fill="undone") if step is Step.UNDO else stored
         stored = _with_cargo(stored, volume, is_read=True) if step is Step.READ else stored
@@ -634,8 +669,9 @@ def _after_failure(stored: StoredTransfer, job: StoredJob, failure: Failure, now
         return replace(stored, is_anywhere=True)
     is_needed = step is not Step.TIDY and not (step is Step.CONFIRM and stored.transfer.kind is TransferKind.MOVE)
     may_wait = is_needed and not (stored.is_halted and stored.transfer.services) and age_s < LOCKED_S
-    if (cause is Cause.LOCKED and may_wait) or (step is Step.UNDO and age_s < STALL_S):
+    if (cause is Cause.LOCKED and may_wait) or (step is Step.UNDO and (age_s < STALL_S or stored.jobs)):
         return replace(stored, retry_s=now_s + RETRY_S)
     if cause in (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY, Cause.READ_ONLY):
         stored = replace(stored, has_drafts=False)  # the next backup discards them
-    return failed(stored, failure.message + way_past(stored.transfer, job.volume, cause), now_s)
+    place = f"volume {job.volume}: " if stored.transfer.stack else ""
+    return failed(stored, place + failure.message + way_past(stored.transfer, job.volume, cause), now_s)

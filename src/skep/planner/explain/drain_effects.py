@@ -17,7 +17,7 @@ from skep.model.service_drain import (
     written_mounts,
 )
 from skep.model.service_update import disturbs_others
-from skep.model.transfers import Transfer
+from skep.model.transfers import Reservation
 from skep.model.views import DrainEffectView
 from skep.model.volumes import is_on_disk, local_volumes, mount_of, pins_of, volumes_on
 from skep.planner.explain.scheduler import Scheduler
@@ -103,10 +103,11 @@ def move_effects(move: DrainMove, services: Sequence[Service], tasks: Sequence[T
     return [DrainEffectView(name, counts.get(name, 0), counts.get(name, 0), "replace", detail) for name in move.stops]
 
 
-def transfer_effect(transfer: Transfer) -> DrainEffectView:
+def transfer_effect(transfer: Reservation) -> DrainEffectView:
     """The effect on a transfer that needs the node."""
-    detail = f"the {transfer.kind} of this volume would fail; wait for it with `skep volume wait {transfer.volume}`"
-    return DrainEffectView(transfer.volume, 0, 0, "stop", detail, needs_force=True)
+    noun, name = ("stack", transfer.stack) if transfer.stack else ("volume", transfer.volume)
+    detail = f"the {transfer.kind} of this {noun} would fail; wait for it with `skep {noun} wait {name}`"
+    return DrainEffectView(name, 0, 0, "stop", detail, needs_force=True)
 
 
 def harm(effects: Sequence[DrainEffectView]) -> str:

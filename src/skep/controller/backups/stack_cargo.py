@@ -1,0 +1,161 @@
+"""Plans and stores the one transfer that carries a stack's volumes, for `controller/sets/`. `driver.py` runs it."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from random import Random
+
+from skep.controller.backups.places import Places
+from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.backups.transfers import PROBE_S
+from skep.model.errors import RefusedError
+from skep.model.restic import Failure, Measure, Order, Space
+from skep.model.spec import WorkloadSpec
+from skep.model.transfers import (
+    Cargo,
+    CargoPlan,
+    CargoRequest,
+    Reservation,
+    StoredTransfer,
+    StoredTransfers,
+    TransferKind,
+    TransferRecord,
+    TransferState,
+)
+from skep.planner.backups import plans, stack_cargo, steps
+from skep.planner.backups.records import with_transfer
+from skep.planner.backups.reports import subject_of
+from skep.ports import Clock
+
+
+class StackCargo:
+    """The transfer is stored with its first volume, and found by its cluster, stack and ID."""
+
+    def __init__(self, places: Places, jobs: ResticJobs, clock: Clock, rng: Random) -> None:
+        self._places, self._jobs, self._clock, self._rng = places, jobs, clock, rng
+        self.records = places.pins.transfers
+
+    # --- Plans
+
+    async def plan(self, request: CargoRequest, specs: Sequence[WorkloadSpec] = ()) -> CargoPlan:
+        """Choose the nodes, and measure. Raises RefusedError with a line for each refusal.
+
+        `specs` are the workloads of a stack that is not stored yet. A backup leaves out volumes that never had data.
+        """
+        self._require_idle(request.cluster, (item.volume for item in request.cargo), request.stack)
+        request, notes = await self._routed(request, specs)
+        records = self._records_of(request)
+        stored = stack_cargo.new_transfer(request, records, self._clock.wall_s())
+        sight = await self._places.sight(stored)
+        refusals = [*plans.refusals(stored, sight, records, self._jobs.repositories[request.repository])]
+        if fault := await self._jobs.access_fault(request.cluster, request.repository):
+            refusals.append(fault)
+        if refusals:
+            raise RefusedError("\n".join(refusals))
+        stored, of_mounts = await self._places.stops.plan(stored, sight)
+        if request.kind is TransferKind.BACKUP:
+            notes += await self._estimate(stored, len(plans.stopped_services(stored, sight)))
+            return CargoPlan(stack_cargo.plan_view(stored, sight, [*notes, *of_mounts]), request.cargo, {})
+        present = [item for item in stored.cargo if not item.is_new]
+        of_disks = {item.target_id: item for item in (*stored.cargo, *present)}.values()
+        spaces = await self._measure(request.cluster, [*dict.fromkeys((*present, *of_disks))])
+        stored, free, notes = stack_cargo.with_space(stored, spaces)
+        return CargoPlan(stack_cargo.plan_view(stored, sight, [*of_mounts, *notes]), stored.cargo, free)
+
+    async def _routed(self, request: CargoRequest, specs: Sequence[WorkloadSpec]) -> tuple[CargoRequest, list[str]]:
+        cluster, volumes = request.cluster, [item.volume for item in request.cargo]
+        await self._places.marks.recall(cluster)
+        survey, named = await self._places.survey(cluster, request.node, specs)
+        looks = (self._places.pins.look_for(cluster, volume, survey.data.nodes) for volume in volumes)
+        seen = dict(zip(volumes, await asyncio.gather(*looks), strict=True))
+        request, unused = replace(request, cargo=stack_cargo.with_homes(request.cargo, survey)), []
+        if request.kind is TransferKind.RESTORE:
+            cargo, refusals = stack_cargo.with_targets(request, survey, named, seen)
+        else:
+            unused = [v for v in volumes if stack_cargo.is_unused(survey, self.records.document(cluster, v), seen[v])]
+            cargo = tuple(item for item in request.cargo if item.volume not in unused)
+            refusals = [why for item in cargo for why in plans.source_refusals(survey, item.volume, request.stack)]
+        if refusals or not cargo:
+            raise RefusedError("\n".join(refusals) or f"no volume of stack {request.stack} has data yet")
+        return replace(request, cargo=cargo), [f"volume {name} is left out: no service has used it" for name in unused]
+
+    def _records_of(self, request: CargoRequest) -> dict[str, TransferRecord]:
+        return {item.volume: self.records.of(request.cluster, item.volume) for item in request.cargo}
+
+    async def _estimate(self, stored: StoredTransfer, services: int) -> list[str]:
+        if not services:
+            return []
+        cluster = stored.transfer.cluster
+        if not (last_s := stack_cargo.last_outage_s(stored, self.records.of_stack(cluster, stored.transfer.stack))):
+            spaces = await self._measure(cluster, [item for item in stored.cargo if not item.is_running])
+            sizes = {volume: space.size_bytes for volume, space in spaces.items() if isinstance(space, Space)}
+            cargo = tuple(replace(item, size_bytes=sizes.get(item.volume)) for item in stored.cargo)
+            stored = replace(stored, cargo=cargo)
+        return [*stack_cargo.stop_notes(stored, services, last_s)]
+
+    async def _measure(self, cluster: str, cargo: Sequence[Cargo]) -> dict[str, Space | Failure]:
+        async def measure(item: Cargo) -> tuple[str, Space | Failure]:
+            name, node = f"skep-look-{self._rng.getrandbits(48):012x}", item.target_id or item.home_id
+            outcome = await self._jobs.run(Order(name, cluster, node, "", Measure(item.volume)), PROBE_S)
+            assert isinstance(outcome, Space | Failure)
+            return item.volume, outcome
+
+        return dict(await asyncio.gather(*map(measure, cargo)))
+
+    # --- Reservations
+
+    @asynccontextmanager
+    async def reserving(self, reservation: Reservation) -> AsyncIterator[None]:
+        """Store the reservation's owner in here, where nothing else can take its volumes. RefusedError if any has."""
+        async with self._places.pins.lock(reservation.cluster):
+            self._require_idle(reservation.cluster, reservation.volumes, reservation.stack)
+            yield
+
+    def _require_idle(self, cluster: str, volumes: Iterable[str], stack: str) -> None:
+        if rival := self.records.holder(cluster, volumes, stack):
+            raise RefusedError(plans.busy_refusal(rival))
+
+    # --- The transfer
+
+    async def start(self, request: CargoRequest) -> StoredTransfer:
+        """Store the transfer of the planned cargo, unless its ID has one. Its steps notice what has changed since."""
+        await self._places.marks.recall(request.cluster)
+        async with self._places.pins.lock(request.cluster):
+            if known := self.find(request.cluster, request.stack, request.id):
+                return known
+            stored = stack_cargo.new_transfer(request, self._records_of(request), self._clock.wall_s())
+            self._require_idle(request.cluster, stored.transfer.volumes, request.stack)
+
+            def added(document: StoredTransfers) -> StoredTransfers:
+                return document if document.named(stored.transfer.id) else with_transfer(document, stored)
+
+            await self.records.change(request.cluster, stored.transfer.volume, added)
+        return stored
+
+    def find(self, cluster: str, stack: str, id: str) -> StoredTransfer | None:
+        """The transfer with its progress. Trust its `may_load` only after `Marks.recall`."""
+        own_id = stack_cargo.transfer_id(stack, id)
+        return next((stored for stored in self.records.of_stack(cluster, stack) if stored.transfer.id == own_id), None)
+
+    async def loaded(self, cluster: str, stack: str, id: str) -> None:
+        """Note that ALL volumes that are loaded in place are complete, and that their copies have ended."""
+        await self._change(cluster, stack, id, lambda now: replace(now, is_loaded=True) if now.may_load else now)
+
+    async def cancel(self, cluster: str, stack: str, id: str, error: str) -> None:
+        """Have the transfer take its way back, if it is active. Raises RefusedError if it is too late for a restore."""
+
+        def cancelled(stored: StoredTransfer) -> StoredTransfer:
+            if stored.outcome or not stored.transfer.is_active:
+                return stored
+            if stored.transfer.kind is TransferKind.RESTORE and (why := steps.why_not_cancellable(stored)):
+                raise RefusedError(f"it is too late to cancel {subject_of(stored.transfer)}: {why}")
+            return steps.failed(stored, error, self._clock.wall_s(), TransferState.CANCELLED)
+
+        await self._change(cluster, stack, id, cancelled)
+
+    async def _change(
+        self, cluster: str, stack: str, id: str, change: Callable[[StoredTransfer], StoredTransfer]
+    ) -> None:
+        if stored := self.find(cluster, stack, id):
+            await self.records.change_transfer(stored.transfer, change)

@@ -1,0 +1,96 @@
+"""Orders the stop and the start of a stack's transfer by `depends_on`.
+
+The conditions are those of `planner/stacks/stops.py`. A user's stop is stored with each workload, and this one only
+with its transfer. A job or a stopped service takes its turn like any other, so the order also holds across it.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from graphlib import CycleError, TopologicalSorter
+
+from skep.model.spec import StackSpec
+from skep.model.stack import Dependency
+from skep.model.transfers import Dependant, StoredTransfer
+from skep.planner.backups.sight import Sight, User
+
+GRACE_S = 60.0
+"""A dependency that is optional, or need only have started, gets this long to become healthy. Until then its name
+does not resolve, and its dependants had it before the stop."""
+
+Graph = Mapping[str, tuple[Dependency, ...]]
+"""The dependencies of workloads. All names are those of workloads."""
+
+
+def graph_of(revisions: Iterable[StackSpec]) -> Graph:
+    """Join the revisions of a stack that may be running. One that contradicts the order so far is left out."""
+    graph: dict[str, tuple[Dependency, ...]] = {}
+    for stack in revisions:
+        joined = dict(graph)
+        for service in stack.contents.services:
+            name = f"{stack.name}_{service.name}"
+            needs = (replace(need, service=f"{stack.name}_{need.service}") for need in service.depends_on)
+            joined[name] = tuple(dict.fromkeys((*graph.get(name, ()), *needs)))
+        try:
+            TopologicalSorter({name: [need.service for need in needs] for name, needs in joined.items()}).prepare()
+        except CycleError:
+            continue
+        graph = joined
+    return graph
+
+
+def dependants_of(names: Collection[str], graph: Graph) -> tuple[Dependant, ...]:
+    """The workloads that need any of these, also by way of others."""
+    stopped = set(names)
+    while more := {name for name, needs in graph.items() if any(need.service in stopped for need in needs)} - stopped:
+        stopped |= more
+    found = (Dependant(name, tuple(need for need in graph[name] if need.service in stopped)) for name in sorted(graph))
+    return tuple(dependant for dependant in found if dependant.needs)
+
+
+def needed_by(dependants: Iterable[Dependant]) -> tuple[str, ...]:
+    """The names of their dependencies."""
+    return tuple(sorted({need.service for dependant in dependants for need in dependant.needs}))
+
+
+def in_start_order(names: Collection[str], dependants: Sequence[Dependant]) -> list[str]:
+    """The names, each after those that it needs."""
+    graph = dict.fromkeys(sorted(names), ()) | {dependant.name: needed_by([dependant]) for dependant in dependants}
+    return [name for name in TopologicalSorter(graph).static_order() if name in names]
+
+
+def queued_to_stop(stored: StoredTransfer, sight: Sight) -> tuple[str, ...]:
+    """The workloads that must go on running, because a dependant has not stopped yet."""
+    running = {*stored.queued, *(user.name for user in sight.users if user.is_active or user.is_unsettled)}
+    needed = needed_by(dependant for dependant in stored.dependants if dependant.name in running)
+    return tuple(name for name in stored.queued if name in needed)
+
+
+def queued_at_start(stored: StoredTransfer) -> tuple[str, ...]:
+    """The workloads that stay stopped when the halt ends. Those whose turn to stop has not come just run on."""
+    stopped = (dependant.name for dependant in stored.dependants if dependant.name not in stored.queued)
+    return tuple(stopped) if stored.is_halted else stored.queued
+
+
+def awaited(stored: StoredTransfer, sight: Sight, waited_s: float) -> dict[str, set[str]]:
+    """The workloads that must stay stopped, each with the dependencies that it waits for."""
+    users = {user.name: user for user in sight.users}
+
+    def is_met(need: Dependency) -> bool:
+        user = users.get(need.service) or User(need.service)
+        if user.name in stored.queued or (need.condition == "completed" and user.is_busy):
+            return False
+        if not (user.is_wanted and user.name in stored.transfer.services) or (user.is_up and not user.may_stop):
+            return True
+        return waited_s >= GRACE_S and (not need.required or (need.condition == "started" and user.is_active))
+
+    waiting = (dependant for dependant in stored.dependants if dependant.name in stored.queued)
+    unmet = {dependant.name: {need.service for need in dependant.needs if not is_met(need)} for dependant in waiting}
+    return {name: services for name, services in unmet.items() if services}
+
+
+def without_needs(dependants: Iterable[Dependant], names: Collection[str]) -> tuple[Dependant, ...]:
+    """The dependants once they no longer wait for these workloads."""
+    return tuple(
+        replace(dependant, needs=tuple(need for need in dependant.needs if need.service not in names))
+        for dependant in dependants
+    )
