@@ -62,7 +62,8 @@ class ApplyBody(Body):
     tags again. kind: accept only this kind. why: a reason, stored with each revision. ifGeneration: the required
     generation of the single object in the files, or 0 if it must not exist. registryAuth: values of Docker's
     X-Registry-Auth header, by stack and image. ifGenerations: like ifGeneration, for several objects. marks: by
-    stack, a name for its content, which /v1/deliveries returns."""
+    stack, a name for its content, which /v1/deliveries returns. noBackup: deploy stacks without the backup of
+    before_release."""
 
     files: Files
     registry_auth: dict[str, dict[str, str]] = Field(default_factory=dict)
@@ -73,11 +74,12 @@ class ApplyBody(Body):
     if_generation: IfGeneration = None
     if_generations: list[GenerationBody] = Field(default_factory=list, max_length=FILES_MAX, fail_fast=True)
     marks: dict[str, Mark] = Field(default_factory=dict)
+    no_backup: bool = False
 
 
 class PlanBody(Body):
-    """Files to preview. adopt, resolve, kind and registryAuth work as in apply. cachedImages: for stacks, reuse the
-    registry responses of the last five minutes' plans."""
+    """Files to preview. adopt, resolve, kind, registryAuth and noBackup work as in apply. cachedImages: for stacks,
+    reuse the registry responses of the last five minutes' plans."""
 
     files: Files
     registry_auth: dict[str, dict[str, str]] = Field(default_factory=dict)
@@ -85,6 +87,7 @@ class PlanBody(Body):
     resolve: bool = False
     kind: KindName | None = None
     cached_images: bool = False
+    no_backup: bool = False
 
 
 class CheckBody(Body):

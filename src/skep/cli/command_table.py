@@ -228,6 +228,7 @@ STACK_OPTIONS = (
     COMPOSE,
 )
 DETACH = switch("detach", "-d", "--detach", help="Exit without waiting (the default). --detach=false means --wait.")
+NO_BACKUP = switch("no_backup", "--no-backup", help="Deploy without the backup that before_release asks for.")
 DEPLOY = (
     switch(
         "with_registry_auth",
@@ -235,6 +236,7 @@ DEPLOY = (
         help="Send your registry logins. The server's own logins are always sent.",
     ),
     switch("adopt", "--adopt", help="Take over a stack that is already running."),
+    NO_BACKUP,
     DRY_RUN,
     NO_PROGRESS,
     DETACH,

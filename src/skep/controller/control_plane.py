@@ -26,6 +26,7 @@ from skep.controller.features.urls import UrlFeature
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler, WorkerPool
 from skep.controller.repository.records import RecordRepository
+from skep.controller.stacks.before_release import ReleaseBackups
 from skep.controller.stacks.deliveries import Deliveries
 from skep.model.errors import RefusedError
 from skep.model.spec import Kind
@@ -46,6 +47,8 @@ class ControlPlane:
         maintenance = MaintenanceFeature(core, drains, urls.urls)
         alerts = AlertFeature(core)
         self._objects = objects = Objects(core, drains)
+        releases = ReleaseBackups(objects.stacks, backups.policies, sets.transfers, core.pins.transfers)
+        objects.stack_gates.append(releases.gate)
         objects.commands.on_applied.append(backups.restored_keeps.confirm)
         self._features: tuple[Feature, ...] = (core, alerts, backups, drains, checkups, maintenance, urls, sets)
         """They start in this order, on which the seeds of the simulation depend."""

@@ -41,11 +41,10 @@ def read_stacks(
 
 
 def _repository_faults(stack: FolderStack, repositories: Collection[str]) -> Iterator[Fault]:
-    for service in stack.spec.contents.services:
-        for volume, policy in service.options.backups:
-            if policy.to not in repositories:
-                message = f"skep.toml has no repository {policy.to}{did_you_mean(policy.to, repositories)}"
-                yield stack.stack.locate(Fault(message, f"volumes.{volume}.x-skep.backup.to"))
+    for path, policy in stack.spec.contents.policies.items():
+        if policy.to not in repositories:
+            message = f"skep.toml has no repository {policy.to}{did_you_mean(policy.to, repositories)}"
+            yield stack.stack.locate(Fault(message, f"{path}.to"))
 
 
 def _entries(folder: Folder, place: str) -> list[str]:

@@ -122,6 +122,13 @@ class StackContents:
     backup: StackPolicy | None = None
 
     @property
+    def policies(self) -> dict[str, BackupPolicy]:
+        """All backup policies, by their paths in a stack file. A path has a volume's full name in place of its key."""
+        own = (pair for service in self.services for pair in service.options.backups)
+        of_volumes = {f"volumes.{volume}.x-skep.backup": policy for volume, policy in own}
+        return {"x-skep.backup": self.backup, **of_volumes} if self.backup else of_volumes
+
+    @property
     def awaited(self) -> set[str]:
         """The services that others wait for to complete."""
         needs = (need for service in self.services for need in service.depends_on)

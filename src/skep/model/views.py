@@ -240,7 +240,7 @@ class StackTotalsView:
 class StackPlanView:
     """The effects of deploying a stack, compared with the live cluster. `restores` is the generation that a rollback
     returns to, or 0. `plainEngine`: the cluster is not a Swarm. `unreachable`: the cluster did not respond, so the
-    restarts are unknown."""
+    restarts are unknown. `backsUp`: the stack is backed up before the deploy starts."""
 
     services: tuple[ServicePlanView, ...] = ()
     objects: tuple[ObjectPlanView, ...] = ()
@@ -249,6 +249,7 @@ class StackPlanView:
     restores: int = 0
     plain_engine: bool = False
     unreachable: bool = False
+    backs_up: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -489,6 +490,8 @@ class ApplyOptions:
     """The server has made the files from a stored spec, so they do not show that this is up to date."""
     marks: Mapping[str, str] = field(default_factory=dict, hash=False)
     """By stack: the mark to store as its `Delivery`."""
+    no_backup: bool = False
+    """Stacks are deployed without the backup of `before_release`."""
 
 
 PLAIN = ApplyOptions()

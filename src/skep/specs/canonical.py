@@ -264,7 +264,7 @@ def stack_summary(
         workload = workload_of(service, spec.name, "", spec.resolve_image)
         order = summary["Services"][service.name].get("DependsOn")
         shown = _object(_workload(workload, hide, others) if hide else workload, WorkloadDocument)
-        shown |= shown_settings(service.options)
+        shown |= shown_settings(service.options) | stack.set_settings(service.options, hide)
         if service.options.rollback == "keep":
             shown["OnRollback"] = "keep"
         summary["Services"][service.name] = shown | ({"DependsOn": order} if order else {})

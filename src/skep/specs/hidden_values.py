@@ -131,7 +131,7 @@ def _stands_out_in_prose(text: str, start: int, end: int) -> bool:
 
 
 def values_of(spec: Spec) -> SpecValues:
-    """The spec's hidden values. Those of a stack's services are only their variables: each workload has the rest."""
+    """The spec's hidden values. A stack has only its services' variables and commands: the workloads have the rest."""
     if isinstance(spec, WorkloadSpec):
         return SpecValues(_of_workload(spec), _public_of_workload(spec))
     if isinstance(spec, StackSpec):
@@ -155,7 +155,10 @@ def _of_workload(spec: WorkloadSpec) -> Iterator[tuple[str, str]]:
     yield from chain(*(one.options for one in spec.attachments))
     labels = chain(spec.labels, spec.service_labels, spec.container_labels, *(one.labels for one in spec.mounts))
     yield from (label for label in labels if looks_secret(*label))
-    for words in ((*spec.command, *spec.args), spec.health_check.test[1:] if spec.health_check else ()):
+    commands = spec.stack.options.commands if spec.stack else {}
+    yield from commands.items()
+    check = spec.health_check.test[1:] if spec.health_check else ()
+    for words in ((*spec.command, *spec.args), check, *map(str.split, commands.values())):
         if looks_secret("", " ".join(words)):
             yield from ((before if before.startswith("-") else "", word) for before, word in pairwise(("", *words)))
 
@@ -165,6 +168,12 @@ def _public_of_workload(spec: WorkloadSpec) -> Iterator[str]:
     yield from (*spec.networks, *spec.constraints, *(name for name, _ in spec.env))
     yield from (f"{one.source} {one.target}" for one in spec.mounts)
     yield from (f"{one.source} {one.target}" for one in (*spec.secrets, *spec.configs))
+    yield from _programs(spec.stack.options.commands) if spec.stack else ()
+
+
+def _programs(commands: Mapping[str, str]) -> Iterator[str]:
+    """The program at the start of each command. An error such as `pg_dump: not found` is useless without it."""
+    return (found[0] for command in commands.values() if (found := re.match(r"[a-z_/-]+(?= )", command)))
 
 
 def _of_stack(spec: StackSpec) -> SpecValues:
@@ -175,7 +184,8 @@ def _of_stack(spec: StackSpec) -> SpecValues:
     for service in contents.services:
         variables = list_at(service.body, "TaskTemplate", "ContainerSpec", "Env")
         named += (str(variable).partition("=")[::2] for variable in variables)
-        public.append(str(service.body.get("Name")))
+        named += service.options.commands.items()
+        public += (str(service.body.get("Name")), *_programs(service.options.commands))
     return SpecValues(named, public)
 
 

@@ -5,7 +5,7 @@
 
 import base64
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import fields
 from typing import Any
 
@@ -58,6 +58,13 @@ def options_document(options: ServiceOptions) -> JsonObject:
     written = {name: value for name, value, default in values if value != default}
     backups = {volume: policy_document(policy) for volume, policy in options.backups}
     return {**written, **_nonempty(Backups=backups, Whiles=dict(options.whiles))}
+
+
+def set_settings(options: ServiceOptions, hide: Callable[[str], str] | None = None) -> dict[str, str]:
+    """A service's part in the stack's set, for plans and histories. `hide` replaces the commands."""
+    shown = {f"While.{volume}": str(while_) for volume, while_ in options.whiles}
+    shown |= {"DumpOf": options.dump_of} if options.dump_of else {}
+    return shown | {name: hide(command) if hide else command for name, command in options.commands.items()}
 
 
 def options_of(document: Mapping[str, Any]) -> ServiceOptions:

@@ -63,19 +63,24 @@ _FIELDS = {
     "user": ("User",),
     "volumes": ("Mounts",),
     "working_dir": ("Dir", "WorkingDir"),
+    "x-skep.backup.while": ("While",),
     "x-skep.ca_file": ("Ca",),
     "x-skep.connect_to": ("ConnectTo",),
+    "x-skep.dump": ("Dump",),
+    "x-skep.dump_of": ("DumpOf",),
     "x-skep.expect_status": ("ExpectStatus",),
+    "x-skep.load": ("Load",),
     "x-skep.overlap": ("Overlap",),
     "x-skep.replicas_per_run": ("ReplicasPerRun",),
     "x-skep.schedule": ("Schedule",),
     "x-skep.timeout": ("Timeout",),
     "x-skep.timezone": ("Timezone",),
     "x-skep.url": ("URL",),
+    "x-skep.verify": ("Verify",),
 }
 _KEYS = {field: key for key, fields in _FIELDS.items() for field in fields} | {"Updating.ProgressDeadline": ""}
 
-_USER_MAPS = ("environment", "labels", "options", "sysctls", "generic_resources")
+_USER_MAPS = ("environment", "labels", "options", "sysctls", "generic_resources", "while")
 """The user chooses the names below these keys, so they keep their spelling."""
 
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z])(?=[A-Z])")

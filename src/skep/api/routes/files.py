@@ -35,14 +35,25 @@ def files_router(commands: Commands, dry_runs: DryRuns, reading: FileParser) -> 
         files = await reading.read(_texts(body.files))
         generations = {one.key: one.generation for one in body.if_generations}
         options = ApplyOptions(
-            _kind(body.kind), body.adopt, body.resolve, body.registry_auth, generations, marks=body.marks
+            _kind(body.kind),
+            body.adopt,
+            body.resolve,
+            body.registry_auth,
+            generations,
+            marks=body.marks,
+            no_backup=body.no_backup,
         )
         return await commands.apply(files, Caller(who(request), body.why, body.if_generation), options)
 
     @router.post("/plan", response_model=answers(PlanView), operation_id="plan")
     async def plan(body: PlanBody, large: Large = False) -> tuple[PlanView, ...]:
         options = ApplyOptions(
-            _kind(body.kind), body.adopt, body.resolve, logins=body.registry_auth, cached_images=body.cached_images
+            _kind(body.kind),
+            body.adopt,
+            body.resolve,
+            logins=body.registry_auth,
+            cached_images=body.cached_images,
+            no_backup=body.no_backup,
         )
         return await dry_runs.plan(await reading.read(_texts(body.files)), options)
 

@@ -22,6 +22,7 @@ def deploy(
     name: str | None,
     with_registry_auth: bool,
     adopt: bool,
+    no_backup: bool,
     dry_run: bool,
     quiet: bool,
     detach: bool,
@@ -48,6 +49,8 @@ def deploy(
     check_detach(detach, wait)
     file = read_stack(split_commas(names), StackFlags(name, **flags))
     body: dict[str, Any] = {"files": [file]}
+    if no_backup:  # an older server refuses the field
+        body["noBackup"] = True
     if with_registry_auth:
         stack = json.loads(file["text"])
         body["registryAuth"] = {stack["Name"]: _logins(stack)}

@@ -20,10 +20,12 @@ from skep.model.json import JsonObject
 from skep.model.restic import Repository
 from skep.model.service_stop import is_stopped
 from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.stack import StackContents
 from skep.model.views import ChangeView, PlanView, StackPlanView
 from skep.model.volumes import VolumeSite, backup_policies, kept_volumes
 from skep.planner.backups.policy_checks import ClusterFacts, access_fault, policy_faults, policy_notes
 from skep.planner.explain.object_problems import listing
+from skep.planner.sets.policy_checks import leaving_notes, promise_of, set_faults, set_notes
 from skep.planner.volumes.checks import (
     Writer,
     live_writer,
@@ -48,7 +50,7 @@ READ_S = 10.0
 class DataRequest:
     """The workloads that a request gives one object. It removes the services `pruned`, and leaves `kept` running.
 
-    `networks` are the create requests of a stack's networks.
+    `networks` are the create requests of a stack's networks. `contents` and `earlier` are its new and stored ones.
     """
 
     key: Key
@@ -56,6 +58,8 @@ class DataRequest:
     pruned: Collection[str] = ()
     kept: Collection[str] = ()
     networks: Sequence[JsonObject] = ()
+    contents: StackContents = field(default_factory=StackContents)
+    earlier: StackContents = field(default_factory=StackContents)
 
 
 View = TypeVar("View", bound=PlanView | ChangeView)
@@ -145,7 +149,7 @@ class VolumeChecks:
         shared = "its cluster's settings say shared_volumes" if cluster.name in self.pins.shared else ""
         facts = ClusterFacts(cluster.after(beside), cluster.engines, cluster.sites, cluster.no_backups or shared)
         faults = (fault for spec in request.workloads for fault in policy_faults(spec, facts, self.repositories))
-        return list(dict.fromkeys(faults))
+        return [*dict.fromkeys(faults), *set_faults(request.key.name, request.contents, facts, self.repositories)]
 
     async def scaling_faults(self, spec: WorkloadSpec) -> list[str]:
         """The reasons to refuse a new count of a stack's service."""
@@ -185,10 +189,19 @@ class VolumeChecks:
         names = (*request.pruned, *(spec.name for spec in request.workloads))
         specs = (*request.workloads, *(cluster.stored[name] for name in names if name in cluster.stored))
         volumes = {mount.source for spec in specs for mount in spec.mounts}
-        return tuple(policy_notes(volumes, [*cluster.stored.values()], cluster.after(beside), self.clock.wall_s()))
+        before, after, now_s = [*cluster.stored.values()], cluster.after(beside), self.clock.wall_s()
+        stack, pins = request.key.name, ClusterFacts(after, cluster.engines, cluster.sites).pins
+        old, new = promise_of(stack, request.earlier, before, pins), promise_of(stack, request.contents, after, pins)
+        members = [member.volume for member in new.data.members] if new else []
+        return (
+            *policy_notes(volumes, before, after, now_s, members),
+            *(leaving_notes(stack, old, new, after) if old else ()),
+            *(set_notes(stack, new, (), now_s) if new and new != old else ()),
+        )
 
     async def _access_notes(self, request: DataRequest, cluster: _Cluster) -> tuple[str, ...]:
-        names = {one.to for one in backup_policies(request.workloads).values()} if cluster.swarm else set()
+        policies = backup_policies(request.workloads) | request.contents.policies
+        names = {policy.to for policy in policies.values()} if cluster.swarm else set()
         faults = []
         for repository in (self.repositories[name] for name in sorted(names.intersection(self.repositories))):
             access = await access_of(await self.clusters.manager(cluster.name), repository)
@@ -215,8 +228,8 @@ class VolumeChecks:
         )
 
     async def _clusters(self, requests: Sequence[DataRequest]) -> list[tuple[DataRequest, _Cluster]]:
-        """Each request that has mounts, with its cluster. Each cluster is read once."""
-        requests = [one for one in requests if any(spec.mounts for spec in one.workloads)]
+        """Each request that has mounts or a policy, with its cluster. Each cluster is read once."""
+        requests = [one for one in requests if any(spec.mounts or one.contents.backup for spec in one.workloads)]
         documents = [one for one in await self.catalog.list() if not one.fault] if requests else []
         sent = [SpecDocument(one.workloads[0].key, "", 0, False, to_json(one.workloads[0]), ()) for one in requests]
         places = self.topology.places([*documents, *sent])

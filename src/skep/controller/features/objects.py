@@ -43,7 +43,7 @@ from skep.controller.workloads.swarm.backend import ServiceBackend
 from skep.controller.workloads.swarm.group_readiness import GroupReadiness
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
 from skep.controller.workloads.swarm.stack_services import RecentImages, StackServices
-from skep.model.spec import Kind
+from skep.model.spec import Key, Kind
 
 
 class Objects:
@@ -112,7 +112,8 @@ class Objects:
         objects = StackObjects(catalog, drivers, world.secrets, core.event_log)
         surveyor = Surveyor(catalog, core.topology, clusters, static, objects, core.options.controller)
         images = StackImages(core.observations, core.client_logins, RecentImages(world.clock, core.group_images))
-        return StackKind(parts, surveyor, images, core.status, core.logs)
+        core.stack_records.listeners.append(lambda stack: world.wakeups.wake(Key(Kind.STACK, stack)))
+        return StackKind(parts, surveyor, images, core.status, core.logs, core.pause, core.stack_records)
 
     def _group_backend(self, term: int) -> Backend:
         core, world, options = self._core, self._core.world, self._core.options

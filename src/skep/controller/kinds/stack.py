@@ -12,7 +12,9 @@ from skep.controller.loop.reconciler import Actions
 from skep.controller.operations.logs.stream import WorkloadLogs
 from skep.controller.repository.leader_store import STARTING
 from skep.controller.repository.records import RecordRepository
+from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.stack_history import retried, rollback_target, rotated_objects
+from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.preview import ServicePreview
@@ -75,13 +77,21 @@ class StackKind(KindHandler):
     pause_notes = (SWARM_CONTINUES,)
 
     def __init__(
-        self, parts: KindParts, surveyor: Surveyor, images: StackImages, status: Status, logs: WorkloadLogs
+        self,
+        parts: KindParts,
+        surveyor: Surveyor,
+        images: StackImages,
+        status: Status,
+        logs: WorkloadLogs,
+        pause: SitePause,
+        transfers: StackTransferRecords,
     ) -> None:
         self._parts, self._catalog, self._status, self._logs = parts, parts.catalog, status, logs
         services = ServicePreview(parts.catalog, parts.predictor, parts.observations, images, parts.clock)
         self.requests = StackRequests(
-            parts.catalog, surveyor, surveyor.objects, services, parts.checks.volumes, self._redeploy_reasons
+            parts.catalog, surveyor, surveyor.objects, services, parts.checks.volumes, self._redeploy_reasons, pause
         )
+        self._transfers = transfers
         self.gates: list[Gate] = []
         self._reconciler: StackReconciler | None = None
 
@@ -89,7 +99,9 @@ class StackKind(KindHandler):
         parts, status, one = self._parts, self._status, self.requests.surveyor
         clusters = StackClusters(one.catalog, one.topology, one.clusters, one.static, one.objects, one.controller)
         check_rollback = self.requests.check_rollback
-        workloads = WorkloadAccess(status.views_of, status.spec_changed, self._logs.keep_last_failure, check_rollback)
+        workloads = WorkloadAccess(
+            status.views_of, status.spec_changed, self._logs.keep_last_failure, check_rollback, self._transfers.of
+        )
         self._reconciler = StackReconciler(
             parts.catalog,
             records,

@@ -405,7 +405,8 @@ def _text(value: Any) -> str:
 
 def is_secret(path: str, *texts: str, values: HiddenValues = NO_VALUES) -> bool:
     """Whether a diff must hide the values of this field. It must also if they contain one of `values`."""
-    if path.startswith("Env.") or (path.startswith("Logging.Options.") and not _LOG_ROTATION.fullmatch(path)):
+    is_like_variable = path.startswith("Env.") or path in ("Dump", "Load", "Verify")
+    if is_like_variable or (path.startswith("Logging.Options.") and not _LOG_ROTATION.fullmatch(path)):
         return True
     if path in ("Mounts", "Networks"):
         labelled = [text for text in texts if '"Labels":' in text]

@@ -22,6 +22,7 @@ def contents_hash(text: bytes) -> str:
     """Identifies a stored stack, apart from the options of its deploy."""
     stack = json.loads(text)
     parts = [stack.get(part) for part in ("Services", "Networks", "Configs", "Secrets")]
+    parts += [stack["Backup"]] if "Backup" in stack else []  # the stored hashes of other stacks stay valid
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()
 
 

@@ -39,6 +39,7 @@ from skep.planner.stacks.objects import data_change, data_of, leftovers, network
 from skep.ports import Clock, Engine
 from skep.specs.canonical import to_json
 from skep.specs.hidden_values import HiddenValues, values_of_service
+from skep.specs.stack import set_settings
 from skep.specs.stack_keys import file_key
 from skep.specs.urls import shown_settings
 from skep.store.documents import spec_of
@@ -127,7 +128,7 @@ class ServicePreview:
         note = _note(live, spec, change, is_taken_back=own is not None and not is_managed, is_pinned=bool(pin))
         hidden |= HiddenValues.of(spec) | HiddenValues(lambda: [values_of_service(live.spec)])
         changed = [*(_redacted(one, hidden) for one in change.fields), *_changes_of_runs(earlier, spec)]
-        changed += _changes_of_url(earlier[0] if earlier else None, spec)
+        changed += _changes_of_options(earlier[0] if earlier else None, spec)
         return ServicePlanView(
             spec.name,
             "adopted" if not is_managed else "configured" if changed else "unchanged",
@@ -156,7 +157,7 @@ class ServicePreview:
             replicas, restarts = _counts(() if stored else await self._effects_on_found(survey, spec))
             return ServicePlanView(spec.name, "adopted" if replicas else "created", (), replicas, restarts)
         changed = [one for one in fields(stored.spec, to_json(spec), others=hidden) if one.field != _DEPLOY_OPTION]
-        changed += _changes_of_url(spec_of(stored.spec), spec)
+        changed += _changes_of_options(spec_of(stored.spec), spec)
         note = ""
         replicas, restarts = _counts(await self.predictor.of(stored, spec))
         kept = min(replicas, spec.count) if spec.mode == "replicated" else replicas
@@ -220,14 +221,15 @@ def _changes_of_runs(earlier: Sequence[WorkloadSpec], spec: WorkloadSpec) -> tup
     return () if old == new else fields(to_json(old), to_json(new))
 
 
-def _changes_of_url(earlier: Spec | None, spec: WorkloadSpec) -> Iterator[FieldView]:
+def _changes_of_options(earlier: Spec | None, spec: WorkloadSpec) -> Iterator[FieldView]:
     before = earlier.stack.options if isinstance(earlier, WorkloadSpec) and earlier.stack else ServiceOptions()
     after = origin_of(spec).options
-    old, new = shown_settings(before), shown_settings(after)
+    old, new = (shown_settings(options) | set_settings(options) for options in (before, after))
     for name in new | old:
         if old.get(name) != new.get(name):
             change = "added" if name not in old else "changed" if name in new else "removed"
-            yield FieldView(name, change, old.get(name, ""), new.get(name, ""))
+            shown = FieldView(name, change, old.get(name, ""), new.get(name, ""))
+            yield FieldView(name, change, secret=True) if is_secret(name) else shown
         elif name == "URL" and before.url != after.url:
             yield FieldView(name, "changed", secret=True)
 

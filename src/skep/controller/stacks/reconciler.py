@@ -32,8 +32,10 @@ from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepEr
 from skep.model.lifecycle import Stop
 from skep.model.phrases import UNDONE
 from skep.model.spec import Key, WorkloadSpec
+from skep.model.stack_transfers import StackTransferRecord
 from skep.model.state import Condition, Deploy, Record, ServiceImage
 from skep.model.views import KeyView
+from skep.planner.stacks.before_release import settles_data
 from skep.planner.stacks.deploy import (
     DEPLOY_FAILED,
     OPEN,
@@ -79,12 +81,14 @@ class WorkloadAccess:
     changed: wakes a workload after a write.
     keep_last_failure: saves the output of its failed container, before a rollback removes it.
     check_rollback: the faults of a stack's stored rollback. Raises NotReadyError while its cluster is unreachable.
+    transfers: the backups and restores of a stack, by its name.
     """
 
     views: Callable[[Sequence[SpecDocument]], Awaitable[Sequence[KeyView]]]
     changed: Callable[[Key], None]
     keep_last_failure: Callable[[str], Awaitable[None]]
     check_rollback: Callable[[SpecDocument], Awaitable[str]]
+    transfers: Callable[[str], StackTransferRecord]
 
 
 @dataclass(slots=True)
@@ -175,7 +179,7 @@ class StackReconciler:
         check = await self._check_cluster(document, record, round)
         document = await self._checked(document, check)
         record = await self._with_cluster(document, record, check)
-        document = await self._pass_gates(document, record, check)
+        document = await self._pass_gates(await self._clear_data_note(document), record, check)
         facts = await self._facts(document, record, check.cluster, check.facts)
         if document.removed and not (facts.services or facts.cluster.hold or (facts.prune and facts.cluster.unmanaged)):
             if not (hold := await self._clusters.remove_objects(document, check.cluster, record) or self._lingers(key)):
@@ -269,6 +273,13 @@ class StackReconciler:
             check.facts = replace(check.facts, refusal=f"cannot roll back to generation {deploy.restores}: {faults}")
             return document
         return await self._catalog.set_deploy(document, replace(deploy, unchecked=False), self._records.term)
+
+    async def _clear_data_note(self, document: SpecDocument) -> SpecDocument:
+        deploy = current_deploy(document)
+        transfers = self._workloads.transfers(document.key.name).transfers if deploy.data_note else ()
+        if not any(settles_data(transfer, document.history[0]) for transfer in transfers):
+            return document
+        return await self._catalog.set_deploy(document, replace(deploy, data_note=""), self._records.term)
 
     async def _pass_gates(self, document: SpecDocument, record: Record, check: _ClusterCheck) -> SpecDocument:
         """Poll the gates in order, up to the first that is closed. Returns the document as they have left it."""
@@ -451,9 +462,8 @@ class StackReconciler:
         author = Author(AUTHOR, self._clock.wall_s(), UNDONE(generation=document.generation, why=failure))
         deploy = replace(deploy, unchecked=True)
         after = await self._catalog.undo(document, to_json(earlier), author, self._records.term, deploy)
-        self._event_log.report(
-            after.key, "RolledBack", f"generation {after.generation} {attribution(AUTHOR, author.why)}"
-        )
+        told = (f"generation {after.generation} {attribution(AUTHOR, author.why)}", deploy.data_note)
+        self._event_log.report(after.key, "RolledBack", "; ".join(filter(None, told)))
         return True
 
     async def _finish_deploy(

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from skep.controller.admission.volume_checks import DataRequest, VolumeChecks, with_notes
 from skep.controller.off_loop import aside
 from skep.controller.repository.revisions import fields, is_automatic
+from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.specs import SpecCatalog, require_generation, with_revision
 from skep.controller.repository.stack_history import current_deploy, rollback_target, since_deletion, stack_of, summary
 from skep.controller.repository.stack_workloads import OwnedWorkloads, workloads_of
@@ -23,7 +24,8 @@ from skep.controller.workloads.backend import CONTAINERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model.delivery import Delivery
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
-from skep.model.spec import Key, Kind, Spec, StackSpec
+from skep.model.spec import Key, Kind, Spec, StackSpec, WorkloadSpec
+from skep.model.stack import StackContents
 from skep.model.state import Deploy, Revision
 from skep.model.views import (
     PLAIN,
@@ -34,18 +36,21 @@ from skep.model.views import (
     ServicePlanView,
     StackPlanView,
 )
-from skep.planner.backups.rollbacks import kept_policy_notes
+from skep.planner.backups.rollbacks import KEEPS_POLICY, kept_policy_notes
 from skep.planner.explain.messages import explain_field
+from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import origin_of
+from skep.planner.sets.members import members_of
 from skep.planner.stacks import compose_projects
 from skep.planner.stacks import on_engine as engine_stacks
+from skep.planner.stacks.before_release import WAY_PAST, changed_images, failed_release, unsaved_note
 from skep.planner.stacks.objects import data_of
 from skep.specs.canonical import to_json
-from skep.store.documents import SpecDocument
+from skep.store.documents import SpecDocument, spec_of
 
 _NO_ACTION = frozenset({"unchanged", "orphaned", "differs"})
 
-_OWN_FIELD = re.compile(r"(Cluster|RollbackOnFailure|ResolveImage|[^.]+\.DependsOn)\b")
+_OWN_FIELD = re.compile(r"(Cluster|RollbackOnFailure|ResolveImage|Backup|[^.]+\.DependsOn)\b")
 """The fields of a stack that the plans of its services and objects do not show."""
 
 
@@ -61,7 +66,10 @@ class Rollback:
 
 def data_request(survey: Survey) -> DataRequest:
     """What the checks of volumes and subnets need to know about a deploy."""
-    return DataRequest(survey.spec.key, survey.workloads, survey.pruned(), survey.kept(), survey.spec.contents.networks)
+    before, contents = survey.before, survey.spec.contents
+    earlier = stack_of(before.spec).contents if before and not (before.removed or before.fault) else StackContents()
+    pruned, kept = survey.pruned(), survey.kept()
+    return DataRequest(survey.spec.key, survey.workloads, pruned, kept, contents.networks, contents, earlier)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +85,7 @@ class StackRequests:
     services: ServicePreview
     volumes: VolumeChecks
     redeploy_reasons: Callable[[StackSpec], Awaitable[Sequence[str]]]
+    pause: SitePause
 
     async def deployed(self, stack: str, only: Sequence[str] = ()) -> list[str]:
         """The names of the stack's workloads, or of those among `only`. Raises NotFoundError without the stack."""
@@ -117,6 +126,8 @@ class StackRequests:
             raise RefusedError("\n".join([heading, *map(str, faults)]))
         deploy = replace(deploy, unchecked=bool(survey.unreachable))
         notes = kept_policy_notes(workloads_of(stack_of(target.spec), ""), survey.workloads)
+        if spec.contents.backup != stack_of(target.spec).contents.backup:
+            notes += (f"stack {spec.name} {KEEPS_POLICY}",)
         return Rollback(spec, deploy, with_notes(await self.plan(survey, ApplyOptions()), {spec.key: notes}), outside)
 
     async def check_rollback(self, document: SpecDocument) -> str:
@@ -186,12 +197,14 @@ class StackRequests:
                 raise InvalidError(faults)
             await self._remember_logins(spec, options)
             plan = await self.plan(survey, options)
+            if plan.stack and plan.stack.backs_up and (refusal := self.pause.refusal(WAY_PAST)):
+                raise RefusedError(f"{spec.key} must be backed up before this release, but {refusal}")
             outside = outside_revision(survey, await self._taken_over(spec.name))
             found = [
                 displaced(survey, one, await self.services.observations.record(one.key)) for one in joining(survey)
             ]
             changes = tuple(summary(spec.name, plan.stack or StackPlanView()))
-            deploy = Deploy(changes=changes, displaced=tuple(filter(None, found)))
+            deploy = Deploy(changes=changes, displaced=tuple(filter(None, found)), no_backup=_skips_set(spec, options))
             mark = options.marks.get(spec.name)
             delivery = (
                 Delivery(mark, await aside([spec], lambda: contents_hash(to_json(survey.spec)))) if mark else None
@@ -236,15 +249,75 @@ class StackRequests:
         if before and not is_new and any(part.change not in _NO_ACTION for part in parts):
             is_new = current_deploy(before).succeeded
             notes += [] if is_new else [f"generation {before.generation} is still being deployed"]
+        backs_up, note = await self._data_plan(survey, services, images, options) if is_new else (False, "")
+        notes += filter(None, [note])
         view = StackPlanView(
             services, objects, totals(services), tuple(notes), restores, survey.cluster.kind in CONTAINERS
         )
-        view = replace(view, unreachable=bool(survey.unreachable))
+        view = replace(view, unreachable=bool(survey.unreachable), backs_up=backs_up)
         if before is None or not is_new:
             return PlanView(str(spec.key), "unchanged" if before else "created", stack=view)
         changed = await aside([before.spec, spec], lambda: fields(before.spec, to_json(spec)))
         own = tuple(one for one in changed if _OWN_FIELD.match(one.field))
         return PlanView(str(spec.key), "configured", changed=tuple(map(explain_field, own)), fields=own, stack=view)
+
+    async def _data_plan(
+        self, survey: Survey, services: Sequence[ServicePlanView], images: StackImages, options: ApplyOptions
+    ) -> tuple[bool, str]:
+        """Whether the deploy takes a set first, and the note about the stack's data."""
+        policy, before = survey.spec.contents.backup, survey.before
+        changed = await self._at_risk(survey, services, images) if policy else []
+        if survey.rollback:
+            return False, survey.rollback.data_note or (unsaved_note(survey.spec.name) if changed else "")
+        if not (policy and policy.before_release and changed):
+            return False, ""
+        if before and (failed := await self.failed_release(before)):
+            kept = f"Set {failed.set_id} from before it is kept" if failed.set_id else "That release took none either"
+            return False, f"no backup comes first, because the last release has not succeeded. {kept}"
+        if options.no_backup:
+            return False, "warning: no backup comes first, because of --no-backup"
+        if refusal := self.pause.refusal(WAY_PAST):
+            return True, f"warning: the deploy needs a backup first, but {refusal}"
+        return (
+            True,
+            f"the stack is first backed up to {policy.to} as it runs now, for the image of {', '.join(changed)}",
+        )
+
+    async def _at_risk(self, survey: Survey, services: Sequence[ServicePlanView], images: StackImages) -> list[str]:
+        """The services whose new images could change the data of the stack's set.
+
+        A tag that could not be looked up counts, since the registry may answer the deploy's next lookup.
+        """
+        documents = (survey.stored[name] for name in sorted(survey.local & survey.stored.keys()))
+        stored = (spec_of(document.spec) for document in documents if not (document.removed or document.fault))
+        specs = [spec for spec in stored if isinstance(spec, WorkloadSpec)]
+        own = {spec.name: spec for spec in specs if survey.own_workload(spec.name)}
+        pins = await self.volumes.pins.stored(survey.cluster.name)
+        if not members_of(survey.spec.name, None, specs if own else [*specs, *survey.workloads], pins).members:
+            return []
+        unknown = (
+            name for name in images.failed if name in survey.services and "@" in image_of(survey.services[name].spec)
+        )
+        return sorted({*changed_images(services, survey.workloads, own), *unknown})
+
+    async def needs_set(self, document: SpecDocument) -> bool:
+        """Whether the stored deploy, which has not begun, changes an image. Raises NotReadyError if that is unknown."""
+        spec, images = stack_of(document.spec), self._images(PLAIN)
+        survey = await self._survey(spec, [spec])
+        if survey.unreachable:
+            raise NotReadyError(survey.unreachable)
+        resolve = spec.resolve_image == "always" or document.resolve == document.generation
+        services = await replace(self.services, images=images).plan(survey, resolve=resolve)
+        return bool(await self._at_risk(survey, services, images))
+
+    async def failed_release(self, document: SpecDocument) -> Deploy | None:
+        """The release that the stack's next deploy mends, if any."""
+        owned = (await OwnedWorkloads(self.catalog).of(document.key.name)).values()
+        reached = max((workload.owner.generation for workload in owned if workload.owner), default=0)
+        running = [workload for workload in owned if not (workload.stopped or workload.removed)]
+        records = [await self.services.observations.record(workload.key) for workload in running]
+        is_rolling = any(record.settled < own.generation for own, record in zip(running, records, strict=True))
+        return failed_release(since_deletion(document), reached, is_rolling=is_rolling)
 
     async def _rerun_notes(self, survey: Survey, services: Sequence[ServicePlanView]) -> list[str]:
         """Name the jobs that a rollback runs again. On an unreachable cluster, any changed one may."""
@@ -280,6 +353,10 @@ class StackRequests:
         return (await self.objects.changed_volumes(survey.spec, survey.driver, earlier, originals)).plans
 
 
+def _skips_set(spec: StackSpec, options: ApplyOptions) -> bool:
+    return options.no_backup and spec.contents.backup is not None and spec.contents.backup.before_release
+
+
 def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOptions) -> StackSpec | None:
     """Return the stored spec if the request repeats it.
 
@@ -287,10 +364,12 @@ def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOpt
     """
     if before is None or before.fault or options.resolve:
         return None
-    stored = stack_of(before.spec)
-    if current_deploy(before).succeeded:
+    stored, deploy = stack_of(before.spec), current_deploy(before)
+    if deploy.succeeded:
         spec = replace(spec, prune=stored.prune)
-    elif options.adopt and not before.adopt:
+    elif (options.adopt and not before.adopt) or (
+        _skips_set(spec, options) and not (deploy.no_backup or deploy.set_id)
+    ):
         return None
     return stored if to_json(spec) == before.spec else None
 

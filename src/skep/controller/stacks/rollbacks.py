@@ -17,9 +17,10 @@ from skep.model.json import object_at
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackService
 from skep.model.state import Deploy, Displaced, Record, Revision, ServiceImage
-from skep.planner.backups.rollbacks import with_newest_policies
+from skep.planner.backups.rollbacks import with_newest_policies, with_newest_set
 from skep.planner.render.service_spec import UID_LABEL, image_of
 from skep.planner.render.stack_service import body_of, desired_spec, live_image, origin_of
+from skep.planner.stacks.before_release import data_note
 from skep.planner.stacks.objects import data_of, external
 from skep.specs.canonical import to_json
 from skep.specs.stack_service import workload_of
@@ -67,12 +68,19 @@ def restored(document: SpecDocument, target: Revision, owned: Mapping[str, SpecD
         services = {other: _independent_of(name, one) for other, one in services.items()}
     contents = replace(spec.contents, services=tuple(services[name] for name in sorted(services)))
     contents = _with_objects(contents, contents_of(document.history))
-    deploy = Deploy(restores=target.generation, images=tuple(images.values()))
-    return _with_current_policies(replace(spec, prune=False, contents=contents), document, running), deploy
+    spec = _with_current_policies(replace(spec, prune=False, contents=contents), document, running)
+    note = data_note(spec.name, spec.contents.backup, document.history, target.generation)
+    return spec, Deploy(restores=target.generation, images=tuple(images.values()), data_note=note)
 
 
 def _with_current_policies(spec: StackSpec, document: SpecDocument, running: Mapping[str, SpecDocument]) -> StackSpec:
     workloads = with_newest_policies(workloads_of(spec, ""), _workload_history(document, running))
+    # As with a volume, a removed policy returns only if the target has one.
+    revisions = readable(document.history) if spec.contents.backup else document.history[:1]
+    stacks = (stack_of(revision.spec) for revision in revisions)
+    if covered := next((stack for stack in stacks if stack.contents.backup), None):
+        workloads = with_newest_set(workloads, workloads_of(covered, ""), next(_workload_history(document, running)))
+        spec = replace(spec, contents=replace(spec.contents, backup=covered.contents.backup))
     pairs = zip(spec.contents.services, workloads, strict=True)
     services = tuple(replace(service, options=origin_of(workload).options) for service, workload in pairs)
     return replace(spec, contents=replace(spec.contents, services=services))

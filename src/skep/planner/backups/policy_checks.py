@@ -10,7 +10,7 @@ from skep.model.errors import Fault, did_you_mean
 from skep.model.restic import Repository
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.timetable import first_due_times_s, next_due_s
-from skep.model.volumes import VolumeSite, backup_policies
+from skep.model.volumes import Pin, VolumeSite, backup_policies
 from skep.planner.explain.object_problems import listing
 from skep.planner.sets.members import unsuited
 from skep.planner.volumes.checks import writer_of
@@ -32,6 +32,10 @@ class ClusterFacts:
     sites: Mapping[str, VolumeSite]
     refusal: str = ""
 
+    @property
+    def pins(self) -> dict[str, Pin]:
+        return {volume: site.pin for volume, site in self.sites.items() if site.pin}
+
 
 def policy_faults(spec: WorkloadSpec, cluster: ClusterFacts, repositories: Collection[str]) -> Iterator[Fault]:
     """The faults of a workload's policies. For a stack, a path has the volume's full name in place of its key."""
@@ -40,14 +44,18 @@ def policy_faults(spec: WorkloadSpec, cluster: ClusterFacts, repositories: Colle
             continue
         path, to = (f"volumes.{mount.source}.x-skep.backup", "to") if spec.stack else (f"Mounts[{index}].Backup", "To")
         if policy.to not in repositories:
-            hint = did_you_mean(policy.to, repositories) or _choices(repositories)
-            yield Fault(unknown_repository(policy.to) + hint, f"{path}.{to}")
+            yield repository_fault(policy.to, repositories, f"{path}.{to}")
         if policy.timezone and not policy.schedule and not spec.stack:
             yield Fault("is used only with Schedule; leave it out", f"{path}.Timezone")
         if why := cluster.refusal or why_unsuited(mount) or _scattered(mount.source, cluster):
             yield Fault(f"skep cannot back up this volume: {why}", path)
         elif other := next((one for one in cluster.specs if _differs(one, mount)), None):
             yield Fault(f"volume {mount.source} has another policy in {_owner(other, spec)}; {_ONE_POLICY}", path)
+
+
+def repository_fault(name: str, repositories: Collection[str], path: str) -> Fault:
+    """The fault of a policy whose repository is unknown."""
+    return Fault(unknown_repository(name) + (did_you_mean(name, repositories) or _choices(repositories)), path)
 
 
 def unknown_repository(name: str) -> str:
@@ -116,13 +124,21 @@ class _Promise(NamedTuple):
 
 
 def policy_notes(
-    volumes: Collection[str], before: Sequence[WorkloadSpec], after: Sequence[WorkloadSpec], now_s: float
+    volumes: Collection[str],
+    before: Sequence[WorkloadSpec],
+    after: Sequence[WorkloadSpec],
+    now_s: float,
+    members: Collection[str] = (),
 ) -> Iterator[str]:
-    """Describe the backups of those of the volumes whose policy or outage changes with the cluster's workloads."""
+    """Describe the backups of those of the volumes whose policy or outage changes with the cluster's workloads.
+
+    `members` belong to a stack's set afterwards.
+    """
     old, new = _promises(before), _promises(after)
     for volume in sorted(volumes):
         if volume in old and volume not in new:
-            yield f"volume {volume} is no longer backed up. Its snapshots stay in repository {old[volume].policy.to}"
+            fate = "joins its stack's set" if volume in members else "is no longer backed up"
+            yield f"volume {volume} {fate}. Its snapshots stay in repository {old[volume].policy.to}"
         elif new.get(volume) != old.get(volume):
             yield _described(volume, new[volume], now_s)
 
@@ -149,18 +165,24 @@ def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
 
 def _described(volume: str, promise: _Promise, now_s: float) -> str:
     policy, stops = promise
-    due_s = first_due_times_s(policy.schedule, policy.timezone, now_s) if policy.schedule else ()
-    when = f"next at {', then '.join(map(time_text, due_s))}" if due_s else f"only by `skep volume backup {volume}`"
+    when = due_text(policy.schedule, policy.timezone, f"skep volume backup {volume}", now_s)
     outage = "No service stops for it"
     if stops:
         limit = duration_text(policy.stop_deadline_s)
         outage = f"Each backup stops {listing(list(stops))} while it reads the volume again, for at most {limit}"
     elif policy.while_ == "running":
         outage += ", so a file that changes meanwhile may be saved half-written"
-    return f"volume {volume} is backed up to {policy.to}, {when}. {outage}. {_kept(policy.keep)}"
+    return f"volume {volume} is backed up to {policy.to}, {when}. {outage}. {kept_text(policy.keep)}"
 
 
-def _kept(keep: Keep | None) -> str:
+def due_text(schedule: str, timezone: str, command: str, now_s: float) -> str:
+    """The next due times, or the command if there are none."""
+    due_s = first_due_times_s(schedule, timezone, now_s) if schedule else ()
+    return f"next at {', then '.join(map(time_text, due_s))}" if due_s else f"only by `{command}`"
+
+
+def kept_text(keep: Keep | None) -> str:
+    """A sentence about the backups that stay, without its full stop."""
     if keep is None:
         return "All backups are kept"
     return f"From the next backup on, only these are kept: {_rules(keep)}"

@@ -5,7 +5,12 @@ from dataclasses import replace
 
 from skep.model.backup_policy import BackupPolicy
 from skep.model.spec import Mount, WorkloadSpec
-from skep.model.volumes import backup_policies
+from skep.model.volumes import backup_policies, kept_volumes
+from skep.planner.render.stack_service import origin_of
+
+KEEPS_POLICY = (
+    "keeps its newest backup policy, because an older one could end or delete backups. To change it, edit the file"
+)
 
 
 def with_newest_policies(
@@ -27,12 +32,43 @@ def with_newest_policies(
     return [_with_policies(spec, newest) for spec in restored]
 
 
+def with_newest_set(
+    restored: Sequence[WorkloadSpec], covered: Sequence[WorkloadSpec], current: Sequence[WorkloadSpec]
+) -> list[WorkloadSpec]:
+    """Keep the members of a stack's set as they are in `covered`, its newest revision with a policy.
+
+    Commands go back with the image that they fit. A service without a dump keeps the newer one, or the newer sets could
+    not be loaded.
+    """
+    members = {volume for spec in covered for volume in kept_volumes(spec)} - {*backup_policies([*covered, *current])}
+    newer = {spec.name: origin_of(spec).options for spec in covered}
+    whiles = {pair for options in newer.values() for pair in options.whiles if pair[0] in members}
+    dumped, outside = {origin_of(spec).options.dump_of for spec in restored}, backup_policies(restored).keys() - members
+
+    def in_set(spec: WorkloadSpec) -> WorkloadSpec:
+        old, mounted = origin_of(spec).options, _volumes([spec])
+        if old.dump_of in outside:
+            old = replace(old, dump_of="", dump="", load="", verify="")
+        if (new := newer.get(spec.name)) and not old.dump and new.dump_of in (mounted & members) - dumped:
+            old = replace(old, dump_of=new.dump_of, dump=new.dump, load=new.load, verify=new.verify)
+        own_whiles = {pair for pair in old.whiles if pair[0] not in members | outside}
+        options = replace(
+            old,
+            backups=tuple(pair for pair in old.backups if pair[0] not in members),
+            disposable=tuple(volume for volume in old.disposable if volume not in members),
+            whiles=tuple(sorted(pair for pair in whiles | own_whiles if pair[0] in mounted)),
+        )
+        mounts = (replace(m, backup=None, disposable=False) if m.source in members else m for m in spec.mounts)
+        return replace(spec, mounts=tuple(mounts), stack=replace(origin_of(spec), options=options))
+
+    return [in_set(spec) for spec in restored]
+
+
 def kept_policy_notes(target: Sequence[WorkloadSpec], restored: Sequence[WorkloadSpec]) -> tuple[str, ...]:
     """Name the volumes whose policy does not return to that of the rollback's `target`."""
     old, new = backup_policies(target), backup_policies(restored)
     return tuple(
-        f"volume {volume} keeps its newest backup policy, because an older one could end or delete backups. "
-        "To change it, edit the file"
+        f"volume {volume} {KEEPS_POLICY}"
         for volume in sorted(_volumes(target) & _volumes(restored))
         if old.get(volume) != new.get(volume)
     )

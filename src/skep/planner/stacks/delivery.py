@@ -67,8 +67,7 @@ def held_back(stacks: Sequence[StackSpec], unopened: Mapping[str, str]) -> set[s
     at_risk = {
         stack.name
         for stack in stacks
-        for service in stack.contents.services
-        for _, policy in service.options.backups
+        for policy in stack.contents.policies.values()
         if policy.to in unopened and ("network", unopened[policy.to]) not in declared(stack.contents)
     }
     return {name for name, needed in needs_of(stacks).items() if needed & at_risk}

@@ -30,6 +30,7 @@ export interface ApplyBody {
   ifGeneration?: number | null;
   ifGenerations?: Array<GenerationBody>;
   marks?: Record<string, string>;
+  noBackup?: boolean;
 }
 
 export type Attention = "needs-you" | "under-way" | "on-purpose";
@@ -118,7 +119,7 @@ export interface Condition {
   sinceSeconds: number;
 }
 
-export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "ImageMissing" | "ImageUnresolved" | "LoginFailed" | "RolledBack" | "Unreachable" | "HoldsData" | "Unowned" | "Complete" | "WaitingForVolume" | "Unpinned" | "Drifted" | "Unstable" | "BackupsUnread";
+export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "ImageMissing" | "ImageUnresolved" | "LoginFailed" | "RolledBack" | "Unreachable" | "HoldsData" | "Unowned" | "Complete" | "WaitingForVolume" | "Unpinned" | "Drifted" | "Unstable" | "BackupsUnread" | "DataNotRolledBack";
 
 export interface ConfirmBody {
   mark: string;
@@ -559,6 +560,7 @@ export interface PlanBody {
   resolve?: boolean;
   kind?: "group" | "workload" | "stack" | null;
   cachedImages?: boolean;
+  noBackup?: boolean;
 }
 
 export interface PlanView {
@@ -971,6 +973,7 @@ export interface StackPlanView {
   restores: number;
   plainEngine: boolean;
   unreachable: boolean;
+  backsUp: boolean;
 }
 
 export interface StackServiceView {

@@ -1,0 +1,113 @@
+"""Backs a stack up before a deploy that changes an image. `planner/stacks/before_release.py` has the rules.
+
+The deploy stores that a set is due, and then the set. The transfer's ID follows from the revision, so a crash in
+between finds the same transfer again.
+"""
+
+import hashlib
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from skep.controller.backups.policies import Policies
+from skep.controller.loop.reconciler import AUTHOR
+from skep.controller.repository.stack_history import current_deploy, policy_of
+from skep.controller.repository.transfers import TransferRecords
+from skep.controller.sets.transfers import StackTransfers
+from skep.controller.stacks.requests import StackRequests
+from skep.model.errors import NotFoundError, RefusedError
+from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRequest
+from skep.model.state import Deploy
+from skep.model.transfers import TransferState
+from skep.planner.stacks.before_release import WAY_PAST, with_set_of
+from skep.planner.stacks.deploy import OPEN, Gated
+from skep.store.documents import SpecDocument
+
+_BACKING_UP = "backing up before the release"
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseBackups:
+    """`gate` is a gate of the stacks' reconciler. `volumes` are the transfers of single volumes."""
+
+    requests: StackRequests
+    policies: Policies
+    transfers: StackTransfers
+    volumes: TransferRecords
+
+    async def gate(self, document: SpecDocument, cluster: str) -> Gated:
+        deploy, policy = current_deploy(document), policy_of(document)
+        if deploy.set_id:
+            return OPEN
+        if deploy.backup_due:
+            return await self._back_up(document)
+        if policy and policy.before_release and not deploy.restores:
+            if failed := await self.requests.failed_release(document):
+                await self._store(document, with_set_of(deploy, failed))
+            elif not deploy.no_backup and await self.requests.needs_set(document):
+                await self._store(document, replace(deploy, backup_due=True))
+                return Gated(_BACKING_UP)
+        await self._cancel_outdated(document)
+        return OPEN
+
+    async def _store(self, document: SpecDocument, deploy: Deploy) -> None:
+        await self.requests.catalog.set_deploy(document, deploy, self.volumes.term)
+
+    async def _cancel_outdated(self, document: SpecDocument) -> None:
+        """The backup for a deploy that was replaced would save the data in the middle of this one."""
+        if (active := self.transfers.records.of(document.key.name).active) and active.release:
+            with suppress(NotFoundError, RefusedError):  # it has just ended
+                why = f"generation {document.generation} needs no backup"
+                await self.transfers.cancel(active.stack, AUTHOR, why, active.id)
+
+    async def _back_up(self, document: SpecDocument) -> Gated:
+        if (transfer := self._transfer_for(document)) is None:
+            return await self._start(document)
+        if transfer.is_active:
+            return Gated(": ".join(filter(None, (_BACKING_UP, transfer.message))))
+        if transfer.state is not TransferState.SUCCEEDED:
+            return _held(document, transfer.error or transfer.message or f"it was {transfer.state}")
+        taken = Deploy(set_id=transfer.set_id, set_s=transfer.set_s, set_repository=transfer.repository)
+        await self._store(document, with_set_of(current_deploy(document), taken))
+        return OPEN
+
+    def _transfer_for(self, document: SpecDocument) -> StackTransfer | None:
+        """Its own backup, or the good one that was under way for the deploy that it has replaced."""
+        record = self.transfers.records.of(document.key.name)
+        last = record.last_good
+        is_fresh = last and 0 < last.release == document.generation - 1 and last.ended_s > document.history[0].when_s
+        return record.named(_transfer_id(document)) or (last if is_fresh else None)
+
+    async def _start(self, document: SpecDocument) -> Gated:
+        stack, generation = document.key.name, document.generation
+        if rival := await self._rival(stack):
+            return Gated(rival)
+        who, why = document.history[0].who, f"before generation {generation}"
+        request = StackTransferRequest(StackTransferKind.BACKUP, stack, who, why, release=generation)
+        try:
+            await self.transfers.start(replace(request, id=_transfer_id(document)))
+        except (NotFoundError, RefusedError) as error:
+            return Gated(rival) if (rival := await self._rival(stack)) else _held(document, str(error))
+        return Gated(_BACKING_UP)
+
+    async def _rival(self, stack: str) -> str:
+        """Describe the wait for another transfer of the stack's data, if there is one."""
+        if active := self.transfers.records.of(stack).active:
+            return f"{_BACKING_UP}: waiting for the stack's running {active.kind}"
+        if covered := (await self.policies.stacks()).get(stack):
+            for member in covered.members:
+                if running := self.volumes.of(covered.cluster, member.volume).active:
+                    return f"{_BACKING_UP}: waiting for the {running.kind} of volume {member.volume}"
+        return ""
+
+
+def _transfer_id(document: SpecDocument) -> str:
+    """After a restore of skep's state, a generation may come twice, but not at the same time."""
+    return hashlib.sha256(f"{document.uid}/{document.generation}/{document.history[0].when_s}".encode()).hexdigest()[
+        :12
+    ]
+
+
+def _held(document: SpecDocument, cause: str) -> Gated:
+    cause = "; ".join(cause.splitlines()).rstrip(".")
+    retry = f"To try again, run `skep stack retry {document.key.name}`"
+    return Gated(failure=f"the deploy is held, because the backup before it failed: {cause}. {retry}. {WAY_PAST}")

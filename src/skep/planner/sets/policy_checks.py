@@ -1,0 +1,151 @@
+"""Finds the faults of a stack's new backup policy and commands, and says in a plan what they will do."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from skep.model.app_jobs import SCRATCH_PREFIX
+from skep.model.backup_policy import StackPolicy
+from skep.model.durations import duration_text
+from skep.model.errors import Fault
+from skep.model.spec import WorkloadSpec
+from skep.model.stack import StackContents
+from skep.model.volumes import Pin, backup_policies
+from skep.planner.backups.policy_checks import ClusterFacts, due_text, kept_text, repository_fault
+from skep.planner.explain.object_problems import listing
+from skep.planner.render.stack_service import origin_of
+from skep.planner.sets.members import Membership, members_of, services_of
+from skep.planner.volumes.checks import writer_of
+
+_PATH = "x-skep.backup"
+
+
+def set_faults(
+    stack: str, contents: StackContents, cluster: ClusterFacts, repositories: Collection[str]
+) -> Iterator[Fault]:
+    """The faults of the stack's policy and commands, with paths as in its file."""
+    policy, services = contents.backup, services_of(stack, cluster.specs)
+    if policy is None:
+        paths = (f"services.{service.name}.x-skep" for service in contents.services if service.options.commands)
+        yield from (Fault("needs a backup policy of the stack", path) for path in paths)
+        return
+    if policy.to not in repositories:
+        yield repository_fault(policy.to, repositories, f"{_PATH}.to")
+    if cluster.refusal or cluster.engines:
+        why = cluster.refusal or "that needs a Swarm. On plain Engines, give each volume its own policy"
+        yield Fault(f"skep cannot back up this stack as one: {why}", _PATH)
+        return
+    data = members_of(stack, policy, cluster.specs, cluster.pins)
+    for member in data.members:
+        if member.volume.startswith(SCRATCH_PREFIX):
+            yield Fault(f"rename volume {member.volume}: {SCRATCH_PREFIX} begins the names of skep's own", _PATH)
+    whiles = {volume for service in contents.services for volume, _ in service.options.whiles}
+    for outsider in (outsider for outsider in data.outside if outsider.source in whiles):
+        yield Fault(
+            f"the volume is outside the stack's set: {outsider.reason.text}", f"volumes.{outsider.source}.{_PATH}"
+        )
+    for service in (service for service in contents.services if service.options.commands or service.options.dump_of):
+        for key, message in _command_faults(services[service.name], services, data):
+            yield Fault(message, f"services.{service.name}.x-skep.{key}")
+
+
+def _command_faults(
+    spec: WorkloadSpec, services: Mapping[str, WorkloadSpec], data: Membership
+) -> Iterator[tuple[str, str]]:
+    options, mounted = origin_of(spec).options, {mount.source for mount in spec.mounts}
+    volume, key = options.dump_of, "dump" if options.dump else "verify"
+    if spec.restart.once or spec.schedule:
+        yield key, "needs a service that keeps running, but this one is a job"
+    if not (volume or options.dump or options.load):
+        if not any(member.volume in mounted and not member.dumped_by for member in data.members):
+            yield key, "has nothing to verify: the service has no dump, and mounts no files of the stack's set"
+        return
+    if not (volume in mounted and options.dump and options.load):
+        yield "dump", "needs `load`, and a volume of the service in `dump_of`"
+    elif outsider := next((outsider for outsider in data.outside if outsider.source == volume), None):
+        yield "dump_of", f"volume {volume} is outside the stack's set: {outsider.reason.text}"
+    elif all(mount.read_only for mount in spec.mounts if mount.source == volume):
+        yield "dump_of", f"the service mounts volume {volume} read-only, so `load` could not fill it"
+    elif others := [name for name, other in services.items() if other is not spec and _dumped(other) == volume]:
+        yield "dump_of", f"service {others[0]} dumps volume {volume} too; keep one dump"
+    if "host" in spec.networks:
+        yield key, "reaches the service by its name, which the host network lacks; use an overlay network"
+
+
+def _dumped(spec: WorkloadSpec) -> str:
+    return origin_of(spec).options.dump_of
+
+
+# --- Plans
+
+
+@dataclass(frozen=True, slots=True)
+class SetPromise:
+    """The effects of a stack's policy. A plan describes them when they change.
+
+    stops: the services that each backup stops.
+    unchecked: the services with commands whose file has no health check.
+    """
+
+    policy: StackPolicy
+    data: Membership
+    stops: tuple[str, ...]
+    unchecked: tuple[str, ...]
+
+    @property
+    def stopped_volumes(self) -> list[str]:
+        return [member.volume for member in self.data.members if member.while_ == "stopped"]
+
+
+def promise_of(
+    stack: str, contents: StackContents, specs: Sequence[WorkloadSpec], pins: Mapping[str, Pin]
+) -> SetPromise | None:
+    """None without a policy. `specs` are all workloads of the cluster."""
+    if contents.backup is None:
+        return None
+    data = members_of(stack, contents.backup, specs, pins)
+    stopped = {member.volume for member in data.members if member.while_ == "stopped"}
+    stops = {writer.name for writer in map(writer_of, specs) if writer.sources & stopped and not writer.once}
+    commanded = (spec for spec in services_of(stack, specs).values() if origin_of(spec).options.commands)
+    unchecked = tuple(spec.name for spec in commanded if not (spec.health_check and spec.health_check.test))
+    return SetPromise(contents.backup, data, tuple(sorted(stops)), unchecked)
+
+
+def set_notes(stack: str, promise: SetPromise, estimate: Sequence[str], now_s: float) -> Iterator[str]:
+    """Describe the backups of a stack. `estimate` are the notes on the length of the stop."""
+    policy, members = promise.policy, promise.data.members
+    if members:
+        when = due_text(policy.schedule, policy.timezone, f"skep stack backup {stack}", now_s)
+        when += ", and before each deploy that changes an image" * policy.before_release
+        volumes = ", ".join(member.volume for member in members)
+        yield f"stack {stack} is backed up to {policy.to} as one set ({volumes}), {when}. {kept_text(policy.keep)}"
+        yield f"drills restore the set {due_text(policy.drill, policy.timezone, f'skep stack drill {stack}', now_s)}"
+        limit = duration_text(policy.stop_deadline_s)
+        yield f"each backup stops {listing(list(promise.stops))}, for at most {limit}" if promise.stops else _NO_STOP
+        yield from estimate if promise.stops else ()
+    else:
+        yield f"warning: the backup policy of stack {stack} covers no volume"
+    for member in members:
+        if member.dumped_by:
+            yield f"the dump of {member.dumped_by} replaces volume {member.volume}, whose other files are not saved"
+        elif member.while_ == "running":
+            yield f"volume {member.volume} is read while in use, so a file that changes may be saved half-written"
+    yield from (f"{outsider.title} is outside the set: {outsider.reason.text}" for outsider in promise.data.outside)
+    for name in promise.unchecked:
+        yield f"warning: restores and drills wait for the health check of {name}. If its image has none, add one"
+
+
+_NO_STOP = "no service stops for a backup of the stack"
+
+
+def leaving_notes(stack: str, old: SetPromise, new: SetPromise | None, specs: Sequence[WorkloadSpec]) -> Iterator[str]:
+    """Name what the stack's sets no longer cover."""
+    if new is None:
+        yield f"stack {stack} is no longer backed up as one. Its sets stay in repository {old.policy.to}"
+        return
+    covered = {member.volume for member in new.data.members} | backup_policies(specs).keys()
+    dumped = {member.volume for member in new.data.members if member.dumped_by}
+    for member in old.data.members:
+        if member.volume not in covered:
+            yield f"volume {member.volume} is no longer backed up. Its data expires with the earlier sets"
+        elif member.dumped_by and member.volume not in dumped:
+            yield f"warning: the earlier sets have a dump of {member.volume}, which cannot be restored without `load`"

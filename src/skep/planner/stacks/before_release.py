@@ -1,0 +1,82 @@
+"""Decides whether a deploy backs its stack up first, and what a rollback says about the data."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from itertools import takewhile
+
+from skep.model.backup_policy import StackPolicy
+from skep.model.durations import time_text
+from skep.model.spec import WorkloadSpec
+from skep.model.stack_transfers import StackTransfer, StackTransferKind
+from skep.model.state import Deploy, Revision
+from skep.model.transfers import TransferState
+from skep.model.views import ServicePlanView
+
+WAY_PAST = "To deploy without a backup, add --no-backup to `skep stack deploy` or `skep install`"
+
+
+def changed_images(
+    plans: Sequence[ServicePlanView], wanted: Sequence[WorkloadSpec], stored: Mapping[str, WorkloadSpec]
+) -> list[str]:
+    """The services that get another image. `stored` are the stack's workloads, by name.
+
+    A service that joins a running stack counts if its image is new to the stack, as that of a migration may be.
+    So does a completed job that returns, which it does only with another spec or image.
+    """
+    images, specs = {spec.image for spec in stored.values()}, {spec.name: spec for spec in wanted}
+    runs = any(plan.change != "created" for plan in plans)
+
+    def is_changed(plan: ServicePlanView) -> bool:
+        if plan.change != "created":
+            return any(field.field == "Image" for field in plan.fields)
+        spec = specs[plan.name]
+        return runs and (spec.image not in images or (spec.name in stored and spec.restart.is_one_shot))
+
+    return [plan.name for plan in plans if is_changed(plan)]
+
+
+def failed_release(history: Sequence[Revision], reached: int, *, is_rolling: bool) -> Deploy | None:
+    """The release that the next deploy mends, with the set from before it. None if that deploy needs its own set.
+
+    reached: the last generation that has changed a service. Later ones were only held.
+    is_rolling: a service is still in its rollout, for which a backup would wait.
+    """
+    deploys = (revision.deploy or Deploy() for revision in history if revision.generation <= reached)
+    unfinished = list(takewhile(lambda deploy: not deploy.succeeded, deploys))
+    saved = next((deploy for deploy in unfinished if deploy.set_id), None)
+    if unfinished and (unfinished[0].failed or (saved and is_rolling)):
+        return saved or unfinished[0]
+    return None
+
+
+def with_set_of(deploy: Deploy, earlier: Deploy) -> Deploy:
+    """Carry a set on, so that it is still spared when retries have pushed its revision out of the history."""
+    return replace(deploy, set_id=earlier.set_id, set_s=earlier.set_s, set_repository=earlier.set_repository)
+
+
+def data_note(stack: str, policy: StackPolicy | None, history: Sequence[Revision], target: int) -> str:
+    """The notice for a rollback to the generation `target`. Empty unless `before_release` applied to a later one."""
+    undone = [revision for revision in reversed(history) if revision.generation > target]
+    for revision in undone:
+        if (deploy := revision.deploy) and deploy.set_id:
+            source = "" if policy and policy.to == deploy.set_repository else f" --from {deploy.set_repository}"
+            return (
+                f"the data has not gone back. To return to the set from before generation {revision.generation}, and "
+                f"lose all changes since {time_text(deploy.set_s)}, run "
+                f"`skep stack restore {stack} --set {deploy.set_id}{source}`"
+            )
+    return unsaved_note(stack) if any(revision.deploy and revision.deploy.no_backup for revision in undone) else ""
+
+
+def unsaved_note(stack: str) -> str:
+    """The notice for a rollback of a release that took no set."""
+    return (
+        f"the data has not gone back, and the release took no set. To return to an earlier one, choose it in "
+        f"`skep stack backups {stack}`, and run `skep stack restore {stack} --at TIME`"
+    )
+
+
+def settles_data(transfer: StackTransfer, rollback: Revision) -> bool:
+    """Whether a user has answered a rollback's notice: with a restore, or with a backup of the present data."""
+    is_asked = transfer.kind is not StackTransferKind.DRILL and not (transfer.due_s or transfer.release)
+    return is_asked and transfer.state is TransferState.SUCCEEDED and transfer.created_s >= rollback.when_s
