@@ -53,7 +53,7 @@ from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequ
 from skep.ports import Attach
 from skep.specs.parse import SourceFile, parse
 from tests.api.maintenance_double import MaintenanceDouble
-from tests.api.transfers_double import TransfersDouble
+from tests.api.transfers_double import StackTransfersDouble, TransfersDouble
 from tests.fakes.logs import LogCluster
 from tests.fakes.process import EchoProcess
 
@@ -195,6 +195,7 @@ class FrontDouble:
         self.containers = LogCluster()
         self.volumes, self.transfers = VolumesDouble(), TransfersDouble()
         self.urls = SimpleNamespace(probe=self.probe_urls)
+        self.stack_transfers = StackTransfersDouble()
         self.doctor, self.checkup = SimpleNamespace(examine=self.examine), Checkup("managers", 0.0, True, ())
         self.disks, self.cleaned = SimpleNamespace(clean=self.clean), tuple[NodeCleaningView, ...]()
         self.maintenance = MaintenanceDouble()

@@ -1,8 +1,15 @@
-"""Stands in for the part `transfers` of a control plane."""
+"""Stands in for the parts `transfers` and `stack_transfers` of a control plane."""
 
 from collections import deque
 
 from skep.model.errors import SkepError
+from skep.model.stack_transfers import (
+    StackBackupsView,
+    StackTransfer,
+    StackTransferKind,
+    StackTransferPlanView,
+    StackTransferRequest,
+)
 from skep.model.transfers import Transfer, TransferKind, TransferPlanView, TransferRequest, VolumeHistoryView
 
 MOVE = Transfer(
@@ -58,3 +65,44 @@ class TransfersDouble:
         if isinstance(state, SkepError):
             raise state
         return state
+
+
+RESTORE = StackTransfer(
+    "t2",
+    StackTransferKind.RESTORE,
+    "shop",
+    "managers",
+    "offsite",
+    set_id="5e7a0000aaaabbbb",
+    set_s=1_799_990_000,
+    who="ann",
+    created_s=1_800_000_000,
+)
+STACK_PLAN = StackTransferPlanView(RESTORE.kind, "shop", "managers", "offsite", RESTORE.set_id, steps=("a step",))
+
+
+class StackTransfersDouble:
+    """Like `TransfersDouble`."""
+
+    def __init__(self) -> None:
+        self.planned, self.known = STACK_PLAN, StackBackupsView("shop", "managers")
+        self.states = deque([RESTORE])
+        self.started: list[StackTransferRequest] = []
+        self.cancels: list[tuple[str, str]] = []
+
+    async def plan(self, request: StackTransferRequest) -> StackTransferPlanView:
+        return self.planned
+
+    async def start(self, request: StackTransferRequest) -> StackTransfer:
+        self.started.append(request)
+        return await self.get(request.stack)
+
+    async def get(self, stack: str, id: str = "", wait_s: float = 0) -> StackTransfer:
+        return self.states.popleft() if len(self.states) > 1 else self.states[0]
+
+    async def cancel(self, stack: str, who: str, why: str = "", id: str = "") -> StackTransfer:
+        self.cancels.append((id, why))
+        return await self.get(stack)
+
+    async def backups(self, stack: str, repository: str, *, stored: bool) -> StackBackupsView:
+        return self.known

@@ -97,6 +97,8 @@ VIEWER_ROUTES = (
     "GET /v1/stacks/{name}/spec",
     "GET /v1/stacks/{name}/services",
     "GET /v1/stacks/{name}/logs",
+    "GET /v1/stacks/{name}/backups",
+    "GET /v1/stacks/{name}/transfers/{transfer}",
 )
 """The routes that only read. All others require an admin, whatever their method, so a new route starts out closed.
 

@@ -43,7 +43,17 @@ def path_of(kind: str, name: str) -> str:
 
 
 def volume_path(name: str, rest: str) -> str:
-    """An API path below a volume. Rejects a name that would lead to another route."""
+    """An API path below a volume."""
+    return _below("volume", name, rest)
+
+
+def stack_path(name: str, rest: str) -> str:
+    """An API path below a stack."""
+    return _below("stack", name.removeprefix("stack/"), rest)
+
+
+def _below(noun: str, name: str, rest: str) -> str:
+    """Rejects a name that would lead to another route."""
     if not name.strip(".") or "/" in name:
-        raise Failure(f"{name!r} is not a volume's name. List the volumes with `skep volume ls`")
-    return f"/v1/volumes/{quoted(name)}/{rest}"
+        raise Failure(f"{name!r} is not a {noun}'s name. List the {noun}s with `skep {noun} ls`")
+    return f"/v1/{noun}s/{quoted(name)}/{rest}"

@@ -314,6 +314,7 @@ def _stack_commands() -> tuple[Command, ...]:
         Command("stack history", "stacks:history", [STACK, all_changes, OUTPUT]),
         Command("stack rollback", "stacks:rollback", [STACK, to, DRY_RUN, NO_PROGRESS, *changes]),
         *_lifecycle_commands("stack", STACK, services),
+        *_stack_transfer_commands(),
         Command("stack retry", "objects:retry", [STACK, WHY, *WAITS, OUTPUT], fixed=fixed),
         Command("stack pause", "objects:pause", [STACK, WHY, OUTPUT], fixed=fixed),
         Command("stack resume", "objects:resume", [STACK, WHY, *WAITS, OUTPUT], fixed=fixed),
@@ -328,9 +329,7 @@ def _volume_commands() -> tuple[Command, ...]:
     moves = switch("force", "--force", help="Pin it even if data stays behind on another node.")
     yes = switch("confirmed", "--yes", help="Give the data up without asking.")
     in_use = switch("force", "--force", help="Like --yes, even if services mount the volume.")
-    old_copy = option(
-        "node", "--node", metavar="NODE", convert=node_name, completes="node", help="Delete only the old copy there."
-    )
+    old_copy = _node_option("Delete only the old copy there.")
     common = (NODE_CLUSTER, WHY_FOR_EVENT, DRY_RUN)
     return (
         Command("volume ls", "volumes:ls", [NODE_CLUSTER, OUTPUT]),
@@ -345,6 +344,45 @@ def _repository_option(*flags: str, default: str) -> click.Parameter:
     return option("repository", *flags, metavar="REPOSITORY", default="", completes="repository", help=text)
 
 
+TRANSFER = argument("transfer_id", metavar="[ID]", convert=given_name, required=False)
+REPLACES = (
+    switch("confirmed", "--yes", "--force", help="Replace data without asking."),
+    switch("no_save", "--no-save", help="Do not save the replaced data. There is then no way back."),
+)
+COPY_TIMEOUT = option(
+    "timeout_s",
+    "--timeout",
+    metavar="DURATION",
+    convert=duration,
+    default=0.0,
+    help="Stop waiting after this time. The copy continues. [default: 0, no limit]",
+)
+
+
+def _at_option(noun: str) -> click.Parameter:
+    text = f"Take the newest backup up to this time or this long ago, or the {noun} with this ID."
+    return option("at", "--at", metavar="TIME|DURATION|ID", convert=restore_point, completes=noun, help=text)
+
+
+def _node_option(text: str) -> click.Parameter:
+    return option("node", "--node", metavar="NODE", convert=node_name, completes="node", help=text)
+
+
+def _stack_transfer_commands() -> tuple[Command, ...]:
+    to, source = (_repository_option(flag, default="that of the stack's policy") for flag in ("--to", "--from"))
+    at, spare = _at_option("set"), _node_option("Restore the volumes here that have no working node.")
+    changes = (WHY, DRY_RUN, WAITS[0], COPY_TIMEOUT, OUTPUT)
+    rows = {
+        "backup": (to, *changes),
+        "backups": (source, OUTPUT),
+        "restore": (at, spare, source, *REPLACES, *changes),
+        "drill": (at, _node_option("Run the drill on this node."), source, *changes),
+        "wait": (TRANSFER, COPY_TIMEOUT, OUTPUT),
+        "cancel": changes,
+    }
+    return tuple(Command(f"stack {verb}", f"stack_transfers:{verb}", [STACK, *has]) for verb, has in rows.items())
+
+
 def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
     to = _repository_option("--to", default="that of the volume's policy")
     source = _repository_option("--from", "--to", default="those of the volume's policy and last backup")
@@ -353,35 +391,16 @@ def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
         type=click.Choice(("stopped", "running")),
         help="State of the volume's writers. [default: as in its policy, or stopped]",
     )
-    at = option(
-        "at",
-        "--at",
-        metavar="TIME|DURATION|ID",
-        convert=restore_point,
-        completes="snapshot",
-        help="Take the newest backup up to this time or this long ago, or a snapshot from the history.",
-    )
-    node = option("node", "--node", metavar="NODE", convert=node_name, completes="node", help="Restore on this node.")
+    at, node = _at_option("snapshot"), _node_option("Restore on this node.")
     as_name = option("as_name", "--as", metavar="NAME", convert=given_name, help="Restore into a new volume.")
     target = argument("node", metavar="NODE", convert=node_name, completes="node")
-    transfer = argument("transfer_id", metavar="[ID]", convert=given_name, required=False)
-    yes = switch("confirmed", "--yes", "--force", help="Replace data without asking.")
-    no_save = switch("no_save", "--no-save", help="Do not save the replaced data. There is then no way back.")
-    timeout = option(
-        "timeout_s",
-        "--timeout",
-        metavar="DURATION",
-        convert=duration,
-        default=0.0,
-        help="Stop waiting after this time. The copy continues. [default: 0, no limit]",
-    )
-    changes = (NODE_CLUSTER, WHY, DRY_RUN, WAITS[0], timeout, OUTPUT)
+    changes = (NODE_CLUSTER, WHY, DRY_RUN, WAITS[0], COPY_TIMEOUT, OUTPUT)
     return (
         Command("volume backup", "transfers:backup", [volume, to, during, *changes]),
         Command("volume history", "transfers:history", [volume, source, NODE_CLUSTER, OUTPUT]),
-        Command("volume restore", "transfers:restore", [volume, at, node, as_name, source, yes, no_save, *changes]),
+        Command("volume restore", "transfers:restore", [volume, at, node, as_name, source, *REPLACES, *changes]),
         Command("volume move", "transfers:move", [volume, target, to, *changes]),
-        Command("volume wait", "transfers:wait", [volume, transfer, NODE_CLUSTER, timeout, OUTPUT]),
+        Command("volume wait", "transfers:wait", [volume, TRANSFER, NODE_CLUSTER, COPY_TIMEOUT, OUTPUT]),
         Command("volume cancel", "transfers:cancel", [volume, *changes]),
     )
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from contextlib import closing
 from typing import Any
 
-from skep.cli.api_requests import quoted, volume_path
+from skep.cli.api_requests import quoted, stack_path, volume_path
 from skep.cli.client import Client
 from skep.cli.find_server import find_client
 from skep.cli.output import plain
@@ -31,6 +31,9 @@ def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
             if kind == "service":
                 stacks = [view for view in client.get("/v1/stacks", ASK_S) if view["name"] == values.get("name")]
                 names = [plain(member["slot"]) for view in stacks for member in view["members"]]
+            elif kind == "set":
+                found = client.get(stack_path(values.get("name") or "", "backups?stored=true"), ASK_S)
+                names = [plain(short_id(view["id"])) for view in found["sets"]]
             elif kind == "snapshot":
                 names = _snapshot_ids(client, values.get("name") or "", values.get("cluster") or "")
             else:

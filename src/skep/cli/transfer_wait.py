@@ -1,11 +1,11 @@
-"""Follows a backup, restore or move to its end. Progress goes to stderr."""
+"""Follows a backup, restore, move or drill to its end. Progress goes to stderr."""
 
 import math
 import time
 from collections.abc import Iterator
 from itertools import chain
 
-from skep.cli.api_requests import quoted, volume_path
+from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.errors import Failure
 from skep.cli.polling import poll, wait_ended
@@ -23,20 +23,28 @@ PERCENT_STEP = 20
 """Without a terminal, a copy gets a line each time it has advanced by this much."""
 
 
+def subject(transfer: View) -> tuple[str, str]:
+    """The word `volume` or `stack`, and its name."""
+    noun = "volume" if "volume" in transfer else "stack"
+    return noun, transfer[noun]
+
+
 def transfer_path(transfer: View) -> str:
     """The API path of a transfer."""
-    return volume_path(transfer["volume"], f"transfers/{quoted(transfer['id'])}")
+    noun, name = subject(transfer)
+    return f"/v1/{noun}s/{quoted(name)}/transfers/{quoted(transfer['id'])}"
 
 
 def title(transfer: View) -> str:
     """`the move of volume shop_data`."""
-    return f"the {transfer['kind']} of volume {transfer['volume']}"
+    return f"the {transfer['kind']} of {' '.join(subject(transfer))}"
 
 
 def until_ended(client: Client, transfer: View, timeout_s: float, advice: str) -> View:
     """Return the ended transfer. If the wait ends first, the user gets `advice`. A timeout of 0 means none."""
     deadline_s = time.monotonic() + (timeout_s or math.inf)
-    path = f"{transfer_path(transfer)}?cluster={quoted(transfer['cluster'])}&wait_s={REFRESH_S}"
+    cluster = f"cluster={quoted(transfer['cluster'])}&" * ("volume" in transfer)
+    path = f"{transfer_path(transfer)}?{cluster}wait_s={REFRESH_S}"
     try:
         with open_progress() as progress:
             display = _Display(progress)

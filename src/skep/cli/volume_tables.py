@@ -1,4 +1,4 @@
-"""Formats volumes, their snapshots and their transfers."""
+"""Formats volumes, their snapshots, the sets of stacks, and the transfers of both."""
 
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -94,16 +94,59 @@ def snapshots(found: Sequence[View], transfers: Sequence[View]) -> Table:
     return Table(("SNAPSHOT", "TIME", "SIZE", "REPOSITORY", "DETAIL"), rows)
 
 
+def sets(found: Sequence[View]) -> Table:
+    """A line for each set of a stack."""
+    rows = tuple(
+        (
+            short_id(view["id"]),
+            moment(view["timeSeconds"]),
+            _size(view["sizeBytes"]),
+            view["repository"],
+            str(view["revision"] or ""),
+            view["reason"],
+            proof_text(view) if view["proof"] else "",
+            ", ".join(part["volume"] + " (dump)" * bool(part["service"]) for part in view["parts"]),
+        )
+        for view in found
+    )
+    return Table(("SET", "TIME", "SIZE", "REPOSITORY", "GENERATION", "REASON", "DRILL", "VOLUMES"), rows)
+
+
+def proof_text(proven: View) -> str:
+    """`verified, restored in 42s`, or `files restored in 42s`."""
+    shown = "verified, restored" if proven["proof"] == "verified" else "files restored"
+    return f"{shown} in {duration_text(round(proven['restoreSeconds'], 1))}"
+
+
 def transfers(found: Sequence[View]) -> Table:
-    """A line for each backup, restore and move."""
+    """A line for each backup, restore and move of a volume."""
     columns = ("KIND", "STATE", "STARTED", "TOOK", "OUTAGE", "SNAPSHOT", "BY", "DETAIL")
-    return Table(columns, tuple(map(_transfer_row, found)))
+    return Table(columns, tuple(_transfer_row(view, view["snapshot"], _route(view)) for view in found))
 
 
-def _transfer_row(one: View) -> tuple[str, ...]:
+def _route(transfer: View) -> str:
+    if transfer.get("stack"):
+        return f"with stack {transfer['stack']}"
+    source = f"from node {transfer['source']}" * (transfer["kind"] == "move")
+    return str(source + _destination(transfer) * (transfer["kind"] != "backup"))
+
+
+def stack_transfers(found: Sequence[View]) -> Table:
+    """A line for each backup, restore and drill of a stack."""
+    columns = ("KIND", "STATE", "STARTED", "TOOK", "OUTAGE", "SET", "BY", "DETAIL")
+    return Table(columns, tuple(map(_stack_transfer_row, found)))
+
+
+def _stack_transfer_row(transfer: View) -> tuple[str, ...]:
+    has_succeeded = transfer["state"] == "succeeded"
+    set_id = transfer["setId"] if has_succeeded or transfer["kind"] != "backup" else ""
+    return _transfer_row(transfer, set_id, proof_text(transfer) if has_succeeded and transfer["proof"] else "")
+
+
+def _transfer_row(one: View, data_id: str, summary: str) -> tuple[str, ...]:
     started_s, ended_s = one["createdSeconds"], one["endedSeconds"]
     details = (
-        f"from node {one['source']}" * (one["kind"] == "move") + _destination(one) * (one["kind"] != "backup"),
+        summary,
         progress_text(one) if one["state"] == "running" else one["error"],
         one["message"] * (one["state"] in ("missed", "skipped") and not one["error"]),
         one["warning"],
@@ -115,14 +158,14 @@ def _transfer_row(one: View) -> tuple[str, ...]:
         moment(started_s) if started_s else "",
         duration_text(round(ended_s - started_s, 1)) if 0 < started_s < ended_s else "",
         duration_text(round(one["outageSeconds"], 1)) if one["outageSeconds"] else "",
-        short_id(one["snapshot"]),
+        short_id(data_id),
         "schedule" if one["dueSeconds"] else one["who"],
         "; ".join(filter(None, details)),
     )
 
 
 def short_id(snapshot: str) -> str:
-    """The start of a snapshot's ID, which `--at` accepts."""
+    """The start of a snapshot's or set's ID, which `--at` accepts."""
     return snapshot[:ID_CHARACTERS]
 
 

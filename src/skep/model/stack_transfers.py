@@ -176,6 +176,7 @@ class StackBackupsView:
     """The sets and the kept transfers of a stack, newest first.
 
     `lastProof` is the newest drill that passed. `errors` name the repositories and sets that cannot be read.
+    `notes` say why no repository was read. `policy` describes the stack's policy.
     """
 
     stack: str
@@ -184,6 +185,8 @@ class StackBackupsView:
     transfers: tuple[StackTransfer, ...] = ()
     last_proof: StackTransfer | None = None
     errors: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+    policy: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -120,7 +120,7 @@ def transfers_router(transfers: Transfers) -> APIRouter:
         wait_s: Annotated[float, Query(ge=0, le=WAIT_S_MAX)] = 0,
     ) -> Transfer:
         """Show one transfer, by its ID or as `latest`. wait_s: wait up to this long for it to end."""
-        wanted = (name, _id(transfer), cluster)
+        wanted = (name, transfer_id(transfer), cluster)
         return await until_stop(request, transfers.get(*wanted, wait_s)) or await transfers.get(*wanted)
 
     @router.post(
@@ -132,7 +132,7 @@ def transfers_router(transfers: Transfers) -> APIRouter:
     async def cancel(name: str, transfer: str, request: Request, body: TransferCancelBody | None = None) -> Transfer:
         """Stop a transfer. It stays `running` until it has cleaned up."""
         body = body or TransferCancelBody()
-        return await transfers.cancel(name, who(request), body.why, body.cluster, _id(transfer))
+        return await transfers.cancel(name, who(request), body.why, body.cluster, transfer_id(transfer))
 
     return router
 
@@ -174,5 +174,6 @@ def _add_starts(router: APIRouter, transfers: Transfers) -> None:
         return await transfers.plan(body.about(name, request))
 
 
-def _id(transfer: str) -> str:
+def transfer_id(transfer: str) -> str:
+    """The ID in a path, or "" for the latest transfer."""
     return "" if transfer == LATEST else transfer

@@ -7,17 +7,10 @@ from skep.cli import volume_tables
 from skep.cli.api_requests import quoted, volume_path
 from skep.cli.client import Client
 from skep.cli.errors import Failure
-from skep.cli.output import emit, flush, moment, plain, say, show_whole
-from skep.cli.polling import reject_stale
-from skep.cli.transfer_wait import title, transfer_path, until_ended
-from skep.cli.volume_tables import View, progress_text, removal_command, short_id
-from skep.model.durations import duration_text
+from skep.cli.output import emit, flush, moment, plain, show_whole
+from skep.cli.transfer_requests import ASK_S, TransferRequests
+from skep.cli.volume_tables import View, removal_command, short_id
 from skep.model.sizes import size_text
-
-ASK_S = 180.0
-"""For a plan, a start or a history the server may run jobs, which it gives 75 s with their removal."""
-
-UNCHANGED = "Nothing was changed."
 
 
 def backup(client: Client, name: str, during: str | None, **options: Any) -> None:
@@ -49,7 +42,7 @@ def restore(
     Restores the newest backup on the volume's node. If that node is lost, name another with --node. With --as, the
     data goes into a new volume, and no service is touched.
 
-    Replacing data needs --yes: without it, the command only shows the plan. skep first reads the backup, saves the
+    Replacing data needs --yes, or your answer on a terminal. skep first reads the backup, saves the
     present data, and reads that back. If a damaged or read-only repository cannot save it, --no-save gives it up.
 
     \b
@@ -79,36 +72,9 @@ def move(client: Client, name: str, node: str, **options: Any) -> None:
 
 
 def _transfer(
-    client: Client,
-    name: str,
-    kind: str,
-    fields: Mapping[str, object],
-    *,
-    cluster: str,
-    repository: str,
-    why: str,
-    dry_run: bool,
-    wait: bool,
-    timeout_s: float,
-    form: str,
+    client: Client, name: str, kind: str, fields: Mapping[str, object], cluster: str, form: str, **options: Any
 ) -> None:
-    """Show the plan, and carry it out unless that needs a confirmation."""
-    body = {**fields, "cluster": cluster, "repository": repository, "why": why}
-    plan = client.post(volume_path(name, f"{kind}/plan"), body, ASK_S)
-    if dry_run or (plan["losses"] and not fields.get("force")):
-        emit(plan, form, lambda: [*volume_tables.plan_lines(plan), UNCHANGED])
-        flush()
-        if not dry_run:
-            raise Failure(f"{title(plan)} replaces data. To go ahead, add --yes")
-        return
-    if form == "table":
-        say(*volume_tables.plan_lines(plan))
-        flush()
-    started = client.post(volume_path(name, kind), body, ASK_S)
-    if wait:
-        _report(_follow(client, started, cluster, timeout_s), cluster, form)
-    else:
-        emit(started, form, lambda: [plain(f"Started {title(started)}. {_how_to_wait(started, cluster)}")])
+    _Requests(client, name, form, cluster).start(kind, fields, **options)
 
 
 def wait(client: Client, name: str, transfer_id: str | None, cluster: str, timeout_s: float, form: str) -> None:
@@ -121,12 +87,10 @@ def wait(client: Client, name: str, transfer_id: str | None, cluster: str, timeo
       skep volume wait shop_data
       skep volume wait shop_data --timeout 2h
     """
-    _report(_follow(client, _find(client, name, transfer_id, cluster), cluster, timeout_s), cluster, form)
+    _Requests(client, name, form, cluster).wait(transfer_id, timeout_s)
 
 
-def cancel(
-    client: Client, name: str, cluster: str, why: str, dry_run: bool, wait: bool, timeout_s: float, form: str
-) -> None:
+def cancel(client: Client, name: str, cluster: str, form: str, **options: Any) -> None:
     """Cancel a volume's backup, restore or move.
 
     skep stops the copy, undoes a restore that has begun to replace data, and starts the services where they were. A
@@ -136,22 +100,7 @@ def cancel(
     Examples:
       skep volume cancel shop_data --wait --why "wrong node"
     """
-    found = _find(client, name, None, cluster)
-    if found["state"] != "running":
-        raise Failure(plain(f"no backup, restore or move is running: {_outcome(found)}"))
-    if dry_run:
-        emit(found, form, lambda: [plain(f"- cancel {title(found)}, which is at: {progress_text(found)}"), UNCHANGED])
-        return
-    found = client.post(f"{transfer_path(found)}/cancel", {"cluster": found["cluster"], "why": why})
-    if not wait:
-        emit(found, form, lambda: [plain(f"Cancelling {title(found)}. Run `skep volume ls` to see when it has ended.")])
-        return
-    ended = _follow(client, found, cluster, timeout_s)
-    is_cancelled = ended["state"] == "cancelled"
-    emit(ended, form, lambda: [*_warnings(ended), *[plain(f"Cancelled {title(ended)}.")] * is_cancelled])
-    if not is_cancelled:
-        flush()
-        raise Failure(plain(_outcome(ended)))
+    _Requests(client, name, form, cluster).cancel(**options)
 
 
 def history(client: Client, name: str, cluster: str, repository: str, form: str) -> None:
@@ -182,87 +131,51 @@ def _history_lines(found: View) -> list[str]:
     return [*policy, *snapshots, *notes, *([""] if snapshots and transfers else []), *transfers]
 
 
-# --- The end of a transfer. `cluster` is the user's option, which the suggested commands repeat.
+class _Requests(TransferRequests):
+    kinds = "backup, restore or move"
 
+    def path(self, rest: str) -> str:
+        return volume_path(self.name, rest)
 
-def _find(client: Client, name: str, transfer_id: str | None, cluster: str) -> View:
-    client.on_stale = reject_stale
-    found: View = client.get(
-        volume_path(name, f"transfers/{quoted(transfer_id or 'latest')}?cluster={quoted(cluster)}")
-    )
-    return found
+    def list_command(self) -> str:
+        return "skep volume ls"
 
+    def planned_source(self, plan: View) -> Mapping[str, object]:
+        """The plan of several volumes has the snapshot of only the first."""
+        return {} if plan["volumes"][1:] else {"snapshot": plan["snapshot"], "atSeconds": None}
 
-def _follow(client: Client, transfer: View, cluster: str, timeout_s: float) -> View:
-    return until_ended(client, transfer, timeout_s, _how_to_wait(transfer, cluster))
+    def result(self, ended: View) -> str:
+        volume, snapshot = ended["volume"], f"snapshot {short_id(ended['snapshot'])}"
+        if ended["kind"] == "backup":
+            size = "" if ended["sizeBytes"] is None else f" ({size_text(ended['sizeBytes'])})"
+            return f"Volume {volume} is backed up to {ended['repository']}, as {snapshot}{size}."
+        if ended["kind"] == "restore":
+            name = f" as {ended['asName']}" * bool(ended["asName"])
+            source = f"{snapshot} of {moment(ended['snapshotSeconds'])}"
+            return f"Volume {volume} is restored{name} on node {ended['target']}, from {source}."
+        subject = f"Volumes {', '.join(ended['volumes'])} are" if len(ended["volumes"]) > 1 else f"Volume {volume} is"
+        return f"{subject} moved from node {ended['source']} to node {ended['target']}."
 
+    def next_steps(self, ended: View) -> Iterator[str]:
+        def restoring(snapshot: str) -> str:
+            written = {"volume": ended["asName"] or ended["volume"]}
+            return self.command("restore", written, "--at", short_id(snapshot), "--from", ended["repository"])
 
-def _command(verb: str, transfer: View, cluster: str, *words: str) -> str:
-    return " ".join(("skep volume", verb, transfer["volume"], *words, *("--cluster", cluster) * bool(cluster)))
-
-
-def _how_to_wait(transfer: View, cluster: str) -> str:
-    return f"For its result, run: {_command('wait', transfer, cluster, transfer['id'])}"
-
-
-def _report(ended: View, cluster: str, form: str) -> None:
-    """Raises Failure unless the transfer has succeeded."""
-    has_succeeded = ended["state"] == "succeeded"
-    emit(ended, form, lambda: [*_warnings(ended), *map(plain, _success(ended, cluster) if has_succeeded else ())])
-    if not has_succeeded:
-        flush()
-        raise Failure(f"{plain(_outcome(ended))}\nTo see where the volume and its copies are, run: skep volume ls")
-
-
-def _warnings(ended: View) -> list[str]:
-    return [plain(f"Warning: {ended['warning']}")] if ended["warning"] else []
-
-
-def _outcome(ended: View) -> str:
-    state, cause = ended["state"], ended["error"] or ended["message"]
-    if state == "succeeded":
-        return f"{title(ended)} succeeded at {moment(ended['endedSeconds'])}"
-    return f"{title(ended)} {state if state == 'failed' else f'was {state}'}" + f": {cause}" * bool(cause)
-
-
-def _success(ended: View, cluster: str) -> Iterator[str]:
-    """What was done, and what the user may do next."""
-    yield _result(ended)
-    if ended["services"] and ended["outageSeconds"]:
-        yield f"The outage of {', '.join(ended['services'])} lasted {duration_text(round(ended['outageSeconds'], 1))}."
-
-    def restoring(snapshot: str) -> str:
-        written = {"volume": ended["asName"] or ended["volume"]}
-        return _command("restore", written, cluster, "--at", short_id(snapshot), "--from", ended["repository"])
-
-    if ended["kind"] == "backup":
-        yield f"To restore it, run: {restoring(ended['snapshot'])}"
-        return
-    if ended["savedSnapshot"]:
-        yield f"The replaced data is saved. To get it back, run: {restoring(ended['savedSnapshot'])}"
-    if ended["asName"]:
-        yield f"To use it, mount volume {ended['asName']} in a service."
-    elif ended["sourceId"] not in ("", ended["targetId"]) and not _is_rebuilt(ended):
-        for volume in ended["volumes"] or [ended["volume"]]:
-            command = removal_command(volume, ended["source"], cluster)
-            stays = "stays" if ended["kind"] == "move" else "may still be"
-            place = f"on node {ended['source']}, unless a group removes it"
-            yield f"The old copy {stays} {place}. To delete it, run: {command}"
+        if ended["kind"] == "backup":
+            yield f"To restore it, run: {restoring(ended['snapshot'])}"
+            return
+        if ended["savedSnapshot"]:
+            yield f"The replaced data is saved. To get it back, run: {restoring(ended['savedSnapshot'])}"
+        if ended["asName"]:
+            yield f"To use it, mount volume {ended['asName']} in a service."
+        elif ended["sourceId"] not in ("", ended["targetId"]) and not _is_rebuilt(ended):
+            for volume in ended["volumes"] or [ended["volume"]]:
+                command = removal_command(volume, ended["source"], self.cluster)
+                stays = "stays" if ended["kind"] == "move" else "may still be"
+                place = f"on node {ended['source']}, unless a group removes it"
+                yield f"The old copy {stays} {place}. To delete it, run: {command}"
 
 
 def _is_rebuilt(ended: View) -> bool:
     """Whether a restore went to the machine of the old copy, which has joined again as a new node."""
     return bool(ended["kind"] == "restore" and ended["source"] == ended["target"])
-
-
-def _result(ended: View) -> str:
-    volume, snapshot = ended["volume"], f"snapshot {short_id(ended['snapshot'])}"
-    if ended["kind"] == "backup":
-        size = "" if ended["sizeBytes"] is None else f" ({size_text(ended['sizeBytes'])})"
-        return f"Volume {volume} is backed up to {ended['repository']}, as {snapshot}{size}."
-    if ended["kind"] == "restore":
-        name = f" as {ended['asName']}" * bool(ended["asName"])
-        source = f"{snapshot} of {moment(ended['snapshotSeconds'])}"
-        return f"Volume {volume} is restored{name} on node {ended['target']}, from {source}."
-    subject = f"Volumes {', '.join(ended['volumes'])} are" if len(ended["volumes"]) > 1 else f"Volume {volume} is"
-    return f"{subject} moved from node {ended['source']} to node {ended['target']}."

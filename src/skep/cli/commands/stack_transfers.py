@@ -1,0 +1,163 @@
+"""The commands for a stack's data: `stack backup`, `backups`, `restore`, `drill`, `wait` and `cancel`."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from skep.cli import volume_tables
+from skep.cli.api_requests import quoted, stack_path
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.output import emit, flush, moment, plain, show_whole
+from skep.cli.transfer_requests import ASK_S, TransferRequests
+from skep.cli.volume_tables import View, proof_text, short_id
+from skep.model.sizes import size_text
+
+
+def backup(client: Client, name: str, form: str, **options: Any) -> None:
+    """Back up all volumes of a stack as one set.
+
+    Services with a `dump` go on running. The writers of the other volumes stop once, unless their policy says `while:
+    running`. The plan names the data that stays outside the set.
+
+    \b
+    Examples:
+      skep stack backup shop --wait
+      skep stack backup shop --to offsite --dry-run
+    """
+    _Requests(client, name, form).start("backup", {}, **options)
+
+
+def restore(
+    client: Client,
+    name: str,
+    at: Mapping[str, object] | None,
+    node: str | None,
+    confirmed: bool,
+    no_save: bool,
+    form: str,
+    **options: Any,
+) -> None:
+    """Restore all volumes of a stack from one set.
+
+    Shows the plan, and asks. Without a terminal, replacing data needs --yes. skep loads and verifies the dumps while
+    the services run. Then it stops them, saves the present data, and starts them when all volumes are back.
+
+    \b
+    Examples:
+      skep stack restore shop --wait
+      skep stack restore shop --at 2026-01-02T15:00 --dry-run
+      skep stack restore shop --node worker-3 --yes --wait
+    """
+    fields = {**_source(at), "node": node, "force": confirmed, "noSave": no_save}
+    _Requests(client, name, form).start("restore", fields, always_asks=True, **options)
+
+
+def drill(
+    client: Client, name: str, at: Mapping[str, object] | None, node: str | None, form: str, **options: Any
+) -> None:
+    """Prove that a stack's newest set restores.
+
+    Restores the set into scratch volumes, runs `load` and `verify` against copies of the services, and removes all of
+    that again. The stack's own services and volumes are not touched.
+
+    \b
+    Examples:
+      skep stack drill shop --wait
+      skep stack drill shop --node worker-3 --dry-run
+    """
+    _Requests(client, name, form).start("drill", {**_source(at), "node": node}, **options)
+
+
+def _source(at: Mapping[str, object] | None) -> dict[str, object]:
+    return {"setId" if field == "snapshot" else field: value for field, value in (at or {}).items()}
+
+
+def wait(client: Client, name: str, transfer_id: str | None, timeout_s: float, form: str) -> None:
+    """Wait for a stack's backup, restore or drill.
+
+    Without ID, waits for the running one, or else reports the last one. Exits 1 unless it succeeds. To wait for a
+    deploy, use `skep wait stack/NAME`.
+
+    \b
+    Examples:
+      skep stack wait shop --timeout 2h
+    """
+    _Requests(client, name, form).wait(transfer_id, timeout_s)
+
+
+def cancel(client: Client, name: str, form: str, **options: Any) -> None:
+    """Cancel a stack's backup, restore or drill.
+
+    skep undoes a restore that has begun to replace data, starts the services again, and removes its scratch volumes.
+
+    \b
+    Examples:
+      skep stack cancel shop --wait --why "wrong set"
+    """
+    _Requests(client, name, form).cancel(**options)
+
+
+def backups(client: Client, name: str, repository: str, form: str) -> None:
+    """List a stack's sets, and its backups, restores and drills.
+
+    Both lists begin with the newest. skep reads the sets from the repository, with a short job. If that fails, it lists
+    only the last one, and exits 1.
+
+    \b
+    Examples:
+      skep stack backups shop
+      skep stack backups shop --from offsite -o json
+    """
+    found = client.get(stack_path(name, f"backups?repository={quoted(repository)}"), ASK_S)
+    emit(found, form, lambda: [*_backups_lines(found)])
+    if found["errors"]:
+        flush()
+        raise Failure("\n".join(map(plain, found["errors"])))
+
+
+def _backups_lines(found: View) -> Iterator[str]:
+    proof = found["lastProof"]
+    yield plain(f"Policy: {found['policy'] or 'none'}")
+    yield f"Last proven: {moment(proof['endedSeconds'])}, {proof_text(proof)}" if proof else "Last proven: never"
+    if found["sets"]:
+        yield from ("", *show_whole(volume_tables.sets(found["sets"])))
+    elif not found["errors"]:
+        yield plain(f"skep knows no set of stack {found['stack']}.")
+    yield from (plain(f"Note: {note}") for note in found["notes"])
+    if found["transfers"]:
+        yield from ("", *show_whole(volume_tables.stack_transfers(found["transfers"])))
+
+
+class _Requests(TransferRequests):
+    kinds = "backup, restore or drill"
+
+    def path(self, rest: str) -> str:
+        return stack_path(self.name, rest)
+
+    def list_command(self) -> str:
+        return f"skep stack backups {self.name}"
+
+    def planned_source(self, plan: View) -> Mapping[str, object]:
+        return {"setId": plan["setId"], "atSeconds": None}
+
+    def result(self, ended: View) -> str:
+        stack, name = ended["stack"], f"set {short_id(ended['setId'])}"
+        if ended["kind"] == "backup":
+            size = "" if ended["sizeBytes"] is None else f" ({size_text(ended['sizeBytes'])})"
+            return f"Stack {stack} is backed up to {ended['repository']}, as {name}{size}."
+        source = f"{name} of {moment(ended['setSeconds'])}"
+        if ended["kind"] == "restore":
+            return f"Stack {stack} is restored from {source}."
+        return f"Stack {stack} has passed the drill of {source}: {proof_text(ended)}."
+
+    def next_steps(self, ended: View) -> Iterator[str]:
+        def restoring(target: View, id: str) -> str:
+            return self.command("restore", target, "--at", short_id(id), "--from", ended["repository"])
+
+        if ended["kind"] == "backup":
+            yield f"To restore it, run: {restoring(ended, ended['setId'])}"
+        if saved := [part for part in ended["parts"] if part["savedSnapshot"]]:
+            yield "The replaced data is saved. To get it back, run:"
+            yield from [self.command("stop", ended, "--wait")] * (len(saved) > 1)
+            yield from (f"{restoring(part, part['savedSnapshot'])} --yes --wait" for part in saved)
+            yield from [self.command("start", ended, "--wait")] * (len(saved) > 1)

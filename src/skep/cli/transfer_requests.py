@@ -1,0 +1,150 @@
+"""Plans, starts, awaits and cancels the transfers of a volume or a stack."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import ClassVar
+
+from skep.cli.api_requests import quoted
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.output import emit, flush, moment, plain, say
+from skep.cli.polling import reject_stale
+from skep.cli.question import ask, can_ask
+from skep.cli.transfer_wait import subject, title, transfer_path, until_ended
+from skep.cli.volume_tables import View, plan_lines, progress_text
+from skep.model.durations import duration_text
+
+ASK_S = 180.0
+"""For a plan, a start or a history the server may run jobs, which it gives 75 s with their removal."""
+
+UNCHANGED = "Nothing was changed."
+
+
+@dataclass(frozen=True, slots=True)
+class TransferRequests(ABC):
+    """The requests about the volume or stack `name`. `cluster` is the user's option, which suggestions repeat."""
+
+    kinds: ClassVar[str]
+
+    client: Client
+    name: str
+    form: str
+    cluster: str = ""
+
+    @abstractmethod
+    def path(self, rest: str) -> str: ...
+
+    @abstractmethod
+    def list_command(self) -> str: ...
+
+    @abstractmethod
+    def planned_source(self, plan: View) -> Mapping[str, object]:
+        """The fields that tie a restore to the backup of its plan. A newer one may arrive while the user thinks."""
+
+    @abstractmethod
+    def result(self, ended: View) -> str: ...
+
+    @abstractmethod
+    def next_steps(self, ended: View) -> Iterator[str]: ...
+
+    def start(
+        self,
+        kind: str,
+        fields: Mapping[str, object],
+        *,
+        repository: str,
+        why: str,
+        dry_run: bool,
+        wait: bool,
+        timeout_s: float,
+        always_asks: bool = False,
+    ) -> None:
+        """Show the plan, and carry it out. Losses need the field `force`, or an answer on a terminal."""
+        body = {**fields, "repository": repository, "why": why} | ({"cluster": self.cluster} if self.cluster else {})
+        plan = self.client.post(self.path(f"{kind}/plan"), body, ASK_S)
+        has_losses = bool(plan["losses"])
+        asks = (has_losses or always_asks) and not fields.get("force") and can_ask(self.form)
+        if dry_run or (has_losses and not (fields.get("force") or asks)):
+            emit(plan, self.form, lambda: [*plan_lines(plan), UNCHANGED])
+            flush()
+            if not dry_run:
+                raise Failure(f"{title(plan)} replaces data. To go ahead, add --yes")
+            return
+        if self.form == "table":
+            say(*plan_lines(plan))
+            flush()
+        if asks:
+            ask()
+            body |= {"force": has_losses, **self.planned_source(plan)}
+        started = self.client.post(self.path(kind), body, ASK_S)
+        if wait or started["state"] == "skipped":
+            self._report(self._follow(started, timeout_s))
+        else:
+            emit(started, self.form, lambda: [plain(f"Started {title(started)}. {self._how_to_wait(started)}")])
+
+    def wait(self, transfer_id: str | None, timeout_s: float) -> None:
+        self._report(self._follow(self._find(transfer_id), timeout_s))
+
+    def cancel(self, why: str, dry_run: bool, wait: bool, timeout_s: float) -> None:
+        found = self._find(None)
+        if found["state"] != "running":
+            raise Failure(plain(f"no {self.kinds} is running: {_outcome(found)}"))
+        if dry_run:
+            step = f"- cancel {title(found)}, which is at: {progress_text(found)}"
+            emit(found, self.form, lambda: [plain(step), UNCHANGED])
+            return
+        body = {"why": why} | ({"cluster": found["cluster"]} if "volume" in found else {})
+        found = self.client.post(f"{transfer_path(found)}/cancel", body)
+        if not wait:
+            text = f"Cancelling {title(found)}. Run `{self.list_command()}` to see when it has ended."
+            emit(found, self.form, lambda: [plain(text)])
+            return
+        ended = self._follow(found, timeout_s)
+        is_cancelled = ended["state"] == "cancelled"
+        emit(ended, self.form, lambda: [*_warnings(ended), *[plain(f"Cancelled {title(ended)}.")] * is_cancelled])
+        if not is_cancelled:
+            flush()
+            raise Failure(plain(_outcome(ended)))
+
+    def command(self, verb: str, transfer: View, *words: str) -> str:
+        noun, name = subject(transfer)
+        return " ".join(("skep", noun, verb, name, *words, *("--cluster", self.cluster) * bool(self.cluster)))
+
+    def _find(self, transfer_id: str | None) -> View:
+        self.client.on_stale = reject_stale
+        query = f"?cluster={quoted(self.cluster)}" * bool(self.cluster)
+        found: View = self.client.get(self.path(f"transfers/{quoted(transfer_id or 'latest')}{query}"))
+        return found
+
+    def _follow(self, transfer: View, timeout_s: float) -> View:
+        return until_ended(self.client, transfer, timeout_s, self._how_to_wait(transfer))
+
+    def _how_to_wait(self, transfer: View) -> str:
+        return f"For its result, run: {self.command('wait', transfer, transfer['id'])}"
+
+    def _report(self, ended: View) -> None:
+        """Raises Failure unless the transfer has succeeded."""
+        has_succeeded = ended["state"] == "succeeded"
+        emit(ended, self.form, lambda: [*_warnings(ended), *map(plain, self._success(ended) if has_succeeded else ())])
+        if not has_succeeded:
+            flush()
+            raise Failure(f"{plain(_outcome(ended))}\nTo see the backups and copies, run: {self.list_command()}")
+
+    def _success(self, ended: View) -> Iterator[str]:
+        yield self.result(ended)
+        if ended["services"] and ended["outageSeconds"]:
+            outage = duration_text(round(ended["outageSeconds"], 1))
+            yield f"The outage of {', '.join(ended['services'])} lasted {outage}."
+        yield from self.next_steps(ended)
+
+
+def _warnings(ended: View) -> list[str]:
+    return [plain(f"Warning: {ended['warning']}")] if ended["warning"] else []
+
+
+def _outcome(ended: View) -> str:
+    state, cause = ended["state"], ended["error"] or ended["message"]
+    if state == "succeeded":
+        return f"{title(ended)} succeeded at {moment(ended['endedSeconds'])}"
+    return f"{title(ended)} {state if state == 'failed' else f'was {state}'}" + f": {cause}" * bool(cause)
