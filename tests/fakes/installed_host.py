@@ -110,6 +110,9 @@ class FakeHost:
         finally:
             self.holder = ""
 
+    def has_lock(self) -> bool:
+        return bool(self.holder) and not self.is_dead
+
     async def examine(self) -> HostState:
         async with self._operation("examine", needs_lock=False):
             state = replace(self.state, view=self._view())

@@ -173,6 +173,20 @@ def test_the_names_of_a_restored_store_are_checked_once_its_server_runs(machines
     assert not server.sent
 
 
+@pytest.mark.parametrize(("outages", "told"), [(3, "skep init --name edge"), (10**6, "cannot compare")])
+def test_an_adoption_waits_for_its_names_or_ends(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, outages: int, told: str
+) -> None:
+    server, left = Server(node=("edge", "")), iter(range(outages, 0, -1))
+    get, silent = server.get, {"nodes": [], "errors": ["no manager responds"]}
+    monkeypatch.setattr(server, "get", lambda path: silent if path == "/v1/nodes" and next(left, 0) else get(path))
+    leader = ApiLeader(machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", True, {frozenset(): server})
+    leader.preview([], [], [A], is_final=False)
+    with pytest.raises((RefusedError, Failure), match=told):
+        leader.apply_machines([], [], [])
+    assert not server.sent
+
+
 @pytest.mark.parametrize(
     ("closed", "deploys", "told"),
     [
@@ -215,5 +229,5 @@ def test_a_stack_waits_until_its_repository_has_opened(
     }
     settings, stacks = FolderSettings("prod", repositories, {}, {}, {}), read_stacks(folder, Secrets.unlock(folder))
     with pytest.raises(Failure, match=told) if told else nullcontext():
-        ApiLeader(machines, settings, stacks, "build", False, {frozenset(): server}).deliver([], [], {})
+        ApiLeader(machines, settings, stacks, "build", False, {frozenset(): server}).deliver([], [], {}, lambda: None)
     assert seen == deploys

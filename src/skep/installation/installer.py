@@ -12,7 +12,7 @@ from skep.model.errors import RefusedError, RejectedError, SkepError
 from skep.model.hosts import Install
 from skep.model.installation import HostState, Stamp, StoreKind
 from skep.model.state import Role
-from skep.planner.installation.refusals import refusals
+from skep.planner.installation.refusals import refusals, running_site_refusal
 from skep.planner.installation.steps import STARTS, Act, Plan, answering, plan_install
 from skep.planner.installation.survey import Consent, Survey, Wanted, addresses, platform_of
 from skep.planner.installation.text import plan_lines, plan_notes, shortfalls
@@ -48,7 +48,7 @@ class Installer:
                 faults.insert(0, str(error))
         if faults:
             raise RejectedError("\n".join(faults))
-        return bool(plan.steps)
+        return bool(plan.steps) or survey.rebuilds
 
     def _read_wishes(self) -> Wanted:
         marker, settings, program = self._folder.marker, self._settings, self._outside.program
@@ -72,9 +72,8 @@ class Installer:
     # --- The hosts
 
     async def _examine_all(self) -> Survey:
-        """A new Swarm may be a rehearsal from a copy of the folder, so it leaves the earlier hosts alone."""
         await self._visit.add_listed()
-        if not (self._consent.new_swarm and self._survey().founds):
+        if self._may_visit_unlisted(self._survey()):
             await self._visit.add_unlisted()
         clock = asyncio.get_running_loop()
         deadline_s = clock.time() + SETTLE_S
@@ -83,6 +82,12 @@ class Installer:
             await asyncio.sleep(POLL_S)
             await self._visit.examine_again()
         return self._survey()
+
+    def _may_visit_unlisted(self, survey: Survey) -> bool:
+        """A new Swarm may be a rehearsal from a copy of the folder, so it leaves the earlier hosts alone."""
+        if survey.founds:
+            return not self._consent.may_found
+        return not self._consent.restore or (survey.rebuilds and self._wanted.swarm_id in ("", *survey.swarm_ids))
 
     def _survey(self) -> Survey:
         states = (self._states[address] for address in self._targets if address in self._states)
@@ -98,6 +103,8 @@ class Installer:
     def _plan(self, survey: Survey) -> Plan:
         """The leader can judge the groups only if it has this program, and can log in to all hosts."""
         plan, preview = plan_install(survey), Preview()
+        if survey.rebuilds:
+            self._outside.leader.expect_rebuild(survey.listed)
         if not plan.is_partial:
             servers = [self._targets[address] for address in answering(survey)]
             is_final = not plan.hosts_of(Act.GRANT, *STARTS)
@@ -105,6 +112,8 @@ class Installer:
             marker = self._folder.marker
             must_stamp = preview.content_differs or marker.hosts != logins_to_record(marker, survey, self._targets)
             plan = plan_install(survey, machines_differ=preview.machines_differ, must_stamp=must_stamp)
+        if self._consent.restore and not survey.rebuilds and plan.steps:
+            raise RefusedError(f"{running_site_refusal(survey)}\nNothing was changed.")
         self._outside.console.show(
             {"Hosts": plan_lines(survey, plan), **preview.sections}, list(plan_notes(survey, plan))
         )
@@ -127,4 +136,7 @@ class Installer:
             managers = addresses(survey.managers)
             servers = dict.fromkeys(address for address in (*answering(survey), *managers) if address in managers)
             digests = {address: survey.setup(address, plan.store).settings for address in survey.wanted.managers}
-            outside.leader.deliver([self._targets[address] for address in servers], survey.skipped, digests)
+            targets = [self._targets[address] for address in servers]
+            outside.leader.deliver(targets, survey.skipped, digests, steps.require_lock)
+            if survey.rebuilds:
+                await steps.end_rebuild()

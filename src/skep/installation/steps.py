@@ -13,7 +13,7 @@ from skep.installation.hosts.host import Host
 from skep.installation.marker import Marker
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Surroundings
-from skep.model.errors import RejectedError, SkepError
+from skep.model.errors import RefusedError, RejectedError, SkepError
 from skep.model.host_platform import Platform
 from skep.model.installation import Stamp, StoreKind, keys_of, logins_of
 from skep.planner.installation.refusals import about
@@ -94,27 +94,42 @@ class Steps:
             else:
                 await on_all(step.hosts, partial(for_each_host[step.act], step))
 
+    def require_lock(self) -> None:
+        """The API knows no lock. One host's is enough, because another install needs those of all that answer."""
+        if not any(self.hosts[address].has_lock() for address in addresses(self.survey.listed)):
+            raise RefusedError("this command has lost its lock, for example while your computer slept. Run it again")
+
     async def _examine(self, address: str) -> None:
         self._states[address] = await self.hosts[address].examine()
 
     # --- The records
 
     async def _stamp(self, step: Step) -> None:
-        """The folder comes first. After a kill it is ahead of the hosts, and knows each host that may have changed."""
+        """The folder comes first. After a kill it is ahead of the hosts, and knows each host that may have changed.
+
+        It forgets its Swarm last. Until the hosts know of a rebuild, only that record keeps a plain install away.
+        """
         marker, survey = self.folder.marker, self.survey
         serial = max(marker.serial, *(host.stamp.serial if host.stamp else 0 for host in survey.hosts)) + 1
-        stamp = Stamp(marker.id, serial, survey.wanted.stamp.version, change=secrets.token_hex(4))
+        stamp = Stamp(marker.id, serial, survey.wanted.stamp.version, secrets.token_hex(4), survey.rebuilds)
         self.folder.save_marker(
             replace(
                 marker,
                 serial=serial,
                 change=stamp.change,
-                swarm_id="" if survey.founds else marker.swarm_id,
                 controller=survey.controller,
                 hosts=logins_to_record(marker, survey, self.targets),
             )
         )
         await on_all(step.hosts, lambda address: self.hosts[address].stamp(stamp))
+        if survey.founds and marker.swarm_id:
+            self.folder.save_marker(replace(self.folder.marker, swarm_id=""))
+
+    async def end_rebuild(self) -> None:
+        """Let plain installs in again."""
+        marker = self.folder.marker
+        stamp = Stamp(marker.id, marker.serial, self.survey.wanted.stamp.version, marker.change)
+        await on_all(addresses(self.survey.listed), lambda address: self.hosts[address].stamp(stamp))
 
     async def _record_swarm(self) -> None:
         if not self.folder.marker.swarm_id:
@@ -227,6 +242,7 @@ class Steps:
         waiting = [address for address in addresses(survey.misplaced) if address not in staying]
         waiting = [address for address in waiting if address in survey.wanted.listed]
         for _ in range(PLACEMENT_POLLS):
+            self.require_lock()
             try:
                 self.outside.leader.apply_machines(servers, survey.skipped, staying)
             except SkepError:

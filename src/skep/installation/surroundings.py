@@ -8,6 +8,7 @@ from typing import Protocol
 
 from skep.installation.hosts.host import Host
 from skep.model.host_platform import Platform
+from skep.model.installation import HostState
 from skep.specs.endpoints import SshTarget
 
 Connect = Callable[[Mapping[str, SshTarget]], AbstractAsyncContextManager[Mapping[str, Host]]]
@@ -34,6 +35,9 @@ class Preview:
 class Leader(Protocol):
     """The API, through any of `servers`. Calls block. Hosts that are `skipped` are neither added nor awaited."""
 
+    def expect_rebuild(self, hosts: Sequence[HostState]) -> None:
+        """Make the later calls those of a rebuild on these hosts: they pause the site, and bring its data back."""
+
     def preview(
         self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], *, is_final: bool
     ) -> Preview:
@@ -48,7 +52,13 @@ class Leader(Protocol):
     def apply_machines(self, servers: Sequence[SshTarget], skipped: Collection[str], staying: Collection[str]) -> None:
         """Apply the groups, with `staying` as further managers, and wait for them."""
 
-    def deliver(self, servers: Sequence[SshTarget], skipped: Collection[str], digests: Mapping[str, str]) -> None:
+    def deliver(
+        self,
+        servers: Sequence[SshTarget],
+        skipped: Collection[str],
+        digests: Mapping[str, str],
+        require_lock: Callable[[], None],
+    ) -> None:
         """Name the expected servers by the digests of their settings. Deliver the content, and wait for all."""
 
 
@@ -58,8 +68,8 @@ class Console(Protocol):
     def show(self, sections: Mapping[str, Sequence[str]], notes: Sequence[str]) -> None:
         """Print the plan."""
 
-    def confirm(self) -> None:
-        """Raises a SkepError unless the user agrees."""
+    def confirm(self, otherwise: str = ...) -> None:
+        """Raises a SkepError unless the user agrees. It begins with `otherwise`."""
 
     def progress(self, address: str, text: str) -> None:
         """The address is empty for this computer."""

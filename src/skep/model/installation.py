@@ -34,12 +34,14 @@ class Stamp:
     """The last install that changed a host. `version` is the release of skep that ran it.
 
     `change` is random, and tells apart two copies of a folder that have reached the same serial.
+    is_rebuilding: `--restore` has founded this Swarm, and has yet to see all stacks come back.
     """
 
     installation: str
     serial: int
     version: str = ""
     change: str = ""
+    is_rebuilding: bool = False
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -5,7 +5,7 @@ The invariants are checked before and after each operation, and an install can b
 
 import itertools
 import json
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -77,6 +77,7 @@ class Site:
         self._managed: set[str] = set()
         self.kill_at: int | None = None
         self.agrees, self.output, self.expected = True, "", dict[str, str]()
+        self.is_rebuild = False
 
     # --- The user
 
@@ -86,6 +87,7 @@ class Site:
 
     def install(self, *, kill_at: int | None = None, is_dry: bool = False, **consent: bool) -> bool:
         self.points, self.kill_at, self.output = [], kill_at, ""
+        self.is_rebuild = False
         self.network.changes.clear()
         settings = FolderSettings("prod", {}, {}, self.settings, {KEY_FILE: STORE_KEY})
         outside = Surroundings(self.connect, self, self, Program(self.version, self.build, self.fetch), "ann")
@@ -187,6 +189,9 @@ class Site:
         absent = set(skipped) - self.applied.keys()
         return {address: role for address, role in self.listed.items() if address not in absent}
 
+    def expect_rebuild(self, hosts: object) -> None:
+        self.is_rebuild = True
+
     def preview(
         self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], *, is_final: bool
     ) -> Preview:
@@ -220,8 +225,15 @@ class Site:
         self.place(address, role)
         self.point(address, "place", "after")
 
-    def deliver(self, servers: Sequence[SshTarget], skipped: Collection[str], digests: Mapping[str, str]) -> None:
+    def deliver(
+        self,
+        servers: Sequence[SshTarget],
+        skipped: Collection[str],
+        digests: Mapping[str, str],
+        require_lock: Callable[[], None],
+    ) -> None:
         self.point("", "deliver", "before")
+        require_lock()
         self._leader(servers)
         self.expected, self.deployed = dict(digests), self.stack
 

@@ -317,6 +317,8 @@ def test_a_skipped_stack_stays_due_and_is_not_called_missing(
 def test_the_plan_predicts_no_failure_for_a_repository_that_the_install_adds(laptop: Laptop) -> None:
     volumes = {"data": {"x-skep": {"backup": {"to": "new"}}}}
     laptop.write("shop", top={"volumes": volumes}, db=WEB | {"volumes": ["data:/data"]})
-    assert "would fail" in plan_stacks(laptop, laptop.read(), repositories=["other"]).lines[1]
-    (detail,) = plan_stacks(laptop, laptop.read(), repositories=["new"]).lines[1:]
+    (detail,) = plan_stacks(laptop, laptop.read()).lines[1:]
     assert "until the servers have the new repository" in detail
+    laptop.write("shop", top={"volumes": volumes}, db=WEB | {"volumes": ["data:/data"], "deploy": {"replicas": 2}})
+    heading, fault = plan_stacks(laptop, laptop.read()).lines[1:]
+    assert "would fail" in heading and "cannot back up" in fault

@@ -50,6 +50,12 @@ def without_swarm(site: Site) -> Site:
     return site
 
 
+def wiped(site: Site) -> Site:
+    for address in without_swarm(site).listed:
+        site.rebuild(address)
+    return site
+
+
 def with_units(store: StoreKind, *addresses: str) -> Site:
     site, is_shared = formed_by_hand(), store is StoreKind.SWARM
     unit = ForeignSkep("root's unit", store=store, store_key_sha256=hashlib.sha256(STORE_KEY).hexdigest())
@@ -61,6 +67,7 @@ def with_units(store: StoreKind, *addresses: str) -> Site:
 
 
 ADOPT, NEW_SWARM, OVERWRITE = {"adopt": True}, {"new_swarm": True}, {"overwrite": True}
+RESTORE = {"restore": True}
 SCENARIOS = {
     "three managers and a worker": Scenario(lambda: Site().list([A, B, C], [D])),
     "one manager": Scenario(lambda: Site().list([A], [B]), A),
@@ -80,6 +87,8 @@ SCENARIOS = {
     "adoption of shared units": Scenario(lambda: with_units(StoreKind.SWARM, B, C), consent=ADOPT),
     "a new Swarm": Scenario(lambda: without_swarm(installed()), consent=NEW_SWARM, swarms=2),
     "a new Swarm of one": Scenario(lambda: without_swarm(installed([A])), A, NEW_SWARM, swarms=2),
+    "a rebuild on other hosts": Scenario(lambda: wiped(installed()).list([A, D], [E]), consent=RESTORE, swarms=2),
+    "a rebuild beside an old server": Scenario(lambda: without_swarm(installed([A])), A, RESTORE, swarms=2),
 }
 each_scenario = pytest.mark.parametrize("scenario", SCENARIOS.values(), ids=SCENARIOS)
 
@@ -133,6 +142,18 @@ def test_a_repeat_is_safe_while_a_host_is_off(scenario: Scenario, address: str) 
         is_forgotten = address not in site.listed and address not in site.nodes
         site.power(address, on=was_on and not is_forgotten)
         finish(site, scenario)
+
+
+@pytest.mark.slow
+def test_a_plain_install_cannot_continue_a_killed_rebuild() -> None:
+    for site in killed(wiped(installed()), **RESTORE):
+        if not site.deployed:
+            with pytest.raises(SkepError, match=r"(?s)--restore.*Nothing was changed"):
+                site.install()
+            site.install(**RESTORE)
+            assert site.is_rebuild
+        site.install(**RESTORE)
+        assert not site.install()
 
 
 @pytest.mark.slow

@@ -385,3 +385,46 @@ def test_a_skep_that_runs_elsewhere_is_refused(sign: str) -> None:
 
 def test_adoption_asks_every_manager() -> None:
     assert f"{C} must be listed" in refusal(with_units(StoreKind.SQLITE, C).list([A, B]), **ALL_FLAGS)
+
+
+def test_a_restore_leaves_a_healthy_site_alone() -> None:
+    site = installed()
+    assert not site.install(restore=True)
+    assert (site.is_rebuild, site.network.changes) == (False, [])
+    assert "nothing is restored" in site.output
+
+
+@pytest.mark.parametrize(
+    ("managers", "stack"), [([A, D, E], "shop:1"), ([A, B, C, D], "shop:1"), ([A], "shop:1"), ([A, B, C], "shop:2")]
+)
+def test_a_restore_refuses_to_change_a_running_site(managers: list[str], stack: str) -> None:
+    site = installed().list(managers)
+    site.stack, marker = stack, site.folder.marker
+    with pytest.raises(RefusedError, match="--restore changes no running site"):
+        site.install(restore=True, overwrite=True)
+    assert (site.network.changes, site.folder.marker) == ([], marker)
+    assert {address for address, *_ in site.points} == set(managers)
+
+
+def test_a_rehearsal_logs_in_to_no_unlisted_host() -> None:
+    site = installed().list([D, E])
+    site.install(restore=True, is_dry=True)
+    assert (site.is_rebuild, {address for address, *_ in site.points}) == (True, {D, E})
+
+
+def test_a_new_swarm_warns_that_it_restores_nothing() -> None:
+    site = installed().list([D, E])
+    site.install(new_swarm=True, is_dry=True)
+    assert "use --restore" in site.output
+
+
+def test_nothing_is_delivered_after_the_lock_is_lost() -> None:
+    def sleep(address: str, operation: str, moment: str) -> None:
+        if (operation, moment) == ("stamp", "after"):
+            site.hosts[address].holder = ""
+
+    site = installed()
+    site.stack, site.network.hook = "shop:2", sleep
+    with pytest.raises(RejectedError, match="lost its lock"):
+        site.install()
+    assert site.deployed == "shop:1"

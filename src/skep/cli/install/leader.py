@@ -1,6 +1,6 @@
 """The calls of an install to the servers' API."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from skep.cli.client import Client, is_outage
@@ -11,7 +11,6 @@ from skep.cli.install.machines import Machines
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.cli.install.servers import announce_install, expect_servers
 from skep.cli.install.stacks import deliver_stacks, plan_stacks
-from skep.cli.output import plain, say
 from skep.cli.polling import reject_stale
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Preview
@@ -48,16 +47,17 @@ class ApiLeader:
         self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], *, is_final: bool
     ) -> Preview:
         client, groups = self._client(servers) if servers else None, ["apply machines.yaml"]
-        self._unchecked = known if self.adopt and not client else ()
+        self._unchecked = known if self.adopt else ()
         try:
             if client:
                 self.machines.check_names(client, known)
+                self._unchecked = ()
                 groups = self.machines.plan(client, skipped)
         except Failure as error:
             if is_final and not is_outage(error):
                 raise
         repositories = plan_repositories(client, self.settings)
-        stacks = plan_stacks(client, self.stacks, adopt=self.adopt, repositories=self.settings.repositories)
+        stacks = plan_stacks(client, self.stacks, adopt=self.adopt)
         self._told = stacks.lines
         sections = {"Groups": groups, "Repositories": repositories, "Stacks": stacks.lines}
         return Preview(sections, bool(groups), bool(repositories) or stacks.has_work)
@@ -67,30 +67,35 @@ class ApiLeader:
 
     def apply_machines(self, servers: Sequence[SshTarget], skipped: Collection[str], staying: Collection[str]) -> None:
         if self._unchecked:
-            try:
-                self.machines.check_names(self._client(servers), self._unchecked)
-            except Failure as error:  # applying waits for a leader, and reports its faults
-                say(f"warning: could not compare the adopted store's names with the folder's: {plain(str(error))}")
+            self.machines.await_names(self._client(servers), self._unchecked)
         self.machines.apply(self._client(servers), skipped, staying)
 
-    def deliver(self, servers: Sequence[SshTarget], skipped: Collection[str], digests: Mapping[str, str]) -> None:
+    def deliver(
+        self,
+        servers: Sequence[SshTarget],
+        skipped: Collection[str],
+        digests: Mapping[str, str],
+        require_lock: Callable[[], None],
+    ) -> None:
         client = self._client(servers)
+        require_lock()
         expect_servers(client, self.build, digests)
-        failures = self._deliver_content(client)
+        failures = self._deliver_content(client, require_lock)
         failures += self.machines.unready(client, skipped)
         if failures:
             raise Failure("\n".join(failures))
 
-    def _deliver_content(self, client: Client) -> list[str]:
+    def _deliver_content(self, client: Client, require_lock: Callable[[], None]) -> list[str]:
         """A stack may serve a repository. So one that did not open is tried again, before the stacks that use it."""
         names, unopened = {stack.spec.name for stack in self.stacks}, deliver_repositories(client, self.settings)
         held = self._held_back(unopened)
-        failures = self._deploy(client, held)
+        failures = self._deploy(client, held, require_lock)
         if unopened and (tried := names - held):
+            require_lock()
             unopened = deliver_repositories(client, self.settings)
             if freed := held - self._held_back(unopened):
                 held -= freed
-                failures += self._deploy(client, tried | held)
+                failures += self._deploy(client, tried | held, require_lock)
         failures += dict.fromkeys(unopened.values())
         if held:
             failures.append(
@@ -104,9 +109,17 @@ class ApiLeader:
         networks = {name: repositories[name].network for name in repositories if name in unopened}
         return held_back([stack.spec for stack in self.stacks], networks)
 
-    def _deploy(self, client: Client, skipped: Collection[str]) -> list[str]:
+    def _deploy(self, client: Client, skipped: Collection[str], require_lock: Callable[[], None]) -> list[str]:
         try:
-            deliver_stacks(client, self.stacks, timeout_s=WAIT_S, adopt=self.adopt, told=self._told, skipped=skipped)
+            deliver_stacks(
+                client,
+                self.stacks,
+                timeout_s=WAIT_S,
+                adopt=self.adopt,
+                told=self._told,
+                skipped=skipped,
+                require_lock=require_lock,
+            )
         except Failure as error:
             return [str(error)]
         return []

@@ -8,7 +8,7 @@ from typing import Any
 from skep.cli.api_requests import quoted
 from skep.cli.changes import details
 from skep.cli.client import NOTICE_S, Client
-from skep.cli.errors import Failure
+from skep.cli.errors import Failure, NoServer
 from skep.cli.output import INDENT, plain
 from skep.cli.polling import poll
 from skep.cli.spec_files import File, post_files
@@ -41,7 +41,8 @@ class Machines:
 
     def check_names(self, client: Client, known: Collection[str]) -> None:
         """Raises RefusedError if the store has these hosts in another cluster, or in a group that the file lacks."""
-        nodes = [node for node in client.get("/v1/nodes")["nodes"] if node["address"] in known]
+        listed = client.get("/v1/nodes")
+        nodes = [node for node in listed["nodes"] if node["address"] in known]
         clusters = {node["cluster"] for node in nodes}
         if clusters and self._name not in clusters:
             raise RefusedError(
@@ -59,6 +60,19 @@ class Machines:
                 f"keep it with `Allocation: {{Size: 0}}`. To rename it, run `skep group free {lacking[0]}`, and add "
                 "--adopt"
             )
+
+        if self._adopt and not nodes and listed["errors"]:
+            raise NoServer(plain("; ".join(listed["errors"])))
+
+    def await_names(self, client: Client, known: Collection[str]) -> None:
+        """Like `check_names`, but waits for the server. Raises Failure unless the names were seen."""
+        try:
+            next(self._poll(client, lambda: self.check_names(client, known), OUTAGE_S))
+        except Failure as error:
+            raise Failure(
+                f"cannot compare the adopted store's names with the folder's, so the folder was not applied: {error}\n"
+                "Run `skep install --adopt` again."
+            ) from error
 
     def plan(self, client: Client, skipped: Collection[str]) -> list[str]:
         """No lines if the leader has nothing to do."""

@@ -18,7 +18,6 @@ from skep.cli.stack_tables import plan_lines
 from skep.cli.tables import View, objects, shown_state
 from skep.cli.wait import Goal, PlainProgress, goals, wait_for
 from skep.model.delivery import DeliveryView
-from skep.planner.backups.policy_checks import unknown_repository
 from skep.planner.stacks.delivery import Verdict, awaited_first, judge, needs_of, waves
 from skep.specs.compose.folder import FolderStack
 from skep.specs.stack import request_text
@@ -124,9 +123,7 @@ def _send(client: Client, route: str, stacks: Sequence[FolderStack], **body: Any
 # --- The plan
 
 
-def plan_stacks(
-    client: Client | None, stacks: Sequence[FolderStack], *, adopt: bool = False, repositories: Collection[str] = ()
-) -> StacksPlan:
+def plan_stacks(client: Client | None, stacks: Sequence[FolderStack], *, adopt: bool = False) -> StacksPlan:
     """Describe the work of `deliver_stacks`. No error of the server ends it, since the install may mend that first."""
     if client is None:
         return _uncompared(stacks, adopt, "")
@@ -138,7 +135,7 @@ def plan_stacks(
     for name in _in_order(needs):
         undone = f", which replaces a change by hand ({found.by_hand(name)})" if found.by_hand(name) else ""
         lines.append(f"stack/{name}: {_ACTIONS[found.verdicts[name]]}{undone}")
-        lines += _changes(client, name, [found.due[other] for other in sorted(needs[name])], adopt, repositories)
+        lines += _changes(client, name, [found.due[other] for other in sorted(needs[name])], adopt)
         lines += _warnings(found.due[name])
     return StacksPlan([*lines, *found.abandoned(), *found.notes()], bool(found.due))
 
@@ -159,21 +156,22 @@ def _in_order(needs: Mapping[str, set[str]]) -> list[str]:
     return [name for wave in waves(needs) for request in wave for name in request]
 
 
-def _changes(
-    client: Client, name: str, needed: Sequence[FolderStack], adopt: bool, repositories: Collection[str]
-) -> list[str]:
+def _changes(client: Client, name: str, needed: Sequence[FolderStack], adopt: bool) -> list[str]:
     """The request has the needed stacks too, because their networks may not exist yet."""
     try:
         plans = _send(client, "/v1/plan", needed, adopt=adopt, cachedImages=True)
     except Failure as error:
-        return _obstacles(error, repositories)
+        return _obstacles(error)
     return _effects(next(plan for plan in plans if plan["key"] == f"stack/{name}"))
 
 
-def _obstacles(error: Failure, repositories: Collection[str]) -> list[str]:
-    """The folder's `repositories` are no obstacle, because the servers get them before the deploy."""
-    mended = [unknown_repository(name) for name in repositories]
-    if faults := [line for line in str(error).splitlines() if not any(text in line for text in mended)]:
+def _obstacles(error: Failure) -> list[str]:
+    """A policy's repository is no obstacle: the folder was seen to have it, and the servers get it first."""
+    faults = str(error).splitlines()
+    if isinstance(refusal := error.__cause__, Refusal) and refusal.faults:
+        paths = (fault["path"] for fault in refusal.body["faults"])
+        faults = [line for line, path in zip(faults, paths, strict=False) if not path.endswith("x-skep.backup.to")]
+    if faults:
         return [f"{INDENT}The deploy would fail now:", *(INDENT * 2 + plain(line) for line in faults)]
     return [f"{INDENT}Its changes cannot be shown until the servers have the new repository."]
 
@@ -200,6 +198,7 @@ def deliver_stacks(
     adopt: bool = False,
     told: Collection[str] = (),
     skipped: Collection[str] = (),
+    require_lock: Callable[[], None] = lambda: None,
 ) -> None:
     """Deploy the due stacks, and wait up to `timeout_s` for each. `told` are the plan's lines, which are not repeated.
 
@@ -210,6 +209,7 @@ def deliver_stacks(
     first, started = awaited_first(found.specs), dict[str, Goal]()
     for wave in waves(needs_of(found.specs)):
         for request in wave:
+            require_lock()
             started |= deploys.start([found.due[name] for name in request])
         for name in sorted(first & started.keys()):
             deploys.finish(found.due[name], started.pop(name))

@@ -29,11 +29,11 @@ class Terminal:
         say(*map(plain, notes))
         flush()
 
-    def confirm(self) -> None:
+    def confirm(self, otherwise: str = "nothing was changed") -> None:
         if self._is_confirmed:
             return
         if sys.stdin is None or not sys.stdin.isatty():
-            raise Failure("nothing was changed: there is no terminal to ask on. To go ahead, add --yes")
+            raise Failure(f"{otherwise}: there is no terminal to ask on. To go ahead, add --yes")
         ask()
         self._began_s = time.monotonic()
 

@@ -30,6 +30,9 @@ class Host(Protocol):
         `holder`, and RejectedError without sudo.
         """
 
+    def has_lock(self) -> bool:
+        """Whether the lock is still held. Works while the event loop is blocked."""
+
     async def examine(self) -> HostState:
         """Changes nothing, and needs neither Python nor Docker."""
 

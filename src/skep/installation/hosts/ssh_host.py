@@ -6,6 +6,7 @@ import secrets
 import shlex
 import socket
 import threading
+import time
 from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
@@ -56,6 +57,8 @@ class SshHost:
         self._passphrases, self._silence_s = passphrases, silence_s
         self._token = secrets.token_hex(8)
         self._user_facts: facts.Facts | None = None
+        self._lock_channel: socket.socket | None = None
+        self._beat_s = 0.0
 
     # --- Scripts
 
@@ -135,10 +138,13 @@ class SshHost:
         command = self._command(scripts.HOLD_LOCK, holder, self._token, f"{self._silence_s:g}")
         channel, released = await self._ssh.open(self._target, command, self._await_lock), threading.Event()
 
+        self._lock_channel, self._beat_s = channel, time.time()
+
         def beat() -> None:
-            while not released.wait(self._silence_s / 20):
-                with suppress(OSError):  # the next change finds out whether the lock is lost
+            while not released.wait(self._silence_s / 20) and self.has_lock():
+                with suppress(OSError):
                     channel.send(b"\n")
+                    self._beat_s = time.time()
 
         # A thread goes on while the event loop waits for the user's answer.
         heart = threading.Thread(target=beat, name=f"lock of {self.address}", daemon=True)
@@ -150,6 +156,17 @@ class SshHost:
             finally:
                 released.set()
                 heart.join()
+
+    def has_lock(self) -> bool:
+        """After this computer has slept, ssh may not know yet that the session is over. Only the wall clock does."""
+        if self._lock_channel is None or time.time() - self._beat_s >= self._silence_s:
+            return False
+        try:
+            while self._lock_channel.recv(CHUNK_BYTES, socket.MSG_DONTWAIT):
+                pass
+        except OSError as error:
+            return isinstance(error, BlockingIOError)
+        return False
 
     async def _await_lock(self, channel: socket.socket, session: Session) -> socket.socket:
         output = b""

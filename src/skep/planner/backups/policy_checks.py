@@ -59,7 +59,7 @@ def repository_fault(name: str, repositories: Collection[str], path: str) -> Fau
 
 
 def unknown_repository(name: str) -> str:
-    """The start of the fault, by which an install's plan recognises it."""
+    """The start of the fault of a policy's `to`."""
     return f"the server's settings have no [repositories.{name}]"
 
 

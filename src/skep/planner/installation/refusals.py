@@ -15,9 +15,11 @@ def refusals(survey: Survey) -> list[str]:
     """All reasons. The store is judged only once the Swarm is certain."""
     if not survey.listed:
         return ["no host answers:", *_silence(survey)]
+    if survey.consent.restore and not survey.rebuilds and (survey.misplaced or not survey.is_own):
+        return [running_site_refusal(survey)]
     unfit = [f"{host.address}: {fault}" for host in survey.listed for fault in _host_faults(survey, host)]
     deeper = [*_strangers(survey)] or [*_swarm(survey)] or [*_adoption(survey)] or [*_store(survey)]
-    return [*unfit, *_age(survey), *deeper, *_succession(survey), *_copy(survey)]
+    return [*unfit, *_age(survey), *deeper, *_succession(survey), *_copy(survey), *_open_rebuild(survey)]
 
 
 def _silence(survey: Survey) -> list[str]:
@@ -82,6 +84,24 @@ def _copy(survey: Survey) -> Iterator[str]:
         yield (
             f"no listed host that answers is in the Swarm, so this would move the installation away from {dropped}. "
             "For a second site, make a folder with `skep init`. To drain and remove these hosts, add --overwrite"
+        )
+
+
+def running_site_refusal(survey: Survey) -> str:
+    """The reason why `--restore` makes no change. The folder may be a copy that still lists a host of the original."""
+    return (
+        f"a Swarm still runs on {named(host for host in survey.hosts if host.swarm.id)}, and --restore changes no "
+        "running site. For a rehearsal, list only spare hosts in machines.yaml. If all its managers are gone for good, "
+        "run `docker swarm leave --force` on these hosts. To change this site, omit --restore, and bring data back "
+        "with `skep stack restore`"
+    )
+
+
+def _open_rebuild(survey: Survey) -> Iterator[str]:
+    if survey.is_rebuild_open and not survey.consent.restore:
+        yield (
+            "`skep install --restore` has not finished on these hosts, so a stack could start without its data. Add "
+            "--restore. To do without the data of a volume, also add --start-empty VOLUME"
         )
 
 
@@ -172,10 +192,10 @@ def _founding(survey: Survey) -> Iterator[str]:
         yield from (f"  {host.address}: its Docker is not ready: {host.swarm.error}" for host in unknown)
     if not survey.had_swarm and survey.silent.keys() - set(survey.wanted.listed):
         yield "To forget the hosts that machines.yaml no longer lists, add --new-swarm"
-    if survey.had_swarm and not survey.consent.new_swarm:
+    if survey.had_swarm and not survey.consent.may_found:
         yield (
             "this installation has had a Swarm, but no host that answers is in it. Check machines.yaml. If that Swarm "
-            "is gone for good, add --new-swarm: the new one starts without its services and history"
+            "is gone for good, add --restore to bring its data back, or add --new-swarm to start without it"
         )
 
 

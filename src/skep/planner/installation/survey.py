@@ -15,6 +15,11 @@ class Consent:
     adopt: bool = False
     overwrite: bool = False
     new_swarm: bool = False
+    restore: bool = False
+
+    @property
+    def may_found(self) -> bool:
+        return self.new_swarm or self.restore
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +125,17 @@ class Survey:
     def is_own(self) -> bool:
         """Whether an earlier install has founded or adopted the Swarm."""
         return self.wanted.swarm_id in self.swarm_ids or any(host.setup and host.swarm.id for host in self.hosts)
+
+    @property
+    def is_rebuild_open(self) -> bool:
+        """Whether an earlier `--restore` has not finished. Only its own members speak for a Swarm."""
+        stamps = [host.stamp for host in self.hosts if host.stamp and (host.swarm.id or self.founds)]
+        return max(((stamp.serial, stamp.is_rebuilding) for stamp in stamps), default=(0, False))[1]
+
+    @property
+    def rebuilds(self) -> bool:
+        """Whether this install begins or continues a rebuild."""
+        return self.consent.restore and (self.founds or self.is_rebuild_open)
 
     @property
     def is_settled(self) -> bool:

@@ -23,6 +23,13 @@ _TEXTS = {
     Act.RELEASE: "remove the managers' SSH keys",
 }
 
+_REBUILT = ("If that Swarm still runs, do this in a copy of the folder, and do not commit its installation.json.",)
+_FOUNDED = (
+    "Warning: no data is restored, and a repository that is not found is created empty. To bring the data back, use "
+    "--restore in place of --new-swarm.",
+    "If that Swarm still runs, first give this folder other repositories, or restores will mix their backups.",
+)
+
 
 def plan_lines(survey: Survey, plan: Plan) -> list[str]:
     """A line for each change, in order. Checks have none."""
@@ -84,7 +91,9 @@ def plan_notes(survey: Survey, plan: Plan) -> Iterator[str]:
         yield f"The running Swarm {min(survey.swarm_ids)} is adopted. No container restarts for that."
     if survey.founds and survey.wanted.swarm_id:
         yield f"Warning: the folder forgets the Swarm {survey.wanted.swarm_id}. Unlisted hosts stay as they are."
-        yield "If that Swarm still runs, first give this folder other repositories, or restores will mix their backups."
+        yield from _REBUILT if survey.rebuilds else _FOUNDED
+    if survey.consent.restore and not survey.rebuilds:
+        yield "This site runs, so nothing is restored or paused. To bring data back, use `skep stack restore`."
     if is_store_lost(survey):
         yield "Warning: the store is gone, so the servers start with an empty one, without history."
     if dropped := dropped_settings(survey):
