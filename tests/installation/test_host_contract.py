@@ -42,6 +42,8 @@ async def test_a_bare_host_is_locked_gets_keys_and_loses_them(bed: Bed) -> None:
             async with bed.connect().lock("bob"):
                 pass
         await host.stamp(STAMP)
+        assert host.has_lock()
+    assert not host.has_lock()
     async with host.lock("ann again"):
         assert (await host.examine()).stamp == STAMP
         await log_in_as_a_server(bed)

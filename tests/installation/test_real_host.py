@@ -33,6 +33,7 @@ async def main():
     host = SshHost(ssh, sys.argv[1], SshTarget(sys.argv[2]), Passphrases(), float(sys.argv[3]))
     async with host.lock("ann"):
         input(f"{(await host.examine()).login} agent={os.environ.get('SSH_AUTH_SOCK')} go on?")
+        print("held:", host.has_lock(), flush=True)
         await host.make_key()
 
 asyncio.run(main())
@@ -95,7 +96,7 @@ async def test_a_lock_outlasts_a_question_but_not_a_sleeping_laptop(bed: RealBed
         async with bed.host.lock("bob"):
             laptop.process.send_signal(signal.SIGCONT)
             laptop.type("yes")
-            laptop.wait_for("has lost its lock")
+            assert "held: False" in laptop.wait_for("has lost its lock")
     assert not (await bed.host.examine()).key
     with pytest.raises(RejectedError, match="allow sudo without a password"):
         await bed.connect("guest").examine()

@@ -24,6 +24,7 @@ from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
 from skep.model.leadership import Home
 from skep.model.maintenance import Maintenance
 from skep.model.nodes import DataDrain
+from skep.model.rebuild import Rebuild
 from skep.model.runs import StoredRuns
 from skep.model.schedules import ScheduleStart
 from skep.model.spec import Key, Kind
@@ -56,6 +57,7 @@ KINDS: Mapping[str, type | None] = {
     documents.BACKUP_SCHEDULES_PATH: ScheduleStart,
     documents.DOCTOR_SCHEDULES_PATH: ScheduleStart,
     documents.MAINTENANCE_SCHEDULES_PATH: ScheduleStart,
+    documents.REBUILDS_PATH: Rebuild,
     documents.REPOSITORY_ACCESS_PATH: RepositoryAccess,
     documents.EXPECTED_SERVERS_PATH: ExpectedServers,
     documents.PAUSES_PATH: PauseRecord,

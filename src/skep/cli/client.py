@@ -50,7 +50,9 @@ def stale_age_s(headers: Mapping[str, str]) -> float | None:
 def _takes_long(path: str) -> bool:
     """Whether a healthy server may need minutes: for a long poll, a build, a recovery, or jobs on nodes."""
     is_slow = path.startswith(("/v1/images/", "/v1/volumes/")) or path.endswith(("/recover", "/doctor", "/clean"))
-    return is_slow or path == "/v1/installation/repositories" or "wait_s=" in path
+    return (
+        is_slow or path.startswith(("/v1/installation/repositories", "/v1/installation/rebuild")) or "wait_s=" in path
+    )
 
 
 class Client:

@@ -496,6 +496,8 @@ COMMANDS = (
             option("wheels", "--wheels", metavar="DIR", help="Use these wheels, and no index. [env: SKEP_WHEELS]"),
             switch("overwrite", "--overwrite", help="Undo a newer folder or skep, or replace all hosts."),
             switch("new_swarm", "--new-swarm", help="Found a Swarm although the folder records another one."),
+            switch("restore", "--restore", help="Found a Swarm, and bring the data back before the stacks start."),
+            option("empty", "--start-empty", metavar="VOLUME", many=True, help="With --restore: do without its data."),
             switch("adopt", "--adopt", help="Take over a running Swarm, its stacks, and root's skep on a manager."),
         ],
         client=False,

@@ -11,9 +11,9 @@ def can_ask(form: str) -> bool:
     return form == "table" and all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
 
 
-def ask() -> None:
+def ask(otherwise: str = "nothing was changed") -> None:
     """Raises Failure unless the user agrees."""
     flush()
     print("Go ahead? [y/N] ", end="", file=sys.stderr, flush=True)
     if sys.stdin.buffer.readline().strip().lower() not in (b"y", b"yes"):
-        raise Failure("nothing was changed")
+        raise Failure(otherwise)

@@ -224,6 +224,7 @@ def url_text(url: View | None) -> str:
         "failing": "does not answer",
         "stopped": "is down while a service is stopped",
         "halted": "is down during a backup, restore or move",
+        "paused": "is not probed until `skep resume`",
     }
     detail = "" if url["state"] in ("answering", "unknown") else url["detail"]
     return _words(plain(f"{url['url']} {result.get(url['state'], 'is not probed yet')}"), detail)

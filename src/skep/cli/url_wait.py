@@ -13,11 +13,15 @@ from skep.model.urls import ANSWER_S
 
 
 class UrlWait:
-    """`pending` has the views of the URLs that the last `probe` has not seen answer, by the awaited key."""
+    """`pending` has the views of the URLs that the last `probe` has not seen answer, by the awaited key.
+
+    `unprobed` has a warning for each URL of a paused site.
+    """
 
     def __init__(self, client: Client) -> None:
         self._client, self._since_s = client, math.inf
         self.pending: dict[str, list[View]] = {}
+        self.unprobed: list[str] = []
 
     def probe(self, keys: Iterable[str], views: Mapping[str, View]) -> None:
         """Have the leader probe the URLs of these objects. Without any, the limit starts anew."""
@@ -25,10 +29,12 @@ class UrlWait:
         query = urlencode([("service", url["service"]) for own in urls.values() for url in own])
         found = {url["service"]: url for url in (self._client.get(f"/v1/urls?{query}") if query else ())}
         self._since_s = min(self._since_s, time.monotonic()) if query else math.inf
-        self.pending = {}
+        self.pending, self.unprobed = {}, []
         for key, own in urls.items():
             for url in (found.get(url["service"], {**url, "state": "unknown"}) for url in own):
-                if not (url["state"] == "answering" and url["confirmed"]):
+                if url["state"] == "paused":
+                    self.unprobed.append(f"{url_text(url)}, because it may lead to the old site")
+                elif not (url["state"] == "answering" and url["confirmed"]):
                     self.pending.setdefault(key, []).append(url)
 
     @property

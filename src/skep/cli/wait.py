@@ -269,6 +269,8 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
                 line: f"{line.key} {late}: {line.text}{_timeout_hint(line, views)}" for line in lines if not line.done
             }
             raise _with_output(client, wanted, views, messages)
+    for warning in urls.unprobed:
+        print(f"skep: warning: {warning}", file=sys.stderr)
     _warn_if_degraded(views[goal.key] for goal in wanted if not goal.gone)
     _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))
 

@@ -55,8 +55,10 @@ class ControlPlane:
         self.site_pause = PauseFeature(core)
         self._features += (self.site_pause,)
         self.installed = own = options.installed
-        self.installation = InstallationFeature(core, backups, own) if own else None
-        self._features += (self.installation,) if self.installation else ()
+        self.installation = InstallationFeature(core, backups, sets, own) if own else None
+        if self.installation:
+            self._features += (self.installation,)
+            objects.stack_gates.insert(0, self.installation.gate)
 
         self.server: Server = world.server
         self.catalog, self.event_log, self.status = core.catalog, core.event_log, core.status

@@ -10,6 +10,7 @@ from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.status import Status
 from skep.model.spec import Key, Kind, WorkloadSpec
@@ -56,9 +57,10 @@ class Urls:
         status: Status,
         supervisor: Supervisor,
         clock: Clock,
+        pause: SitePause,
     ) -> None:
         self._probes, self._catalog, self._observations = probes, catalog, observations
-        self._status, self._clock = status, clock
+        self._status, self._clock, self._pause = status, clock, pause
         self._records = Documents(store, URLS_PATH, UrlRecord, is_disposable=True)
         self._tasks = KeyedTasks(supervisor, URLS, self._step)
         self._services: dict[str, _Service] = {}
@@ -130,6 +132,8 @@ class Urls:
 
     async def _observe(self, service: _Service) -> Watch:
         """The rollout is read before the probe, and the disruptions after it, when their effect has been seen."""
+        if self._pause.is_on:
+            return Watch(state=UrlState.PAUSED)
         spec, check = service.spec, service.check
         (view,) = await self._status.views_of([service.document])
         if outage_of(spec, view) is UrlState.STOPPED:

@@ -59,13 +59,17 @@ class UrlReply:
 
 
 class UrlState(StrEnum):
-    """`stopped`: a user has stopped the service, or one that it may need. `halted`: a backup, restore or move has."""
+    """`stopped`: a user has stopped the service, or one that it may need. `halted`: a backup, restore or move has.
+
+    `paused`: it is not probed until `skep resume`, because it may lead to the site that this one was rebuilt from.
+    """
 
     UNKNOWN = "unknown"
     ANSWERING = "answering"
     FAILING = "failing"
     STOPPED = "stopped"
     HALTED = "halted"
+    PAUSED = "paused"
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,6 +23,7 @@ from skep.model.lifecycle import Restarted, Stop
 from skep.model.maintenance import Maintenance
 from skep.model.nodes import DataDrain
 from skep.model.overview import ProblemView
+from skep.model.rebuild import Rebuild
 from skep.model.runs import StoredRuns
 from skep.model.schedules import ScheduleStart
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
@@ -273,6 +274,9 @@ MAINTENANCE_SCHEDULES_PATH = "maintenance-schedule/"
 DATA_DRAINS_PATH = "data-drain/"
 """Followed by the ID of a node. The document is its `DataDrain`."""
 
+REBUILDS_PATH = "rebuilds/"
+"""The prefix of a cluster's Rebuild."""
+
 REPOSITORY_ACCESS_PATH = "repository-access/"
 """The prefix of each installed repository's RepositoryAccess."""
 
@@ -375,6 +379,7 @@ Document = (
     | ScheduleStart
     | UpkeepRecord
     | RepositoryAccess
+    | Rebuild
     | ExpectedServers
     | PauseRecord
     | DataDrain

@@ -6,14 +6,19 @@ from typing import Annotated
 from fastapi import APIRouter, Request
 from pydantic import Base64Bytes, Field
 
-from skep.api.bodies import StrictRoute
+from skep.api.bodies import FileBody, StrictRoute
 from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.file_parser import FileParser
 from skep.api.requests import who
+from skep.api.routes.files import Large
 from skep.api.schemas import Body, answer, answers
 from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.pause import PauseFeature
 from skep.model.errors import RefusedError
 from skep.model.installed import ExpectedServers, PauseView, RepositoryDelivery, RepositoryOffer
+from skep.model.rebuild import RebuildView
+from skep.model.spec import StackSpec
+from skep.specs.parse import parse
 
 
 class ServersBody(Body):
@@ -33,16 +38,25 @@ class RepositoryBody(Body):
 
 
 class RepositoriesBody(Body):
-    """All repositories of the installation, by name."""
+    """All repositories of the installation, by name. Without `mayCreate`, one that does not exist fails."""
 
     repositories: dict[str, RepositoryBody]
+    may_create: bool = True
 
     def offers(self) -> dict[str, RepositoryOffer]:
         bodies = self.repositories.items()
         return {name: RepositoryOffer(body.url, body.env, body.network, body.secrets) for name, body in bodies}
 
 
-def installation_router(feature: InstallationFeature | None, pause: PauseFeature) -> APIRouter:
+class RebuildBody(Body):
+    """`files` has all stacks, and `stacks` names those to prepare. The volumes in `startEmpty` are not restored."""
+
+    files: list[FileBody]
+    stacks: list[str]
+    start_empty: list[str] = Field(default_factory=list)
+
+
+def installation_router(feature: InstallationFeature | None, pause: PauseFeature, parser: FileParser) -> APIRouter:
     """The routes below /v1/installation. `feature` is None unless the server is installed."""
     router = APIRouter(tags=["installation"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(409, 502))
 
@@ -69,7 +83,7 @@ def installation_router(feature: InstallationFeature | None, pause: PauseFeature
     @router.post("/repositories", response_model=answers(RepositoryDelivery), operation_id="deliver_repositories")
     async def deliver(body: RepositoriesBody, request: Request) -> Sequence[RepositoryDelivery]:
         """Test new secrets, and use those that open their repository. This can take minutes. See each `change`."""
-        return await installed().repositories.deliver(body.offers(), who(request))
+        return await installed().repositories.deliver(body.offers(), who(request), may_create=body.may_create)
 
     @router.get("/pause", response_model=answer(PauseView), operation_id="get_site_pause")
     async def get_pause() -> PauseView:
@@ -86,5 +100,18 @@ def installation_router(feature: InstallationFeature | None, pause: PauseFeature
     async def resume_site(request: Request) -> PauseView:
         """End the pause. The site whose backups were restored must be gone."""
         return await pause.resume(who(request))
+
+    @router.post("/rebuild", response_model=answer(RebuildView), operation_id="prepare_rebuild")
+    async def prepare(body: RebuildBody, large: Large = False) -> RebuildView:
+        """Choose backups and nodes for the volumes that no node has. The stacks' next deploys restore them first."""
+        rebuilds, files = installed().rebuilds, await parser.read([(file.name, file.text) for file in body.files])
+        stacks = [parsed.spec for parsed in parse(files) if isinstance(parsed.spec, StackSpec)]
+        return await rebuilds.prepare(stacks, body.stacks, body.start_empty)
+
+    @router.post("/rebuild/finish", response_model=answer(RebuildView), operation_id="finish_rebuild")
+    async def finish() -> RebuildView:
+        """Forget these choices, so that no later deploy restores anything."""
+        await installed().rebuilds.finish()
+        return RebuildView()
 
     return router

@@ -8,8 +8,10 @@ from functools import partial
 from pathlib import Path
 
 from skep import __version__
+from skep.cli.errors import Failure
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
+from skep.cli.install.rebuild import RESUME, Rebuilder
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import say
 from skep.installation.folder import Folder, shown
@@ -26,12 +28,17 @@ from skep.planner.installation.survey import Consent
 from skep.specs.compose.folder import FolderStack
 
 
-def install(path: str | None, dry_run: bool, confirmed: bool, wheels: str | None, **consent: bool) -> None:
+def install(
+    path: str | None, dry_run: bool, confirmed: bool, wheels: str | None, empty: Sequence[str], **consent: bool
+) -> None:
     """Bring the hosts in line with an installation's folder.
 
     Forms the Swarm, runs a server on each manager, and deploys the stacks. Run it again after any change to the
     folder, after an upgrade of skep, and to repair a host. It shows a plan, and asks. An interrupted install can be
     repeated. Exits 1 if a step fails, or if a host was skipped.
+
+    With --restore, it rebuilds the site from its backups on wiped or spare hosts, and leaves it paused until `skep
+    resume`. It changes no running site, and no host that the folder does not list.
 
     FOLDER comes from `skep init`. The default is the installation around the working directory.
 
@@ -41,23 +48,31 @@ def install(path: str | None, dry_run: bool, confirmed: bool, wheels: str | None
       skep install --dry-run
       skep install prod --yes --wheels ./wheels
       skep install prod --adopt
+      skep install prod --restore
     """
     folder, terminal, allowed = Folder.open(path), Terminal(is_confirmed=confirmed), Consent(**consent)
+    if empty and not allowed.restore:
+        raise Failure("--start-empty needs --restore")
     settings, stacks = _read(folder)
+    rebuilder = Rebuilder(settings, stacks, terminal, empty) if allowed.restore else None
     before, wheels = folder.marker, wheels or os.environ.get("SKEP_WHEELS")
     program = Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
     machines = Machines(before.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
-    with closing(ApiLeader(machines, settings, stacks, program.build, allowed.adopt)) as leader, interruptible():
+    leader = ApiLeader(machines, settings, stacks, program.build, allowed.adopt, rebuilder=rebuilder)
+    with closing(leader), interruptible():
         outside = Surroundings(connected, leader, terminal, program, lock_holder("install"))
         try:
             has_changes = asyncio.run(Installer(folder, settings, outside, allowed, is_dry=dry_run).run())
         finally:
             if folder.marker != before:
-                say(f"Commit {shown(folder.path / MARKER_FILE)}, which now has serial {folder.marker.serial}.")
+                commit = "Unless this is a rehearsal, commit" if rebuilder else "Commit"
+                say(f"{commit} {shown(folder.path / MARKER_FILE)}, which now has serial {folder.marker.serial}.")
     if not has_changes:
         say(f"No changes: {before.name} is up to date.")
     else:
         say("Dry run: nothing was changed." if dry_run else f"{before.name} is installed.")
+    if rebuilder and rebuilder.is_paused:
+        say(RESUME)
 
 
 def _read(folder: Folder) -> tuple[FolderSettings, Sequence[FolderStack]]:

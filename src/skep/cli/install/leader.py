@@ -8,12 +8,14 @@ from skep.cli.command_table import WAIT_S
 from skep.cli.errors import Failure
 from skep.cli.find_server import installed_servers
 from skep.cli.install.machines import Machines
+from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.cli.install.servers import announce_install, expect_servers
 from skep.cli.install.stacks import deliver_stacks, plan_stacks
 from skep.cli.polling import reject_stale
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Preview
+from skep.model.installation import HostState
 from skep.planner.stacks.delivery import held_back
 from skep.specs.compose.folder import FolderStack
 from skep.specs.endpoints import SshTarget
@@ -32,6 +34,9 @@ class ApiLeader:
     _told: Sequence[str] = ()
     _unchecked: Collection[str] = ()
     """The hosts of an adopted store whose names no server could tell before the plan."""
+    rebuilder: Rebuilder | None = None
+    _rebuild_plan: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """Empty unless this install is a rebuild."""
 
     def close(self) -> None:
         for client in self._clients.values():
@@ -42,6 +47,10 @@ class ApiLeader:
             self._clients[key] = client = installed_servers(servers)
             client.on_stale, client.tells_waits = reject_stale, False
         return self._clients[key]
+
+    def expect_rebuild(self, hosts: Sequence[HostState]) -> None:
+        assert self.rebuilder
+        self._rebuild_plan = self.rebuilder.preview(hosts)
 
     def preview(
         self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], *, is_final: bool
@@ -56,10 +65,10 @@ class ApiLeader:
         except Failure as error:
             if is_final and not is_outage(error):
                 raise
-        repositories = plan_repositories(client, self.settings)
+        repositories = plan_repositories(client, self.settings, may_create=not self.rebuilder)
         stacks = plan_stacks(client, self.stacks, adopt=self.adopt)
         self._told = stacks.lines
-        sections = {"Groups": groups, "Repositories": repositories, "Stacks": stacks.lines}
+        sections = {"Groups": groups, "Repositories": repositories, "Stacks": stacks.lines, **self._rebuild_plan}
         return Preview(sections, bool(groups), bool(repositories) or stacks.has_work)
 
     def announce(self, servers: Sequence[SshTarget]) -> None:
@@ -68,6 +77,8 @@ class ApiLeader:
     def apply_machines(self, servers: Sequence[SshTarget], skipped: Collection[str], staying: Collection[str]) -> None:
         if self._unchecked:
             self.machines.await_names(self._client(servers), self._unchecked)
+        if self.rebuilder and self._rebuild_plan:
+            self.rebuilder.pause(self._client(servers))
         self.machines.apply(self._client(servers), skipped, staying)
 
     def deliver(
@@ -80,7 +91,9 @@ class ApiLeader:
         client = self._client(servers)
         require_lock()
         expect_servers(client, self.build, digests)
-        failures = self._deliver_content(client, require_lock)
+        if self.rebuilder and self._rebuild_plan:
+            self.rebuilder.deliver(client, require_lock, adopt=self.adopt, told=self._told)
+        failures = [] if self.rebuilder else self._deliver_content(client, require_lock)
         failures += self.machines.unready(client, skipped)
         if failures:
             raise Failure("\n".join(failures))

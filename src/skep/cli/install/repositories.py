@@ -21,6 +21,7 @@ _PLANNED = {
     RepositoryChange.MOVE: "open or create it at its new address; earlier backups stay at the old one",
     RepositoryChange.REMOVE: "remove its secrets from the Swarm; its backups stay",
 }
+_ONLY_OPENED = dict.fromkeys((RepositoryChange.ADD, RepositoryChange.MOVE), "open it, and write nothing to it")
 _DONE = {
     RepositoryChange.OPENED: "opened; its secrets are in effect",
     RepositoryChange.CREATED: "created, because its address had no repository",
@@ -28,20 +29,22 @@ _DONE = {
 }
 
 
-def plan_repositories(client: Client | None, settings: FolderSettings) -> list[str]:
+def plan_repositories(client: Client | None, settings: FolderSettings, *, may_create: bool = True) -> list[str]:
     """A line for each repository that needs a delivery. If no installed leader responds, all may need one."""
     changes = dict.fromkeys(sorted(settings.repositories), RepositoryChange.ADD)
     if client:
         with suppress(Failure):
             changes = {planned["name"]: planned["change"] for planned in client.post(f"{PATH}/plan", _body(settings))}
-    return [f"repository {name}: {_PLANNED[change]}" for name, change in changes.items()]
+    texts = _PLANNED if may_create else _PLANNED | _ONLY_OPENED
+    return [f"repository {name}: {texts[change]}" for name, change in changes.items()]
 
 
-def deliver_repositories(client: Client, settings: FolderSettings) -> dict[str, str]:
+def deliver_repositories(client: Client, settings: FolderSettings, *, may_create: bool = True) -> dict[str, str]:
     """Print the changes, and return the failures by repository. The leader must have these settings already."""
     timeout_s, failures = DELIVERY_S * max(1, len(settings.repositories)), {}
+    body = {**_body(settings), "mayCreate": may_create}
     try:
-        results = next(poll(client, lambda: client.post(PATH, _body(settings), timeout_s), say))
+        results = next(poll(client, lambda: client.post(PATH, body, timeout_s), say))
     except Failure as error:
         return dict.fromkeys(settings.repositories or [""], f"cannot deliver the secrets of the repositories: {error}")
     for result in results:
@@ -55,7 +58,7 @@ def deliver_repositories(client: Client, settings: FolderSettings) -> dict[str, 
     return failures
 
 
-def _body(settings: FolderSettings) -> object:
+def _body(settings: FolderSettings) -> dict[str, object]:
     contents = {name: b64encode(content).decode() for name, content in settings.repository_secrets.items()}
     bodies = {
         repository.name: {

@@ -110,10 +110,14 @@ class _Comparison:
         return f"skep stack deploy -c {self._stacks[name].file} {name} --resolve-image changed"
 
 
+def files_of(stacks: Sequence[FolderStack]) -> list[dict[str, str]]:
+    """The stacks, as a request has them."""
+    return [{"name": stack.file, "text": request_text(stack.spec)} for stack in stacks]
+
+
 def _send(client: Client, route: str, stacks: Sequence[FolderStack], **body: Any) -> Any:
-    files = [{"name": stack.file, "text": request_text(stack.spec)} for stack in stacks]
     try:
-        return client.post(f"{route}?large=true", {"files": files, **body}, FILES_TIMEOUT_S)
+        return client.post(f"{route}?large=true", {"files": files_of(stacks), **body}, FILES_TIMEOUT_S)
     except Refusal as refusal:
         if not refusal.faults:
             raise
@@ -199,14 +203,16 @@ def deliver_stacks(
     told: Collection[str] = (),
     skipped: Collection[str] = (),
     require_lock: Callable[[], None] = lambda: None,
+    is_rebuild: bool = False,
 ) -> None:
     """Deploy the due stacks, and wait up to `timeout_s` for each. `told` are the plan's lines, which are not repeated.
 
-    A stack that fails holds back no other. Raises one Failure for all that were not seen to succeed.
+    A stack that fails holds back no other. Raises one Failure for all that were not seen to succeed. In a rebuild
+    the server orders the stacks' starts, so all are sent at once and restore together.
     """
     deploys = _Deploys(client, timeout_s, adopt, told)
     found = deploys.patiently(lambda: _Comparison(client, stacks, skipped))
-    first, started = awaited_first(found.specs), dict[str, Goal]()
+    first, started = set() if is_rebuild else awaited_first(found.specs), dict[str, Goal]()
     for wave in waves(needs_of(found.specs)):
         for request in wave:
             require_lock()

@@ -34,7 +34,7 @@ class Terminal:
             return
         if sys.stdin is None or not sys.stdin.isatty():
             raise Failure(f"{otherwise}: there is no terminal to ask on. To go ahead, add --yes")
-        ask()
+        ask(otherwise)
         self._began_s = time.monotonic()
 
     def progress(self, address: str, text: str) -> None:

@@ -2,17 +2,23 @@
 
 from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
+from skep.controller.features.sets import SetFeature
+from skep.controller.installation.rebuild import Rebuilds
+from skep.controller.installation.rebuild_gate import RebuildGate
 from skep.controller.installation.repositories import RepositoryDeliveries
 from skep.controller.installation.servers import SERVERS, InstalledServers
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.repository.documents import Documents
 from skep.model.installed import Installed
+from skep.model.rebuild import Rebuild
 from skep.planner.explain.installed_problems import in_installation
+from skep.store.documents import REBUILDS_PATH
 
 
 class InstallationFeature(Feature):
     """`own` is this server."""
 
-    def __init__(self, core: Core, backups: BackupFeature, own: Installed) -> None:
+    def __init__(self, core: Core, backups: BackupFeature, sets: SetFeature, own: Installed) -> None:
         world, monitor, clock = core.world, core.status.monitor, core.clock
         self._access, monitor.advise = core.repositories.access, in_installation
         self.servers = InstalledServers(own, core.store, world.ask_server, monitor, core.maintenance_records, clock)
@@ -27,6 +33,11 @@ class InstallationFeature(Feature):
             clock,
             world.rng,
         )
+        rebuilds = Documents(core.store, REBUILDS_PATH, Rebuild)
+        self.rebuilds = Rebuilds(
+            own.name, rebuilds, core.catalog, world.clusters, core.pins, core.marks, backups.jobs, clock, world.rng
+        )
+        self.gate = RebuildGate(rebuilds, core.catalog, core.pins, backups.transfers, sets.transfers, clock)
 
     async def begin(self, *, is_restored: bool) -> None:
         await self._access.load()

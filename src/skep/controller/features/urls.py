@@ -10,7 +10,9 @@ class UrlFeature(Feature):
 
     def __init__(self, core: Core) -> None:
         probes, status = core.world.url_probes, core.status
-        self.urls = Urls(probes, core.store, core.catalog, core.observations, status, core.supervisor, core.clock)
+        self.urls = Urls(
+            probes, core.store, core.catalog, core.observations, status, core.supervisor, core.clock, core.pause
+        )
         status.url_of = self.urls.view
 
     async def begin(self, *, is_restored: bool) -> None:

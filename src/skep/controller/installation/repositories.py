@@ -68,7 +68,9 @@ class RepositoryDeliveries:
         changes |= dict.fromkeys(known.keys() - offers, RepositoryChange.REMOVE)
         return [RepositoryDelivery(name, change) for name, change in sorted(changes.items()) if change]
 
-    async def deliver(self, offers: Mapping[str, RepositoryOffer], who: str) -> list[RepositoryDelivery]:
+    async def deliver(
+        self, offers: Mapping[str, RepositoryOffer], who: str, *, may_create: bool = True
+    ) -> list[RepositoryDelivery]:
         """One repository's failure does not stop the others. RefusedError unless the offers match the settings."""
         if _outlines(offers) != _outlines(self.repositories.declared):
             raise RefusedError("the leader's settings have other repositories than the folder. Run `skep install`")
@@ -76,14 +78,14 @@ class RepositoryDeliveries:
             results = []
             for planned in await self.plan(offers):
                 if planned.name in offers:
-                    results.append(await self._deliver(planned.name, offers[planned.name], who))
+                    results.append(await self._deliver(planned.name, offers[planned.name], who, may_create))
                 else:
                     await self._remove_others(planned.name, ())
                     await self.repositories.access.put(planned.name, None)
                     results.append(planned)
             return results
 
-    async def _deliver(self, name: str, offer: RepositoryOffer, who: str) -> RepositoryDelivery:
+    async def _deliver(self, name: str, offer: RepositoryOffer, who: str, may_create: bool) -> RepositoryDelivery:
         """The previous secrets stay, for a job that is just being created.
 
         Only a success removes older ones, since a restored store may not know the secrets that open the repository.
@@ -92,7 +94,7 @@ class RepositoryDeliveries:
         existing = await self._secrets()
         try:
             await self._create_secrets(name, offer, access)
-            result = await self._open(self.repositories.with_access(name, access), offer)
+            result = await self._open(self.repositories.with_access(name, access), offer, may_create)
             if is_moved(before, access):
                 await self._await_transfers(name)
         except (RefusedError, RejectedError) as error:
@@ -106,7 +108,7 @@ class RepositoryDeliveries:
 
     # --- Jobs
 
-    async def _open(self, candidate: Repository, offer: RepositoryOffer) -> RepositoryDelivery:
+    async def _open(self, candidate: Repository, offer: RepositoryOffer, may_create: bool) -> RepositoryDelivery:
         """Try on every node that takes jobs, since not all may reach the repository. Raises RefusedError."""
         async with self.jobs.manager(self.cluster) as manager:
             nodes = [
@@ -118,9 +120,11 @@ class RepositoryDeliveries:
         outcomes = dict(zip(nodes, await asyncio.gather(*runs), strict=True))
         node = deciding_node(outcomes)
         is_new = is_absent(outcomes[node])
+        if is_new and not may_create:
+            raise RefusedError("its address has no repository, and --restore creates none. Check skep.toml")
         outcome = await self._create(candidate, offer, node) if is_new else outcomes[node]
         if isinstance(outcome, Failure):
-            advice = ". To change a password, first add the new one with `restic key add`"
+            advice = ". To change a password, first add the new one with `restic key add`" if may_create else ""
             raise RefusedError(outcome.message + (advice if outcome.cause is Cause.WRONG_PASSWORD else ""))
         errors = (other.message for other in outcomes.values() if isinstance(other, Failure) and not is_absent(other))
         if not is_new:

@@ -108,8 +108,13 @@ def _place_inside(repository: Repository, addresses: Collection[str]) -> str:
         return f"on network {repository.network}"
     if repository.folder:
         return "a folder of the nodes"
+    return f"on node {host}" if (host := host_of(repository)) and _is_node(host, addresses) else ""
+
+
+def host_of(repository: Repository) -> str:
+    """The host in its URL, or "" if that names none."""
     found = _HOST.match(repository.url)
-    return f"on node {host}" if found and _is_node(host := found[1] or found[2], addresses) else ""
+    return found[1] or found[2] if found else ""
 
 
 def _is_node(host: str, addresses: Collection[str]) -> bool:

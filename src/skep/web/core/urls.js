@@ -11,6 +11,7 @@ const RESULTS = {
   failing: "does not answer",
   stopped: "is down while a service is stopped",
   halted: "is down during a backup, restore or move",
+  paused: "is not probed until the site is resumed",
 };
 
 /** @param {UrlView} view */

@@ -1,0 +1,132 @@
+"""The deliveries of `skep install --restore`: open the repositories, show the data's plan, and deploy behind it."""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+
+from skep.cli.client import Client
+from skep.cli.command_table import WAIT_S
+from skep.cli.errors import Failure
+from skep.cli.install.repositories import DELIVERY_S, deliver_repositories
+from skep.cli.install.servers import pause_site
+from skep.cli.install.stacks import deliver_stacks, files_of
+from skep.cli.output import say
+from skep.cli.polling import poll
+from skep.installation.server_settings import FolderSettings
+from skep.installation.surroundings import Console
+from skep.model.engine import Node
+from skep.model.errors import did_you_mean
+from skep.model.installation import HostState
+from skep.planner.installation.rebuild import covers_of, old_hosts, serving, without_data
+from skep.planner.sets.gaps import Holdings, gaps
+from skep.specs.compose.folder import FolderStack
+from skep.specs.stack_service import workload_of
+
+PATH = "/v1/installation/rebuild"
+
+GAPS = "Will not come back"
+
+RESUME = (
+    "Schedules, heartbeats, probes of URLs and writes to repositories are paused. If the old site is gone for good, "
+    "point DNS at this one, and run `skep resume`."
+)
+_REPEAT = "Mend the cause, and run `skep install --restore` again."
+
+
+class Rebuilder:
+    """The volumes `empty` start without their data. `is_paused` is known after `pause`."""
+
+    def __init__(
+        self, settings: FolderSettings, stacks: Sequence[FolderStack], console: Console, empty: Collection[str] = ()
+    ) -> None:
+        self._settings, self._stacks, self._console, self._empty = settings, stacks, console, sorted(empty)
+        self._specs = specs = [stack.spec for stack in stacks]
+        self._workloads = [
+            workload_of(service, spec.name, spec.cluster, spec.resolve_image)
+            for spec in specs
+            for service in spec.contents.services
+        ]
+        covers = covers_of(specs, self._workloads)
+        self._covers = [cover for cover in covers if cover.volume not in empty]
+        self._covered, self.is_paused = sorted({cover.volume for cover in covers}), False
+        self._told: Collection[str] = ()
+        if unknown := [f"{name}{did_you_mean(name, self._covered)}" for name in empty if name not in self._covered]:
+            raise Failure(
+                "\n".join(f"--start-empty: no volume with a backup policy is named {text}" for text in unknown)
+            )
+
+    def preview(self, hosts: Sequence[HostState]) -> Mapping[str, Sequence[str]]:
+        """The parts of the plan that need no Swarm."""
+        nodes, repositories = [*map(_node, hosts)], [*self._settings.repositories.values()]
+        addresses = [name for node in nodes for name in (node.addr, node.hostname)]
+        self._told = lost = [
+            *map(str, gaps(Holdings(self._specs, self._workloads, repositories, addresses, self._covered)))
+        ]
+        data = [
+            f"{cover.volume}: restore from repository {cover.repository}, unless a node has it"
+            for cover in self._covers
+        ]
+        data += [
+            "A second plan shows the backups' ages and nodes, once the Swarm runs." if data else "Nothing to restore."
+        ]
+        receivers = sorted(name.removeprefix("notify.") for name in self._settings.names if name.startswith("notify."))
+        return {
+            "Data": [*dict.fromkeys(data), *old_hosts(self._workloads, nodes)],
+            GAPS: [*(f"volume {name}: --start-empty names it" for name in self._empty), *lost],
+            "Also in a rehearsal": [
+                "Services and one-time jobs run with their real secrets, so they can send mail or charge customers.",
+                *([f"Alerts go to the real receivers: {', '.join(receivers)}."] if receivers else ()),
+                "Schedules and heartbeats are paused, and nothing is written to a repository, until `skep resume`.",
+            ],
+        }
+
+    def pause(self, client: Client) -> None:
+        self.is_paused = pause_site(client)
+
+    def deliver(self, client: Client, require_lock: Callable[[], None], *, adopt: bool, told: Collection[str]) -> None:
+        """Raises Failure unless all stacks were seen ready. Those that serve a repository come back first."""
+        used, left = {cover.repository for cover in self._covers}, {spec.name for spec in self._specs}
+        servers = {name: serving(self._settings.repositories[name], self._specs) for name in used}
+        try:
+            self.pause(client)
+            while left:
+                require_lock()
+                unopened = deliver_repositories(client, self._settings, may_create=False)
+                self._require_open(
+                    {name: unopened[name] for name in used & unopened.keys() if not servers[name] & left}
+                )
+                due = left & {stack for name in unopened for stack in servers.get(name, ())} or left
+                say(*(f"warning: {error}" for name, error in unopened.items() if name not in used and due == left))
+                self._prepare(client, due)
+                skipped = {spec.name for spec in self._specs} - due
+                deliver_stacks(
+                    client,
+                    self._stacks,
+                    timeout_s=WAIT_S,
+                    adopt=adopt,
+                    told=told,
+                    skipped=skipped,
+                    require_lock=require_lock,
+                    is_rebuild=True,
+                )
+                left = left - due
+            next(poll(client, lambda: client.post(f"{PATH}/finish"), say))
+        except Failure as error:
+            raise Failure(f"{error}\n{_REPEAT}") from error
+
+    def _require_open(self, errors: Mapping[str, str]) -> None:
+        if errors:
+            volumes = {cover.volume for cover in self._covers if cover.repository in errors}
+            raise Failure("\n".join([*sorted({*errors.values()}), without_data(volumes)]))
+
+    def _prepare(self, client: Client, stacks: Collection[str]) -> None:
+        body = {"files": files_of(self._stacks), "stacks": sorted(stacks), "startEmpty": self._empty}
+        self._console.progress("", "looking for the volumes and their backups")
+        plan = next(poll(client, lambda: client.post(f"{PATH}?large=true", body, DELIVERY_S), say))
+        further = [gap for gap in plan["gaps"] if gap not in self._told]
+        self._console.show({"Restore": plan["restores"], GAPS: further}, plan["notes"])
+        if plan["restores"]:
+            self._console.confirm("the Swarm runs, but these stacks were not deployed")
+
+
+def _node(host: HostState) -> Node:
+    """The host as a node, as far as constraints can name it."""
+    return Node(host.swarm.node_id, 0, host.hostname, host.address, "", "", "", "", "", False, "", {}, {})

@@ -1,0 +1,182 @@
+"""Looks at the nodes, repositories and registries for a rebuild, and stores its choices for `rebuild_gate.py`."""
+
+import asyncio
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from random import Random
+
+from skep.controller.backups.marks import Marks
+from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.backups.searches import SEARCH_S
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.repository.documents import Documents
+from skep.controller.repository.image_digests import answer_of
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_workloads import workloads_of
+from skep.controller.stacks.images import CHECK_S
+from skep.controller.volume_pins import Pins
+from skep.model.engine import Node, PinnedImage
+from skep.model.errors import RefusedError
+from skep.model.lookups import LookupFailure, RegistryError
+from skep.model.rebuild import Fill, Rebuild, RebuildView
+from skep.model.restic import Cause, Failure, Listing, ListSnapshots, Order
+from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
+from skep.model.state import ServiceImage
+from skep.model.transfers import BackupSearch
+from skep.planner.backups.records import old_copies_by_node
+from skep.planner.installation import rebuild as plans
+from skep.planner.installation.rebuild import Findings
+from skep.planner.render.constraints import is_open
+from skep.planner.render.stack_service import origin_of
+from skep.planner.sets.gaps import Holdings, gaps
+from skep.planner.volumes.pins import linked
+from skep.ports import Clock
+
+
+@dataclass(slots=True)
+class _Images:
+    """`pinned` are by stack. No registry is known to have the `unknown` ones."""
+
+    pinned: dict[str, tuple[ServiceImage, ...]] = field(default_factory=dict)
+    unknown: set[str] = field(default_factory=set)
+    notes: list[str] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True)
+class Rebuilds:
+    """`documents` has one, under the cluster's name, until the rebuild ends."""
+
+    cluster: str
+    documents: Documents[Rebuild]
+    catalog: SpecCatalog
+    clusters: ClusterRegistry
+    pins: Pins
+    marks: Marks
+    restic: ResticJobs
+    clock: Clock
+    rng: Random
+    _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    async def prepare(self, stacks: Sequence[StackSpec], only: Collection[str], empty: Collection[str]) -> RebuildView:
+        """Choose the data of the stacks `only`, but not for the volumes `empty`. Their deploys then restore it.
+
+        Raises RefusedError, and stores nothing, unless each volume with a policy exists or has a backup and a node.
+        """
+        workloads = [workload for stack in stacks for workload in workloads_of(stack, self.cluster)]
+        covers = plans.covers_of(stacks, workloads)
+        due = [cover for cover in covers if cover.stack in only]
+        async with self._turn:
+            before = await self.documents.get(self.cluster) or Rebuild()
+            findings = await self._find(workloads, due, empty, before)
+            fills = plans.choose_fills(findings)
+            images = await self._images(fills, [spec for spec in workloads if origin_of(spec).stack in only])
+            await self._give_up({cover.volume for cover in due}.intersection(empty) - findings.holders.keys())
+            later = {stack.name for stack in stacks}.difference(only)
+            others = (fill for fill in before.fills if fill.stack in later)
+            await self.documents.put(self.cluster, Rebuild((*others, *fills), {**before.images, **images.pinned}))
+        addresses = [name for node in findings.nodes for name in (node.addr, node.hostname)]
+        repositories, covered = [*self.restic.repositories.values()], {cover.volume for cover in covers}
+        warnings = (f"Warning: {text}" for fill in fills for text in plans.fill_warnings(fill, findings))
+        return RebuildView(
+            tuple(line for fill in fills for line in plans.fill_lines(fill, findings, self.clock.wall_s())),
+            tuple(map(str, gaps(Holdings(stacks, workloads, repositories, addresses, covered, images.unknown)))),
+            (*plans.kept_lines(findings), *images.notes, *warnings),
+        )
+
+    async def finish(self) -> None:
+        """Let later deploys pass, and resolve their images as usual."""
+        await self.documents.put(self.cluster, None)
+
+    async def _give_up(self, volumes: Collection[str]) -> None:
+        """Their first use would otherwise wait for a restore."""
+        search = BackupSearch((await self.clusters.state(self.cluster)).id)
+        for volume in sorted(volumes):
+            await self.pins.transfers.change(self.cluster, volume, lambda document: replace(document, search=search))
+
+    # --- Nodes and repositories
+
+    async def _find(
+        self, workloads: Sequence[WorkloadSpec], covers: Sequence[plans.Cover], empty: Collection[str], before: Rebuild
+    ) -> Findings:
+        await self.marks.recall(self.cluster)
+        nodes = await (await self.clusters.manager(self.cluster)).nodes()
+        volumes = sorted({volume for cover in covers for volume in linked(cover.volume, workloads)[0]})
+        holders = {volume: found for volume in volumes if (found := await self._holders(volume, nodes))}
+        missing = [cover for cover in covers if cover.volume not in (*holders, *empty)]
+        names = sorted({cover.repository for cover in missing})
+        outcomes = dict(zip(names, await asyncio.gather(*(self._list(name, nodes) for name in names)), strict=True))
+        if unread := {name: outcome for name, outcome in outcomes.items() if isinstance(outcome, Failure)}:
+            errors = (f"cannot read repository {name}: {failure.message}" for name, failure in unread.items())
+            way_out = plans.without_data({cover.volume for cover in missing if cover.repository in unread})
+            raise RefusedError("\n".join([*errors, way_out]))
+        listings = {name: outcome for name, outcome in outcomes.items() if isinstance(outcome, Listing)}
+        partial = {volume: self._unused_copies(volume, nodes) for volume in volumes}
+        begun = [fill for fill in before.fills if await self.catalog.get(Key(Kind.STACK, fill.stack))]
+        return Findings(self.cluster, workloads, nodes, missing, listings, holders, partial, begun)
+
+    def _unused_copies(self, volume: str, nodes: Sequence[Node]) -> Collection[str]:
+        return old_copies_by_node(self.pins.transfers.document(self.cluster, volume), nodes)
+
+    async def _holders(self, volume: str, nodes: Sequence[Node]) -> frozenset[str]:
+        """The nodes with a whole copy. The records are read last, because a restore notes a copy before it makes it."""
+        seen = await self.pins.look_for(self.cluster, volume, nodes)
+        unused, record = self._unused_copies(volume, nodes), self.pins.transfers.of(self.cluster, volume)
+        if pin := (await self.pins.stored(self.cluster)).get(volume):
+            if not pin.exempt and all(node.id != pin.node_id for node in nodes):
+                raise RefusedError(f"node {pin.node_name} has left with volume {volume}. See `skep status`")
+            return frozenset() if record.damage else frozenset({pin.node_id})
+        whole = frozenset() if record.active else seen.has.difference(unused)
+        if not whole and (unasked := [node for node in nodes if node.id not in seen.has | seen.lacks]):
+            why = "; ".join(f"{node.name}: {seen.errors.get(node.id, 'it cannot be reached')}" for node in unasked)
+            raise RefusedError(
+                f"cannot find out whether a node has volume {volume}: {why}. Bring the host back, or remove it from "
+                "machines.yaml"
+            )
+        return whole
+
+    async def _list(self, repository: str, nodes: Sequence[Node]) -> Listing | Failure:
+        """Not all nodes may reach the repository, or have its folder."""
+        failure = Failure(Cause.NOT_STARTED, "no node is ready to run restic")
+        for node in filter(is_open, nodes):
+            name = f"skep-look-{self.rng.getrandbits(48):012x}"
+            outcome = await self.restic.run(Order(name, self.cluster, node.id, repository, ListSnapshots()), SEARCH_S)
+            if isinstance(outcome, Listing):
+                return outcome
+            assert isinstance(outcome, Failure)
+            failure = outcome
+        return failure
+
+    # --- Registries
+
+    async def _images(self, fills: Sequence[Fill], workloads: Sequence[WorkloadSpec]) -> _Images:
+        """Only a registry's answer gives a recorded digest up. A silent one may have it later."""
+        recorded = plans.recorded_images(fills, workloads)
+        answers = await self._look_up({recorded.get(workload.name, workload.image) for workload in workloads})
+        images = _Images({fill.stack: () for fill in fills if fill.backup})
+        for workload in workloads:
+            origin, image = origin_of(workload), recorded.get(workload.name, "")
+            answer = answers[image or workload.image]
+            if image and answer is None:
+                lost = f"the registry has lost {image}, which {workload.name} ran at the backup"
+                images.notes.append(f"Warning: {lost}. It starts with the tag's present image, if there is one")
+                continue
+            if not isinstance(answer, PinnedImage):
+                images.unknown.add(workload.image)
+            if image:
+                platforms = answer.platforms if isinstance(answer, PinnedImage) else ()
+                images.pinned[origin.stack] += (ServiceImage(origin.service, workload.image, image, "", platforms),)
+        if names := [f"{stack}_{image.service}" for stack, pinned in images.pinned.items() for image in pinned]:
+            images.notes.append(f"These services get the image digests of their sets: {', '.join(names)}.")
+        return images
+
+    async def _look_up(self, images: Collection[str]) -> Mapping[str, PinnedImage | RegistryError | None]:
+        manager = await self.clusters.manager(self.cluster)
+
+        async def answer(image: str) -> PinnedImage | RegistryError | None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(CHECK_S):
+                    return await answer_of(manager.pin_image(image, insist=True))
+            return RegistryError(LookupFailure.SILENT, "no response in time")
+
+        return dict(zip(sorted(images), await asyncio.gather(*map(answer, sorted(images))), strict=True))

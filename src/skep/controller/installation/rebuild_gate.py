@@ -1,0 +1,137 @@
+"""Holds the deploys of a rebuild until their data is back, and starts the restores that `rebuild.py` has chosen.
+
+A restore's ID has the deploy's generation. So a new leader finds it, and only a new deploy repeats a failed one.
+"""
+
+import asyncio
+from dataclasses import dataclass, replace
+
+from skep.controller.backups.transfers import Transfers
+from skep.controller.repository.documents import Documents
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import current_deploy, since_deletion, stack_of
+from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.controller.sets.transfers import StackTransfers
+from skep.controller.volume_pins import Pins
+from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
+from skep.model.images import same_image
+from skep.model.rebuild import Fill, Rebuild
+from skep.model.spec import Key, Kind
+from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRequest
+from skep.model.transfers import Transfer, TransferKind, TransferRequest
+from skep.planner.installation.rebuild import awaited_volumes
+from skep.planner.stacks.delivery import needs_of
+from skep.planner.stacks.deploy import Gated
+from skep.ports import Clock
+from skep.store.documents import SpecDocument
+
+WHY = "skep install --restore"
+
+OWNER_S = 120.0
+"""Time for an install to deploy the stack that restores a shared volume, after a stack that mounts it."""
+
+
+@dataclass(frozen=True, slots=True)
+class RebuildGate:
+    """A gate of the stacks' reconciler. All stacks restore at once, and start in the order of their needs."""
+
+    documents: Documents[Rebuild]
+    catalog: SpecCatalog
+    pins: Pins
+    transfers: Transfers
+    stack_transfers: StackTransfers
+    clock: Clock
+
+    async def __call__(self, document: SpecDocument, cluster: str) -> Gated:
+        if (rebuild := await self.documents.get(cluster)) is None:
+            return Gated()
+        stack, document = document.key.name, await self._with_images(document, cluster, rebuild)
+        awaited = awaited_volumes(stack, await self.pins.declared(cluster)) - await self._filled(cluster)
+        fills = [
+            replace(fill, nodes={volume: node for volume, node in fill.nodes.items() if volume in awaited})
+            for fill in rebuild.fills
+            if awaited.intersection(fill.nodes)
+        ]
+        states = [*await asyncio.gather(*(self._advance(document, cluster, fill) for fill in fills))]
+        if failures := [state.failure for state in states if state.failure]:
+            return Gated(failure=f"no service was started: {'; '.join(failures)}")
+        if active := self.stack_transfers.records.of(stack).active:
+            states += [_restoring(active)] * (active.kind is StackTransferKind.RESTORE)
+        return states[0] if states else await self._after_needs(stack)
+
+    async def _with_images(self, document: SpecDocument, cluster: str, rebuild: Rebuild) -> SpecDocument:
+        deploy, wanted = current_deploy(document), wanted_workloads(document.spec, cluster)
+        recorded = (image for image in rebuild.images.get(document.key.name, ()) if image.service in wanted)
+        images = tuple(image for image in recorded if same_image(image.image_spec, wanted[image.service].image))
+        has_run = any(revision.deploy and revision.deploy.succeeded for revision in since_deletion(document))
+        if has_run or images == deploy.images:
+            return document
+        return await self.catalog.set_deploy(document, replace(deploy, images=images), self.pins.transfers.term)
+
+    async def _filled(self, cluster: str) -> set[str]:
+        """A restore pins a volume last. A user's own restore or pin counts too."""
+        records = [self.pins.transfers.of(cluster, volume) for volume in await self.pins.stored(cluster)]
+        return {record.volume for record in records if not (record.active or record.damage)}
+
+    async def _advance(self, document: SpecDocument, cluster: str, fill: Fill) -> Gated:
+        if fill.stack != document.key.name:
+            return await self._of_owner(document, fill)
+        id = f"rebuild-{document.uid[:6]}-{document.generation}-{fill.id[:8]}"
+        start = self._restore_set if fill.backup else self._restore_volume
+        try:
+            transfer = await start(document, cluster, fill, id)
+        except (RefusedError, NotFoundError, NotReadyError, UnavailableError) as error:
+            text = f"cannot restore {', '.join(fill.nodes)}: {'; '.join(str(error).splitlines())}"
+            may_pass = isinstance(error, NotReadyError | UnavailableError) and self._is_young(document)
+            return Gated(hold=text) if may_pass else Gated(failure=text)
+        if transfer.is_active or fill.nodes.keys() <= await self._filled(cluster):
+            return _restoring(transfer)
+        return Gated(failure=f"cannot restore {', '.join(fill.nodes)}: {transfer.error or 'its pin was removed'}")
+
+    async def _restore_set(self, document: SpecDocument, cluster: str, fill: Fill, id: str) -> StackTransfer:
+        request = StackTransferRequest(
+            StackTransferKind.RESTORE,
+            fill.stack,
+            document.history[0].who,
+            WHY,
+            fill.repository,
+            set_id=fill.id,
+            fill=tuple(fill.nodes.items()),
+            images=tuple((image.service, image.image) for image in current_deploy(document).images),
+            id=id,
+        )
+        active = self.stack_transfers.records.of(fill.stack).active
+        return active or await self.stack_transfers.start(request, fill.backup)
+
+    async def _restore_volume(self, document: SpecDocument, cluster: str, fill: Fill, id: str) -> Transfer:
+        [(volume, node)] = fill.nodes.items()
+        record, who = self.pins.transfers.of(cluster, volume), document.history[0].who
+        is_partial = any(copy.node_id == node and not copy.is_whole for copy in record.old_copies)
+        request = TransferRequest(TransferKind.RESTORE, volume, who, WHY, cluster, fill.repository, node)
+        request = replace(request, snapshot=fill.id, force=is_partial, no_save=True, id=id)
+        return record.active or await self.transfers.start(request)
+
+    async def _of_owner(self, document: SpecDocument, fill: Fill) -> Gated:
+        owner, volumes = await self.catalog.get(Key(Kind.STACK, fill.stack)), ", ".join(fill.nodes)
+        if (owner and _is_deploying(owner)) or self._is_young(document):
+            return Gated(hold=f"waits for stack {fill.stack} to restore {volumes}")
+        return Gated(failure=f"stack {fill.stack} has not restored {volumes}")
+
+    def _is_young(self, document: SpecDocument) -> bool:
+        return self.clock.wall_s() - document.history[0].when_s < OWNER_S
+
+    async def _after_needs(self, stack: str) -> Gated:
+        """An application would crash for as long as the restore of its database's stack takes."""
+        documents = {found.key.name: found for found in await self.catalog.list(Kind.STACK) if not found.fault}
+        needs = needs_of([stack_of(found.spec) for found in documents.values()])
+        first = [name for name in needs.get(stack, ()) if stack not in needs[name] and _is_deploying(documents[name])]
+        return Gated(hold=f"waits for stack {min(first)} to come back" if first else "")
+
+
+def _is_deploying(document: SpecDocument) -> bool:
+    deploy = current_deploy(document)
+    return not (deploy.succeeded or deploy.failed or document.removed or document.paused or document.stopped)
+
+
+def _restoring(transfer: Transfer | StackTransfer) -> Gated:
+    return Gated(hold=f"restoring its data: {transfer.message or transfer.step}")

@@ -1,0 +1,243 @@
+"""Chooses the backup and the node for each volume that a rebuild must fill."""
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from skep.model.durations import age_text, time_text
+from skep.model.engine import Node
+from skep.model.errors import RefusedError
+from skep.model.images import is_of_tag
+from skep.model.rebuild import Fill
+from skep.model.restic import Listing, Repository, Snapshot, SnapshotKind
+from skep.model.sizes import size_text
+from skep.model.spec import StackSpec, WorkloadSpec
+from skep.model.volumes import backup_policies, volumes_on
+from skep.planner.backups.plans import ID_SHOWN
+from skep.planner.backups.records import mounted
+from skep.planner.render.constraints import constraint_parts, explain_unmet, holds, is_open
+from skep.planner.sets.choice import newest_set, passed_over, sets_of
+from skep.planner.sets.gaps import host_of
+from skep.planner.sets.members import members_of, services_of
+from skep.planner.stacks.delivery import needs_of
+from skep.planner.stacks.objects import declared
+from skep.planner.volumes.pins import linked, unmet
+
+# --- The folder alone
+
+
+@dataclass(frozen=True, slots=True)
+class Cover:
+    """A policy of `stack` for a volume. With `is_own` the volume has it, and is in no set."""
+
+    volume: str
+    stack: str
+    repository: str
+    is_own: bool
+
+
+def covers_of(stacks: Sequence[StackSpec], workloads: Sequence[WorkloadSpec]) -> list[Cover]:
+    """A volume that several stacks write can have several."""
+    found = []
+    for stack in stacks:
+        own = backup_policies([*services_of(stack.name, workloads).values()])
+        found += [Cover(volume, stack.name, policy.to, True) for volume, policy in sorted(own.items())]
+        if policy := stack.contents.backup:
+            members = members_of(stack.name, policy, workloads, {}).members
+            found += [Cover(member.volume, stack.name, policy.to, False) for member in members]
+    return found
+
+
+def serving(repository: Repository, stacks: Sequence[StackSpec]) -> set[str]:
+    """The stacks that must run before the repository can open."""
+    network, host = ("network", repository.network), host_of(repository).removeprefix("tasks.")
+    needs = needs_of(stacks)
+    makers = {stack.name for stack in stacks if network in declared(stack.contents)}
+    hosts = {
+        stack.name
+        for stack in stacks
+        for service in stack.contents.services
+        if needs[stack.name] & makers and host in (service.name, f"{stack.name}_{service.name}")
+    }
+    return {name for first in makers | hosts for name in needs[first]}
+
+
+def old_hosts(workloads: Sequence[WorkloadSpec], nodes: Sequence[Node]) -> Iterator[str]:
+    """Warnings of the constraints that name a host, but none of these."""
+    for workload in workloads:
+        for constraint in workload.constraints:
+            key, operator, _ = constraint_parts(constraint)
+            names_host = operator == "==" and key.lower() in ("node.hostname", "node.ip", "node.id")
+            if names_host and not any(holds(constraint, node) for node in nodes):
+                yield f"Warning: {workload.name} cannot start, because no host meets {constraint}. {_rename(nodes)}"
+
+
+def _rename(nodes: Sequence[Node]) -> str:
+    return f"Change its stack file for the new hosts: {', '.join(sorted(node.name for node in nodes))}"
+
+
+def without_data(volumes: Collection[str]) -> str:
+    """The way past a backup that cannot be had."""
+    return f"To start without this data, add {' '.join(f'--start-empty {volume}' for volume in sorted(volumes))}"
+
+
+# --- The repositories and the nodes
+
+
+@dataclass(frozen=True, slots=True)
+class Findings:
+    """The facts about a new Swarm. Nodes go by their IDs.
+
+    missing: the policies of the volumes that no node has whole. `listings` has their repositories.
+    holders: the nodes of the volumes that exist. `partial` are those of incomplete copies.
+    begun: the earlier choices whose restores may have started.
+    """
+
+    cluster: str
+    workloads: Sequence[WorkloadSpec]
+    nodes: Sequence[Node]
+    missing: Sequence[Cover]
+    listings: Mapping[str, Listing]
+    holders: Mapping[str, Collection[str]]
+    partial: Mapping[str, Collection[str]]
+    begun: Sequence[Fill] = ()
+
+
+def choose_fills(findings: Findings) -> list[Fill]:
+    """Raises RefusedError with a line for each volume that has no backup or no node."""
+    sources = {cover.volume: _source(findings, cover.volume) for cover in findings.missing}
+    found = {volume: source for volume, source in sources.items() if source}
+    nodes, faults = _places(findings, found)
+    if lacking := sources.keys() - found:
+        faults += [_no_backup(findings, cover) for cover in findings.missing if cover.volume in lacking]
+        faults.append(without_data(lacking))
+    if faults:
+        raise RefusedError("\n".join(dict.fromkeys(faults)))
+    return [
+        replace(fill, nodes={volume: nodes[volume] for volume in found if found[volume].id == id})
+        for id, fill in {source.id: source for source in found.values()}.items()
+    ]
+
+
+def _source(findings: Findings, volume: str) -> Fill | None:
+    """A policy may have changed its kind since the last backup. A member prefers its set, which matches the rest."""
+    covers = [cover for cover in findings.missing if cover.volume == volume]
+    if begun := [fill for fill in findings.begun if volume in fill.nodes and _exists(findings, fill)]:
+        return begun[0]
+    sets, singles = [], list[Fill]()
+    for cover in covers:
+        backup = newest_set(findings.listings[cover.repository], findings.cluster, cover.stack)
+        if backup and any(part.volume == volume for part in backup.parts):
+            sets.append(Fill(cover.stack, cover.repository, backup.id, backup.time_s, backup))
+        snapshots = _singles(findings, cover.repository, volume)
+        singles += (Fill(cover.stack, cover.repository, snapshot.id, snapshot.time_s) for snapshot in snapshots)
+    return max(sets + singles if covers[0].is_own else sets or singles, key=lambda fill: fill.time_s, default=None)
+
+
+def _singles(findings: Findings, repository: str, volume: str) -> list[Snapshot]:
+    wanted, listed = (findings.cluster, volume, SnapshotKind.BACKUP), findings.listings[repository].snapshots
+    return [snapshot for snapshot in listed if (snapshot.cluster, snapshot.volume, snapshot.kind) == wanted]
+
+
+def _exists(findings: Findings, fill: Fill) -> bool:
+    listing = findings.listings.get(fill.repository, Listing(()))
+    whole = (backup.id for backup in listing.sets if backup.is_whole)
+    return fill.id in (*whole, *(snapshot.id for snapshot in listing.snapshots))
+
+
+def _no_backup(findings: Findings, cover: Cover) -> str:
+    listing, cluster = findings.listings[cover.repository], findings.cluster
+    if cluster not in (clusters := {snapshot.cluster for snapshot in listing.snapshots}):
+        others = f", only of {', '.join(sorted(clusters))}" if clusters else ""
+        return f"repository {cover.repository} has no backup of cluster {cluster}{others}. Check its address"
+    sets = () if cover.is_own else sets_of(listing, cluster, cover.stack)
+    why = f": {sets[-1].fault or 'the last set of its stack lacks it'}" if sets else ""
+    return f"repository {cover.repository} has no usable backup of volume {cover.volume}{why}"
+
+
+def _places(findings: Findings, sources: Mapping[str, Fill]) -> tuple[dict[str, str], list[str]]:
+    """The node of each volume, and the faults. Volumes that share a service share a node."""
+    places, faults = dict[str, str](), []
+    for volume in sources:
+        if volume in places:
+            continue
+        together, users = linked(volume, findings.workloads)
+        fitting = [node for node in findings.nodes if is_open(node) and not any(unmet(user, node) for user in users)]
+        kept = sorted(together.intersection(findings.holders))
+        if beside := [node for node in fitting if all(node.id in findings.holders[other] for other in kept)]:
+            own = {other: sources[other] for other in together if other in sources}
+            places |= dict.fromkeys(own, _best(findings, own, beside, Counter(places.values())).id)
+        elif fitting:
+            faults.append(f"volume {volume} must be beside {', '.join(kept)}, where its services cannot run")
+        else:
+            why = explain_unmet([constraint for user in users for constraint in user.constraints], findings.nodes)
+            names = ", ".join(user.name for user in users)
+            faults.append(f"{names} cannot get its data: {why or 'no node is active'}. {_rename(findings.nodes)}")
+    return places, faults
+
+
+def _best(findings: Findings, sources: Mapping[str, Fill], nodes: Sequence[Node], given: Counter[str]) -> Node:
+    """Continue a copy. Or return to the host of the same name, at which DNS may point. Or spread the volumes."""
+    begun = {id for volume, fill in sources.items() for id in findings.partial.get(volume) or [fill.nodes.get(volume)]}
+    parts = (part for fill in sources.values() if fill.backup for part in fill.backup.parts)
+    former = {part.node for part in parts if part.volume in sources}
+
+    def rank(node: Node) -> tuple[bool, bool, int, bool, str]:
+        load = given[node.id] + len(volumes_on(node))
+        return node.id not in begun, node.name not in former, load, node.role == "manager", node.name
+
+    return min(nodes, key=rank)
+
+
+def recorded_images(fills: Sequence[Fill], workloads: Sequence[WorkloadSpec]) -> dict[str, str]:
+    """By workload, the digest that its set has recorded for the tag that its file names."""
+    recorded = {name: image for fill in fills if fill.backup for name, image in fill.backup.images.items()}
+    pairs = ((workload, recorded.get(workload.name, "")) for workload in workloads if "@" not in workload.image)
+    return {workload.name: image for workload, image in pairs if "@" in image and is_of_tag(image, workload.image)}
+
+
+def awaited_volumes(stack: str, workloads: Sequence[WorkloadSpec]) -> set[str]:
+    """The stack's volumes, and those whose node decides theirs."""
+    own = {volume for workload in services_of(stack, workloads).values() for volume in mounted(workload)}
+    return own.union(*(linked(volume, workloads)[0] for volume in own))
+
+
+# --- The plan
+
+
+def fill_lines(fill: Fill, findings: Findings, now_s: float) -> Iterator[str]:
+    """The backup with its age, and a line for each volume."""
+    names, age = {node.id: node.name for node in findings.nodes}, age_text(max(0.0, now_s - fill.time_s))
+    backup = f"{'set' if fill.backup else 'snapshot'} {fill.id[:ID_SHOWN]} of {time_text(fill.time_s)}"
+    yield f"stack/{fill.stack}: {backup}, {age} old, from repository {fill.repository}"
+    for volume, id in fill.nodes.items():
+        part = next((part for part in fill.backup.parts if part.volume == volume), None) if fill.backup else None
+        what = (
+            f" ({'dump' if part.is_dump else 'files'}, {size_text(part.size_bytes)}, from {part.node})" if part else ""
+        )
+        yield f"  {volume}{what}: to node {names[id]}"
+
+
+def fill_warnings(fill: Fill, findings: Findings) -> Iterator[str]:
+    """The reasons why the data may differ from the user's expectation."""
+    if any(begun.id != fill.id and begun.nodes.keys() & fill.nodes for begun in findings.begun):
+        yield f"the backup that an earlier run chose for {', '.join(fill.nodes)} is gone, so it takes the newest"
+    if fill.backup is None:
+        [volume] = fill.nodes
+        if len({snapshot.origin for snapshot in _singles(findings, fill.repository, volume)}) > 1:
+            yield f"several Swarms named {findings.cluster} have backed up volume {volume}. This takes the newest"
+        return
+    yield from passed_over(findings.listings[fill.repository], fill.backup)
+    if others := [part.volume for part in fill.backup.parts if part.volume not in fill.nodes]:
+        yield f"the set of stack {fill.stack} does not fill {', '.join(others)}, so its volumes may not match"
+    for workload in services_of(fill.stack, findings.workloads).values():
+        image = fill.backup.images.get(workload.name, workload.image)
+        if image != workload.image and not is_of_tag(image, workload.image):
+            yield f"{workload.name} ran {image.partition('@')[0]} at the backup, and starts with {workload.image}"
+
+
+def kept_lines(findings: Findings) -> Iterator[str]:
+    """Name the volumes that exist."""
+    for volume, ids in findings.holders.items():
+        names = ", ".join(node.name for node in findings.nodes if node.id in ids)
+        yield f"Volume {volume} is on {names} already, and stays as it is."

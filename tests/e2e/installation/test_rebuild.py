@@ -1,0 +1,78 @@
+"""`skep install --restore` on one wiped host: a mistyped repository, a moved tag, and a second run."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from skep.model.restic import HELPER_IMAGE
+from tests.e2e.laptop import Laptop
+from tests.e2e.sets.conftest import POSTGRES, RECIPES
+from tests.engines import postgres, restic
+from tests.engines.host_systems import WITH_SYSTEMD
+from tests.engines.ssh_hosts import SshHost
+from tests.installation.folders import contents
+
+pytestmark = [pytest.mark.docker, pytest.mark.slow]
+
+SETTINGS = '[repositories.offsite]\nurl = "{}"\nsecrets = {{RESTIC_PASSWORD_FILE = "password"}}\n'
+FILES = """\
+    deploy: {endpoint_mode: dnsrr}
+  files:
+    image: example/files:1
+    command: sh -c 'cat /uploads/a /pages/a >/seen; exec sleep 9999'
+    stop_signal: SIGKILL
+    volumes: [uploads:/uploads, pages:/pages]
+    deploy: {endpoint_mode: dnsrr}
+secrets:
+  db-password: {file: ../../secrets/password.age}
+volumes:
+  data:
+  uploads: {x-skep: {backup: {while: running}}}
+  pages: {x-skep: {backup: {to: offsite, while: running}}}
+"""
+
+
+def inside(host: SshHost, service: str, script: str) -> str:
+    return host.docker("exec", host.docker("ps", "-qf", f"name=shop_{service}").strip(), "sh", "-c", script).strip()
+
+
+def publish_files(laptop: Laptop, build: str) -> None:
+    image = laptop.network.engine.import_image("example/files:1", postgres.client_entries(), f"ENV BUILD={build}")
+    laptop.network.hub.publish(image)
+
+
+def test_one_command_brings_a_wiped_host_back(laptop: Laptop, tmp_path: Path) -> None:
+    engine, [host] = laptop.network.engine, laptop.boot(1)
+    laptop.network.hub.publish(restic.build_restic(engine, HELPER_IMAGE))
+    laptop.network.hub.publish(postgres.build_like_official(engine, POSTGRES))
+    publish_files(laptop, "saved")
+    laptop.init()
+    laptop.skep("secret", "set", "password", text=restic.PASSWORD)
+    [recipe] = re.findall(r"## PostgreSQL\n\n```yaml\n(.*?\n)secrets:", RECIPES.read_text(), re.DOTALL)
+    laptop.write("stacks/shop/compose.yaml", recipe.replace("postgres:17", POSTGRES) + FILES)
+    with restic.rest_server(engine, tmp_path) as storage:
+        laptop.write("skep.toml", SETTINGS.format(f"{storage.url}/backups"))
+        laptop.install()
+        inside(host, "db", "psql -d shop -c 'create table orders as select 7 as id'")
+        inside(host, "files", "echo upload >/uploads/a; echo page >/pages/a")
+        laptop.skep("stack", "backup", "shop", "--wait")
+        laptop.skep("volume", "backup", "shop_pages", "--wait")
+        host.rebuild(WITH_SYSTEMD)
+        publish_files(laptop, "later")
+        before = contents(tmp_path / "backups")
+
+        laptop.write("skep.toml", SETTINGS.format(f"{storage.url}/mistyped"))
+        assert "--restore creates none" in laptop.install("--restore", exits=1)
+        assert "has not finished" in laptop.install(exits=1)
+        assert not (tmp_path / "mistyped").exists()
+
+        laptop.write("skep.toml", SETTINGS.format(f"{storage.url}/backups"))
+        assert "run `skep resume`" in laptop.install("--restore")
+        assert inside(host, "db", "psql -d shop -Atc 'select id from orders'") == "7"
+        assert inside(host, "files", "echo $(cat /seen) $BUILD") == "upload page saved"
+        containers = host.docker("ps", "-qf", "name=shop_")
+        assert "nothing is restored" in laptop.install("--restore")
+        assert "No changes" in laptop.install()
+        assert host.docker("ps", "-qf", "name=shop_") == containers
+        assert before and contents(tmp_path / "backups") == before

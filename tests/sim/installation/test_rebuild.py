@@ -1,0 +1,285 @@
+"""The deliveries of `skep install --restore`, through the real API, from the repository of another simulated site."""
+
+import asyncio
+import copy
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from skep.cli import last_output, polling, wait
+from skep.cli.errors import Failure
+from skep.cli.install import stacks
+from skep.cli.install.rebuild import Rebuilder
+from skep.cli.install.repositories import deliver_repositories
+from skep.cli.install.terminal import Terminal
+from skep.installation.server_settings import FolderSettings
+from skep.model.installation import HostState, Login
+from skep.model.stack_transfers import StackTransferKind, StackTransferRequest
+from skep.model.transfers import TransferKind, TransferRequest
+from tests.fakes.restic import REPOSITORY, SECRET, SimRepository, writers
+from tests.sim.installation.served_site import ServedSite
+from tests.sim.installation.test_folder_stacks import WEB, KilledError, Laptop
+from tests.sim.loop import InlineThreads
+from tests.sim.own_hosts import A, B, C, managers
+
+pytestmark = pytest.mark.slow
+
+BACKUP = {"x-skep": {"backup": {"to": REPOSITORY.name}}}
+COMMANDS = {"dump_of": "data", "dump": "dump", "load": "load", "verify": "verify"}
+DB = WEB | {"volumes": ["data:/data"], "healthcheck": {"test": "true", "interval": "1s"}, "x-skep": COMMANDS}
+VOLUMES = ("shop_data", "shop_uploads", "wiki_pages")
+BACK = dict.fromkeys(VOLUMES, ("first", "second"))
+
+
+class Admin(Laptop):
+    """The shop has a set with a dump. The wiki has a volume with its own policy, and reads the shop's uploads.
+
+    `on_poll` is called in each pause of a wait. `started_empty` are the volumes that a service has seen without rows.
+    """
+
+    def __init__(self, runner: asyncio.Runner, site: ServedSite, path: Path) -> None:
+        super().__init__(runner, site, path)
+        self.site, self.restic, self.password, self.started_empty = site, site.restic, SECRET, set[str]()
+        self.engines = [site.site.hosts[address].engine for address in (A, B, C)]
+        self.on_poll: Callable[[], None] = lambda: None
+        self.write_shop()
+        volumes = {"pages": BACKUP, "shop_uploads": {"external": True}}
+        self.write("wiki", top={"volumes": volumes}, web=WEB | {"volumes": ["pages:/pages", "shop_uploads:/shop:ro"]})
+
+    def write_shop(self, **files: Any) -> None:
+        top = BACKUP | {"volumes": {"data": {}, "uploads": {}}}
+        self.write("shop", top=top, db=DB, files=WEB | {"volumes": ["uploads:/uploads"]} | files)
+
+    @property
+    def settings(self) -> FolderSettings:
+        return FolderSettings("managers", self.site.sim.repositories, {SECRET: self.password.encode()}, {}, {})
+
+    def rebuilder(self, *empty: str) -> Rebuilder:
+        return Rebuilder(self.settings, self.read(), Terminal(is_confirmed=True), empty)
+
+    def rebuild(self, *empty: str) -> None:
+        self.rebuilder(*empty).deliver(self, lambda: None, adopt=False, told=())
+
+    def sleep(self, _: float) -> None:
+        self.run(asyncio.sleep(3))
+        self.started_empty.update(volume for volume, rows in self.rows().items() if not rows)
+        self.on_poll()
+
+    def rows(self) -> dict[str, tuple[object, ...]]:
+        """Of the volumes whose services run."""
+        used = ((host, volume) for host in self.engines for volume in VOLUMES if writers(host, volume))
+        contents = {volume: self.restic.content(host, volume) for host, volume in used}
+        return {volume: content.rows if content and not content.torn else () for volume, content in contents.items()}
+
+    def add_row(self, row: str) -> None:
+        for host in self.engines:
+            for volume in (volume for volume in VOLUMES if writers(host, volume)):
+                self.restic.write(host, volume, row)
+
+    async def back_up(self) -> None:
+        sets, singles = self.site.core.stack_transfers, self.site.core.transfers
+        await sets.start(StackTransferRequest(StackTransferKind.BACKUP, "shop", "ann"))
+        assert (await sets.get("shop", wait_s=600)).state == "succeeded"
+        await singles.start(TransferRequest(TransferKind.BACKUP, "wiki_pages", "ann"))
+        assert (await singles.get("wiki_pages", wait_s=600)).state == "succeeded"
+
+    def running_image(self, service: str) -> str:
+        return str(self.site.site.swarm.services.named(service).spec["TaskTemplate"]["ContainerSpec"]["Image"])
+
+
+@contextmanager
+def new_site(path: Path) -> Iterator[Admin]:
+    async def start() -> ServedSite:
+        site = ServedSite()
+        await site.begin()
+        await site.site.apply(managers(A, B, C))
+        await site.sim.converged(300)
+        return site
+
+    with asyncio.Runner(loop_factory=InlineThreads) as runner, pytest.MonkeyPatch.context() as patch:
+        admin = Admin(runner, runner.run(start()), path)
+        for module in (polling, wait, stacks):
+            patch.setattr(module, "time", SimpleNamespace(monotonic=runner.get_loop().time, sleep=admin.sleep))
+        patch.setattr(last_output, "LAST_LINES_TIMEOUT_S", 0)
+        yield admin
+        runner.run(admin.site.life.kill())
+        assert not admin.site.sim.world.violations
+
+
+@pytest.fixture(scope="module")
+def saved(tmp_path_factory: pytest.TempPathFactory) -> list[SimRepository]:
+    """The lost site's repository after each of its two backups."""
+    states = []
+    with new_site(tmp_path_factory.mktemp("lost")) as admin:
+        assert not deliver_repositories(admin, admin.settings)
+        admin.install()
+        for row in ("first", "second"):
+            admin.add_row(row)
+            admin.run(admin.back_up())
+            states.append(replace(copy.deepcopy(admin.restic.repository), locks=[]))
+    return states
+
+
+@pytest.fixture
+def admin(saved: list[SimRepository], tmp_path: Path) -> Iterator[Admin]:
+    with new_site(tmp_path) as admin:
+        admin.restic.repositories[REPOSITORY.url] = copy.deepcopy(saved[-1])
+        yield admin
+        assert not admin.started_empty
+
+
+def test_the_data_is_back_before_the_services_and_only_once(admin: Admin, saved, capsys) -> None:
+    admin.write_shop(**{"x-skep": {"url": "https://old.test/"}})
+    admin.site.sim.url_probes.sites["https://old.test/"] = lambda: 200
+    admin.rebuild()
+    output = capsys.readouterr()
+    assert (admin.rows(), admin.restic.repository) == (BACK, saved[-1])
+    assert {words[0] for _, words in admin.restic.calls} <= {"snapshots", "restore", "measure"}
+    assert "shop_data (dump, " in output.out and "https://old.test/ is not probed" in output.err
+    assert admin.steps[:2] == ["deploy shop", "deploy wiki"]
+    admin.add_row("third")
+    jobs = len(admin.restic.calls)
+    admin.rebuild()
+    assert (admin.install(), len(admin.restic.calls)) == ([], jobs)
+    assert admin.rows() == dict.fromkeys(VOLUMES, ("first", "second", "third"))
+    admin.post("/v1/installation/resume", {})
+    assert admin.get("/v1/urls?service=shop_files")[0]["state"] == "answering"
+
+
+def rename_cluster(admin: Admin) -> None:
+    snapshots = admin.restic.repository.snapshots
+    snapshots[:] = [replace(snapshot, hostname="other") for snapshot in snapshots]
+
+
+def lose_dumps(admin: Admin) -> None:
+    snapshots = admin.restic.repository.snapshots
+    snapshots[:] = [snapshot for snapshot in snapshots if not snapshot.path.startswith("/dumps/")]
+
+
+def name_old_host(admin: Admin) -> None:
+    admin.write_shop(deploy={"placement": {"constraints": ["node.hostname==gone"]}})
+
+
+def lose_host(admin: Admin) -> None:
+    admin.engines[2].stop()
+    admin.run(asyncio.sleep(60))
+
+
+@pytest.mark.parametrize(
+    ("fault", "told"),
+    [
+        (lambda admin: admin.restic.repository.empty(), "--restore creates none"),
+        (lambda admin: setattr(admin, "password", "wrong"), "password"),
+        (rename_cluster, "no backup of cluster managers, only of other"),
+        (lose_dumps, "(?s)has lost its snapshot of shop_data.*--start-empty shop_data --start-empty shop_uploads\n"),
+        (name_old_host, "no available node meets node.hostname==gone. Change its stack file"),
+        (lose_host, "cannot find out whether a node has volume shop_data"),
+    ],
+)
+def test_a_fault_ends_the_rebuild_before_any_stack(admin: Admin, fault: Callable[[Admin], None], told: str) -> None:
+    fault(admin)
+    before = copy.deepcopy(admin.restic.repository)
+    with pytest.raises(Failure, match=told):
+        admin.rebuild()
+    assert (admin.steps, admin.restic.repository) == ([], before)
+
+
+def test_existing_volumes_stay_and_named_ones_start_empty(admin: Admin, capsys) -> None:
+    admin.restic.write(admin.engines[2], "shop_uploads", "newer")
+    admin.rebuild("wiki_pages")
+    assert admin.rows() == BACK | {"shop_uploads": ("newer",), "wiki_pages": ()}
+    assert "does not fill shop_uploads" in capsys.readouterr().out
+    admin.started_empty.remove("wiki_pages")
+
+
+def test_a_failed_restore_starts_nothing_and_repeats_with_its_set(admin: Admin, saved) -> None:
+    admin.restic.repositories[REPOSITORY.url] = copy.deepcopy(saved[0])
+    failures = admin.site.sim.world.databases.failures
+    failures["load"] = (1, "out of memory")
+    with pytest.raises(Failure, match=r"(?s)out of memory.*stack shop has not restored shop_uploads"):
+        admin.rebuild()
+    assert admin.rows() == {}
+    failures.clear()
+    admin.restic.repositories[REPOSITORY.url] = copy.deepcopy(saved[1])
+    admin.rebuild()
+    assert admin.rows() == dict.fromkeys(VOLUMES, ("first",))
+
+
+def test_an_older_set_can_be_restored_by_hand(admin: Admin) -> None:
+    admin.restic.repository.lost_rows.add("second")
+    with pytest.raises(Failure, match="no service was started"):
+        admin.rebuild("wiki_pages")
+    sets = admin.site.core.stack_transfers
+    older = min(admin.run(sets.backups("shop")).sets, key=lambda backup: backup.time_s)
+    request = StackTransferRequest(StackTransferKind.RESTORE, "shop", "ann", set_id=older.id, force=True, no_save=True)
+    admin.run(sets.start(request))
+    assert admin.run(sets.get("shop", wait_s=600)).error == ""
+    admin.rebuild("wiki_pages")
+    assert admin.rows() == {"shop_data": ("first",), "shop_uploads": ("first",), "wiki_pages": ()}
+    admin.started_empty.remove("wiki_pages")
+
+
+@pytest.mark.parametrize("polls", range(0, 12, 2))
+def test_a_rebuild_outlasts_a_kill_of_laptop_and_server(admin: Admin, polls: int) -> None:
+    def kill() -> None:
+        if next(counter) == polls:
+            raise KilledError
+
+    admin.on_poll, counter = kill, count()
+    with pytest.raises(KilledError):
+        admin.rebuild()
+    admin.restart_server()
+    admin.rebuild()
+    assert admin.rows() == BACK
+    assert len(admin.site.core.stack_transfers.records.of("shop").transfers) == 1
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_moved_tag_gets_the_recorded_digest_if_that_exists(admin: Admin, is_lost: bool, capsys) -> None:
+    registry = admin.site.sim.world.net.registry
+    recorded, registry["web:1"] = f"web:1@{registry['web:1']}", f"sha256:{'7' * 64}"
+    registry.update({recorded: ""} if is_lost else {})
+    admin.rebuild()
+    assert ("the registry has lost" in capsys.readouterr().out) == is_lost
+    admin.write_shop(environment={"CHANGED": "1"})
+    admin.install()
+    assert admin.running_image("shop_db") == (f"web:1@{registry['web:1']}" if is_lost else recorded)
+
+
+def test_a_stack_starts_after_the_stack_that_it_needs(admin: Admin) -> None:
+    def check() -> None:
+        assert not admin.site.site.swarm.services.find("admin_web") or "shop_data" in admin.rows()
+
+    admin.write("admin", "shop")
+    admin.on_poll = check
+    admin.rebuild()
+    assert "ready admin" in admin.steps
+
+
+def test_the_stack_that_serves_the_repository_comes_first(admin: Admin) -> None:
+    admin.site.sim.repositories = {REPOSITORY.name: replace(REPOSITORY, network="store_default")}
+    admin.restart_server()
+    admin.write("store")
+    admin.rebuild()
+    assert (admin.steps[:2], admin.rows()) == (["deploy store", "ready store"], BACK)
+
+
+def test_the_first_plan_needs_only_the_folder(admin: Admin) -> None:
+    name_old_host(admin)
+    admin.write("blog", top={"volumes": {"posts": {}}}, web=WEB | {"volumes": ["posts:/posts", "/srv/a:/a"]})
+    data, lost, notes = map(str, admin.rebuilder().preview([HostState(Login(A, "admin", 22, ()), "new")]).values())
+    assert all(f"{volume}: restore" in data for volume in VOLUMES) and "no host meets node.hostname==gone" in data
+    assert ("blog_posts" in lost, "/srv/a" in lost, "shop_" in lost, "real secrets" in notes) == (
+        True,
+        True,
+        False,
+        True,
+    )
+    with pytest.raises(Failure, match=r"named shop_dat\b.*shop_data"):
+        admin.rebuilder("shop_dat")
