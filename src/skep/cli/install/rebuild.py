@@ -15,6 +15,7 @@ from skep.installation.surroundings import Console
 from skep.model.engine import Node
 from skep.model.errors import did_you_mean
 from skep.model.installation import HostState
+from skep.model.volumes import is_on_disk
 from skep.planner.installation.rebuild import covers_of, old_hosts, serving, without_data
 from skep.planner.sets.gaps import Holdings, gaps
 from skep.specs.compose.folder import FolderStack
@@ -68,11 +69,14 @@ class Rebuilder:
             "A second plan shows the backups' ages and nodes, once the Swarm runs." if data else "Nothing to restore."
         ]
         receivers = sorted(name.removeprefix("notify.") for name in self._settings.names if name.startswith("notify."))
+        mounts = (mount for workload in self._workloads for mount in workload.mounts if mount.type == "volume")
+        remote = {mount.source for mount in mounts if not is_on_disk(mount.driver, mount.options)}
         return {
             "Data": [*dict.fromkeys(data), *old_hosts(self._workloads, nodes)],
             GAPS: [*(f"volume {name}: --start-empty names it" for name in self._empty), *lost],
             "Also in a rehearsal": [
                 "Services and one-time jobs run with their real secrets, so they can send mail or charge customers.",
+                *(f"Volume {name} is on no node's disk, so it may be the real site's." for name in sorted(remote)),
                 *([f"Alerts go to the real receivers: {', '.join(receivers)}."] if receivers else ()),
                 "Schedules and heartbeats are paused, and nothing is written to a repository, until `skep resume`.",
             ],

@@ -20,7 +20,7 @@ ADVICE = {
     f"machines.yaml, and run `{INSTALL}`.",
     "NoLeader": f"Start the missing managers, and check Docker on this server's host. {_RECOVER}",
     "ClusterUnreachable": "Start the missing managers, or `docker swarm unlock` locked ones. If a login fails, run "
-    f"`{INSTALL}`. {_RECOVER} If the Swarm is lost, run `{INSTALL} --new-swarm`.",
+    f"`{INSTALL}`. {_RECOVER} If the Swarm is lost, run `{INSTALL} --restore`.",
     "StackRemoved": f"Run `{INSTALL}` to deploy it again. Or remove the stack, and its folder in stacks/.",
     "RetentionHeld": f"{{advice}} `{INSTALL}` does that, except for a stack that was changed by hand.",
     "ImagePullFailed": f'{{advice}} A login goes into [registries."HOST"] of skep.toml, followed by `{INSTALL}`.',
