@@ -5,8 +5,8 @@ import secrets
 import shutil
 import subprocess
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from random import Random
@@ -22,13 +22,26 @@ from skep.docker.engine import DockerEngines
 from skep.docker.node_image import build_restic_image
 from skep.model.engine import StaticCluster
 from skep.model.images import alias
-from skep.model.restic import HELPER_IMAGE, Action, JobState, Order, Outcome, Repository
+from skep.model.restic import (
+    HELPER_IMAGE,
+    Action,
+    Cause,
+    Done,
+    Failure,
+    Init,
+    JobState,
+    Listing,
+    Order,
+    Outcome,
+    Repository,
+    Snapshot,
+)
 from skep.ports import Clock, Engines
 from skep.store.memory import MemoryStore
 from skep.system.clock import SystemClock
 from tests.contract.engine_bed import WITHIN_S, name
 from tests.engines.host import NAME_SERVER, HostEngine, host_engine
-from tests.engines.restic import PASSWORD, RestServer, programs, rest_server
+from tests.engines.restic import PASSWORD, RestServer, programs, rest_server, without_packs
 from tests.fakes.restic import Content, SimSnapshot
 from tests.sim.loop import SimClock
 from tests.sim.world import World
@@ -115,11 +128,44 @@ class Bed(ABC):
         """Add a snapshot of the volume's path, as another cluster or a user would."""
 
     @abstractmethod
+    def make_empty(self, volume: str) -> None: ...
+
+    @abstractmethod
+    def without_writes(self) -> AbstractContextManager[None]:
+        """Fail if a job writes to the repository, even a lock."""
+
+    @abstractmethod
+    def without_packs(self, kind: str) -> AbstractContextManager[None]:
+        """Take the packs of `data` or of `tree` away."""
+
+    @abstractmethod
     def damage(self) -> None: ...
 
     @abstractmethod
     def empty(self) -> None:
         """Delete all files of the repository."""
+
+
+def cause(outcome: Outcome | None) -> Cause:
+    assert isinstance(outcome, Failure), outcome
+    return outcome.cause
+
+
+def saved(outcome: Outcome | None) -> Snapshot:
+    assert isinstance(outcome, Snapshot), outcome
+    return outcome
+
+
+def listed(outcome: Outcome) -> tuple[Snapshot, ...]:
+    assert isinstance(outcome, Listing), outcome
+    return outcome.snapshots
+
+
+async def new_volume(bed: Bed) -> str:
+    """A volume with one row, and a repository for it."""
+    assert await bed.run(Init()) == Done()
+    bed.write(volume := name(), "one")
+    return volume
 
 
 class SimBed(Bed):
@@ -159,6 +205,24 @@ class SimBed(Bed):
     def save_foreign(self, volume: str, cluster: str, *tags: str) -> None:
         id, now_s = secrets.token_hex(32), self.clock.wall_s()
         self.repository.snapshots.append(SimSnapshot(id, cluster, f"/volumes/{volume}", tags, now_s, Content()))
+
+    def make_empty(self, volume: str) -> None:
+        self.restic.put(self.host, volume, Content())
+
+    @contextmanager
+    def without_writes(self) -> Iterator[None]:
+        self.repository.read_only = True
+        yield
+        self.repository.read_only = False
+
+    @contextmanager
+    def without_packs(self, kind: str) -> Iterator[None]:
+        if kind == "data":
+            self.damage()
+        else:
+            self.repository.lost_trees = {snapshot.id for snapshot in self.repository.snapshots}
+        yield
+        self.repository.lost_rows, self.repository.lost_trees = set(), set()
 
     def damage(self) -> None:
         self.repository.lost_rows.add("one")
@@ -235,6 +299,21 @@ class RealBed(Bed):
             *(self._image, "--repo", self.repositories["offsite"].url, "backup", f"/volumes/{volume}"),
             *("--host", cluster, "--tag", ",".join(tags)),
         )
+
+    def make_empty(self, volume: str) -> None:
+        self.host.docker("volume", "create", volume)
+
+    @contextmanager
+    def without_writes(self) -> Iterator[None]:
+        def times() -> dict[Path, int]:
+            return {path: path.stat().st_mtime_ns for path in (self.server.folder / self.path).rglob("*")}
+
+        before = times()
+        yield
+        assert times() == before
+
+    def without_packs(self, kind: str) -> AbstractContextManager[None]:
+        return without_packs(self.server.folder / self.path, kind)
 
     def damage(self) -> None:
         next((self.server.folder / self.path / "data").glob("*/*")).unlink()

@@ -23,6 +23,7 @@ from skep.model.restic import (
     Cause,
     Check,
     Confirm,
+    CopyVolume,
     Discard,
     Done,
     Failure,
@@ -30,7 +31,6 @@ from skep.model.restic import (
     Listing,
     ListSnapshots,
     Measure,
-    Outcome,
     Prune,
     Read,
     Restore,
@@ -41,7 +41,8 @@ from skep.model.restic import (
 )
 from skep.planner.backups.restic_requests import service_body
 from tests.contract.engine_bed import WITHIN_S, name
-from tests.contract.restic_beds import CLUSTER, Bed, RealBed, real_bed, sim_bed
+from tests.contract.restic_beds import CLUSTER, Bed, RealBed, cause, listed, new_volume, real_bed, saved, sim_bed
+from tests.contract.set_checks import SET_CHECKS, plain_restic_gets_a_set_out_and_may_tag_it
 from tests.engines.certificates import Authority
 from tests.engines.host import NAME_SERVER
 from tests.engines.restic import build_rclone, rclone_serve, rest_server
@@ -49,28 +50,6 @@ from tests.sim.loop import run
 
 DRAFT, BACKUP, REPLACED, *_ = SnapshotKind
 KINDS = ("swarm", "engine")
-
-
-def cause(outcome: Outcome | None) -> Cause:
-    assert isinstance(outcome, Failure), outcome
-    return outcome.cause
-
-
-def saved(outcome: Outcome | None) -> Snapshot:
-    assert isinstance(outcome, Snapshot), outcome
-    return outcome
-
-
-def listed(outcome: Outcome) -> tuple[Snapshot, ...]:
-    assert isinstance(outcome, Listing), outcome
-    return outcome.snapshots
-
-
-async def new_volume(bed: Bed) -> str:
-    """A volume with one row, and a repository for it."""
-    assert await bed.run(Init()) == Done()
-    bed.write(volume := name(), "one")
-    return volume
 
 
 async def back_up(bed: Bed, volume: str, kind: SnapshotKind = BACKUP) -> Snapshot:
@@ -291,6 +270,7 @@ CHECKS: list[Callable[[Bed], Awaitable[None]]] = [
     only_its_own_lane_removes_a_young_lock,
     the_next_server_removes_a_passing_job_that_has_ended,
     missing_settings_are_named,
+    *SET_CHECKS,
 ]
 
 
@@ -322,8 +302,8 @@ def _fill(top: Path) -> None:
         path.chmod(mode)
 
 
-def _facts(top: Path) -> dict[Path, object]:
-    def of(path: Path) -> object:
+def _facts(top: Path) -> dict[Path, tuple[Any, ...]]:
+    def of(path: Path) -> tuple[Any, ...]:
         info = path.lstat()
         attributes = {key: os.getxattr(path, key) for key in os.listxattr(path, follow_symlinks=False)}
         content = path.readlink() if path.is_symlink() else stat.S_ISREG(info.st_mode) and hash(path.read_bytes())
@@ -349,6 +329,22 @@ async def a_copy_keeps_owners_modes_links_attributes_and_holes(bed: RealBed) -> 
     assert cause(await bed.run(Restore(copy, "0" * 64, volume))) is Cause.NO_SNAPSHOT
     assert _facts(bed.folder(copy)) == before
     assert [one.name for one in await bed.engine.volumes({"team": "{{.Node.ID}}"})] == [copy]
+
+
+async def a_local_copy_keeps_owners_modes_and_links(bed: RealBed) -> None:
+    def kept(volume: str) -> dict[Path, object]:
+        return {path: (*facts[:4], facts[-1]) for path, facts in _facts(bed.folder(volume)).items()}
+
+    bed.write(source := name(), "one")
+    _fill(bed.folder(source))
+    os.mknod(bed.folder(source) / "socket", stat.S_IFSOCK | 0o777)
+    copy = name()
+    for _ in range(2):
+        assert await bed.run(CopyVolume(copy, source, {"copy": "{{.Node.ID}}"}), "") == Done()
+        assert kept(copy) == kept(source)
+        bed.folder(copy).chmod(0o777)
+        (bed.folder(copy) / "sub/surplus").symlink_to("/source")
+    assert [volume.name for volume in await bed.engine.volumes({"copy": "{{.Node.ID}}"})] == [copy]
 
 
 async def a_read_finds_a_missing_tree_that_the_cache_hides(bed: RealBed) -> None:
@@ -492,6 +488,8 @@ REAL_CHECKS: list[Callable[[RealBed], Awaitable[None]]] = [
     a_read_finds_a_missing_tree_that_the_cache_hides,
     a_slow_read_shows_progress_and_can_be_stopped,
     plain_restic_gets_the_data_out,
+    plain_restic_gets_a_set_out_and_may_tag_it,
+    a_local_copy_keeps_owners_modes_and_links,
     a_long_listing_arrives_whole,
     a_login_comes_from_secrets_and_stays_text,
     a_repository_may_have_a_private_ca,

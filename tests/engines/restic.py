@@ -1,5 +1,6 @@
 """Debian 13's restic and rclone: the image for backups, an image of rclone, and a server for repositories."""
 
+import json
 import os
 import subprocess
 from collections.abc import Iterator
@@ -44,6 +45,24 @@ def read(repository: Path, *arguments: str) -> str:
     command = [programs() / "restic", "--no-cache", "--repo", repository, *arguments]
     env = os.environ | {"RESTIC_PASSWORD": PASSWORD}
     return subprocess.run(command, env=env, stdout=subprocess.PIPE, text=True, check=True, timeout=WITHIN_S).stdout
+
+
+@contextmanager
+def without_packs(repository: Path, kind: str) -> Iterator[None]:
+    """Take away the packs that hold blobs of this kind, `data` or `tree`. The index still names them."""
+    indexes = [
+        json.loads(read(repository, "--no-lock", "cat", "index", file.name)) for file in repository.glob("index/*")
+    ]
+    ids = {pack["id"] for index in indexes for pack in index["packs"] if pack["blobs"][0]["type"] == kind}
+    packs = {file: file.read_bytes() for file in repository.glob("data/*/*") if file.name in ids}
+    assert packs
+    for file in packs:
+        file.unlink()
+    try:
+        yield
+    finally:
+        for file, content in packs.items():
+            file.write_bytes(content)
 
 
 @dataclass(frozen=True)
