@@ -137,8 +137,14 @@ async def plain_restic_gets_a_set_out_and_may_tag_it(bed: RealBed) -> None:
     (bed.folder("shop_uploads") / "one").write_text("torn")
     saved(await bed.run(Backup("shop_uploads", part_of=NAME)))
     assert _follow_guide(bed) == {"restored/volumes/shop_uploads": "one", "restored/dumps/shop_data": "dump"}
-    Path("/tmp/sets_listing.json").write_text(bed.server.restic(bed.path, "snapshots", "--json"))  # RECORD
     bed.server.restic(bed.path, "tag", "--add=audited")
     (backup,) = await sets(bed, ListSets())
     assert backup.is_whole
     assert await bed.run(Restore(name(), backup.parts[1].snapshot, "shop_uploads")) == Done()
+
+
+async def a_listing_counts_the_snapshots_that_it_cannot_read(bed: RealBed) -> None:
+    part = saved(await bed.run(Backup(await new_volume(bed), part_of=NAME)))
+    (bed.server.folder / bed.path / "snapshots" / ("0" * 63 + "1")).write_bytes(bytes(100))
+    listing = await bed.run(ListSets("shop"))
+    assert listing == Listing((part,), part.origin, unread=1), listing

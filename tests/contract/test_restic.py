@@ -42,7 +42,11 @@ from skep.model.restic import (
 from skep.planner.backups.restic_requests import service_body
 from tests.contract.engine_bed import WITHIN_S, name
 from tests.contract.restic_beds import CLUSTER, Bed, RealBed, cause, listed, new_volume, real_bed, saved, sim_bed
-from tests.contract.set_checks import SET_CHECKS, plain_restic_gets_a_set_out_and_may_tag_it
+from tests.contract.set_checks import (
+    SET_CHECKS,
+    a_listing_counts_the_snapshots_that_it_cannot_read,
+    plain_restic_gets_a_set_out_and_may_tag_it,
+)
 from tests.engines.certificates import Authority
 from tests.engines.host import NAME_SERVER
 from tests.engines.restic import build_rclone, rclone_serve, rest_server
@@ -491,6 +495,7 @@ REAL_CHECKS: list[Callable[[RealBed], Awaitable[None]]] = [
     plain_restic_gets_a_set_out_and_may_tag_it,
     a_local_copy_keeps_owners_modes_and_links,
     a_long_listing_arrives_whole,
+    a_listing_counts_the_snapshots_that_it_cannot_read,
     a_login_comes_from_secrets_and_stays_text,
     a_repository_may_have_a_private_ca,
     a_repository_may_be_reached_by_sftp,

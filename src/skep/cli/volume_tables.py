@@ -87,7 +87,9 @@ def snapshots(found: Sequence[View], transfers: Sequence[View]) -> Table:
             moment(one["timeSeconds"]),
             _size(one["sizeBytes"]),
             one["repository"],
-            f"{old.get(one['id'], '')}saved before the data was replaced" * (one["purpose"] == "saved"),
+            f"{old.get(one['id'], '')}saved before the data was replaced"
+            if one["purpose"] == "saved"
+            else _set_of(one),
         )
         for one in found
     )
@@ -116,6 +118,11 @@ def proof_text(proven: View) -> str:
     """`verified, restored in 42s`, or `files restored in 42s`."""
     shown = "verified, restored" if proven["proof"] == "verified" else "files restored"
     return f"{shown} in {duration_text(round(proven['restoreSeconds'], 1))}"
+
+
+def _set_of(snapshot: View) -> str:
+    content = "a dump" if snapshot["purpose"] == "dump" else "files"
+    return f"{content} in a backup of stack {snapshot['stack']}" if snapshot.get("stack") else ""
 
 
 def transfers(found: Sequence[View]) -> Table:

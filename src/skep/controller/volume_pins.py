@@ -15,7 +15,7 @@ from skep.controller.repository.stack_history import policy_of
 from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.repository.transfers import TransferRecords
 from skep.model import service_stop
-from skep.model.backup_policy import StackPolicy
+from skep.model.backup_policy import BackupPolicy, StackPolicy
 from skep.model.copy_marks import Mark, labels_with, marks_on
 from skep.model.engine import Node, Service, Volume
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, SkepError, UnavailableError
@@ -31,7 +31,6 @@ from skep.model.volumes import (
     VolumeSite,
     VolumeState,
     backup_policies,
-    backup_policy,
     is_closed,
     is_local,
     is_on_disk,
@@ -175,6 +174,11 @@ class Pins:
             for member in members_of(stack, policy, specs, pins).members
         }
 
+    async def policies(self, cluster: str, specs: Sequence[WorkloadSpec]) -> dict[str, BackupPolicy]:
+        """By volume, its own policy in `specs`, or else that of its set."""
+        of_sets = {volume: policy for volume, (_, policy) in (await self.set_policies(cluster)).items()}
+        return {**of_sets, **backup_policies(specs)}
+
     async def look_for(self, cluster: str, volume: str, nodes: Sequence[Node]) -> Sightings:
         """Ask the nodes' own engines, since a manager sees only its own volumes."""
         asked = [node for node in nodes if node.state != "down"]
@@ -235,7 +239,7 @@ class Pins:
         try:
             own = await self._read_own(user)
             if not await self._has_work(user, own):
-                return self._outcome(user, own, {})
+                return await self._outcome(user, own, {})
             return await self._decide(user, await self.read(user.cluster, user.manager))
         except (UnavailableError, NotFoundError) as error:
             return PinPlan(ServicePins.unknown(self._kept(user), str(error)))
@@ -311,7 +315,7 @@ class Pins:
             node = data.node(pin.node_id) if pin and pin.labelled else None
             if pin != data.pins.get(volume) or (node and volume not in volumes_on(node)):
                 changes[volume] = pin
-        return replace(self._outcome(user, data, changes), turns=_turns(data, self._kept(user)))
+        return replace(await self._outcome(user, data, changes), turns=_turns(data, self._kept(user)))
 
     def _needless(self, user: VolumeUser, data: SwarmData, specs: Sequence[WorkloadSpec]) -> list[str]:
         """The workload's volumes that have become disposable. Their labels stay until no service depends on them."""
@@ -366,22 +370,24 @@ class Pins:
         if not isinstance(found, Node):
             return found
         has_run = any(task.container_id for service in data.users(volume) for task in data.tasks_of(service))
-        if (policy := backup_policy(specs, volume)) and not (seen.has or has_run):
+        if not (seen.has or has_run) and (policy := (await self.policies(user.cluster, specs)).get(volume)):
             new = NewVolume(user.cluster, volume, policy.to, found, (await self._clusters.state(user.cluster)).id)
             search = known_search(new, self.transfers.document(user.cluster, volume))
             if search is None or search.snapshot_s:
                 return new
         return pin_to(volume, found, labelled=True)
 
-    def _outcome(self, user: VolumeUser, data: SwarmData, changes: Mapping[str, Pin | None]) -> PinPlan:
+    async def _outcome(self, user: VolumeUser, data: SwarmData, changes: Mapping[str, Pin | None]) -> PinPlan:
         if user.cluster in self.shared:
             return PinPlan(ServicePins(), changes)
         data = _after(data, changes)
         live = next((one for one in data.services if one.name == user.spec.name), None)
         found = [site_of(data, volume) for volume in kept_volumes(user.spec)]
         pins = service_pins(user.spec, live, data.tasks_of(live) if live else (), found, len(data.nodes))
-        documents = (self.transfers.document(user.cluster, volume) for volume in backup_policies([user.spec]))
-        warning = next(filter(None, map(unread_warning, documents)), None)
+        documents = (self.transfers.document(user.cluster, mount.source) for mount in user.spec.mounts)
+        warnings = {document.volume: trouble for document in documents if (trouble := unread_warning(document))}
+        covered = await self.policies(user.cluster, [user.spec]) if warnings else {}
+        warning = next((warnings[volume] for volume in covered if volume in warnings), None)
         return PinPlan(replace(pins, trouble=pins.trouble or warning), changes)
 
 

@@ -74,6 +74,10 @@ class SnapshotKind(StrEnum):
     DUMP = "dump"
     """The dump that stands for the volume in a set."""
 
+    @property
+    def is_backup(self) -> bool:
+        return self not in (SnapshotKind.DRAFT, SnapshotKind.REPLACED)
+
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
@@ -246,7 +250,7 @@ class Measure:
 _OfSets = Seal | DiscardSet | ListSets | Forget | CopyVolume
 Action = Init | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Retain | Prune | Check | Measure | _OfSets
 
-ReadOnly = Restore | Read | ListSnapshots | Measure
+ReadOnly = Restore | Read | ListSnapshots | Measure | ListSets | CopyVolume
 """The actions that write nothing to a repository, not even a lock. A paused site runs no others."""
 
 
@@ -286,11 +290,13 @@ class Listing:
     """Snapshots of all kinds, oldest first. `origin` is that of the cluster which ran the job.
 
     sets: oldest first. The listing of one volume has only the unreadable ones, since it lacks the others' parts.
+    unread: the number of snapshots that restic has left out, because it could not read them.
     """
 
     snapshots: tuple[Snapshot, ...]
     origin: str = ""
     sets: tuple[BackupSet, ...] = ()
+    unread: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -346,6 +352,7 @@ class JobState:
     detail: why it has not started, or the error after which restic is trying again.
     repository_id: restic's ID of the repository, after a listing, a seal or the confirmation of a backup.
     backups_s: after a confirmation, the times of all backups that this origin has of the volume.
+    sets: after a seal, all sets that this origin has of the stack.
     """
 
     outcome: Outcome | None = None
@@ -356,3 +363,4 @@ class JobState:
     detail: str = ""
     repository_id: str = ""
     backups_s: tuple[float, ...] = ()
+    sets: tuple[BackupSet, ...] = ()

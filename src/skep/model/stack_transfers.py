@@ -88,6 +88,7 @@ class StackPartView:
     service: str = ""
     size_bytes: int | None = None
     saved_snapshot: str = ""
+    node_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)

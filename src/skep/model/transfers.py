@@ -193,13 +193,17 @@ class TransferPlanView:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotView:
-    """A snapshot of a volume. A `saved` one has data that a restore or move overwrote, and is restored only by ID."""
+    """A snapshot of a volume. A `saved` one has data that a restore or move overwrote, and is restored only by ID.
+
+    `stack` is set if it is part of a backup of that stack. A `dump` is restored only with its stack.
+    """
 
     id: str
     time_s: float
     repository: str
-    purpose: Literal["backup", "saved"] = "backup"
+    purpose: Literal["backup", "saved", "dump"] = "backup"
     size_bytes: int | None = None
+    stack: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -436,12 +440,14 @@ class BackupSearch:
 
     repository: empty if a user has given the volume up, so that no backup matters.
     snapshot_s: the time of the newest snapshot, or 0 if there is none, or if an `error` hides it.
+    stack: set if that snapshot is part of a backup of this stack.
     """
 
     origin: str
     repository: str = ""
     snapshot_s: float = 0.0
     error: str = ""
+    stack: str = ""
 
 
 @dataclass(frozen=True, slots=True)

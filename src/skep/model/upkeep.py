@@ -20,7 +20,7 @@ class Chore(StrEnum):
 class Setback:
     """A chore that has failed `count` times in a row, first at `since_s` and last at `at_s`.
 
-    subject: the full name of the volume whose retention has failed, or else empty. `keep` was its rule.
+    subject: the `subject_of` the volume or stack whose retention has failed, or else empty. `keep` was its rule.
     """
 
     chore: Chore
@@ -43,7 +43,7 @@ class Loss:
 
 @dataclass(frozen=True, slots=True)
 class DeclaredKeep:
-    """The retention of a volume, in the stack or workload with the key `owner`."""
+    """The retention of a volume, in the stack or workload with the key `owner`. Without a volume, of its sets."""
 
     owner: str
     volume: str
@@ -55,7 +55,7 @@ class UpkeepRecord:
     """The upkeep of the repository `name`.
 
     checked_s: the last check that passed, or else when the repository came into use.
-    retained: by a volume's full name, the ID of the backup after which its retention last ran.
+    retained: by subject, the ID of the backup after which its retention last ran.
     has_garbage: a retention has run since the last prune.
     is_damaged: a job has found errors, and no check of all data has passed since.
     jobs: the number of jobs that have ended.

@@ -6,11 +6,13 @@ from dataclasses import dataclass
 from functools import partial
 
 from skep.controller.repository.documents import Documents
+from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.controller.repository.transfers import TransferRecords
 from skep.model.errors import RefusedError
 from skep.model.restic import Cause, Failure, JobState, Order, Repository
 from skep.model.upkeep import UpkeepRecord
 from skep.planner.backups import findings
+from skep.planner.backups.upkeep import node_of
 from skep.ports import Clock
 
 
@@ -20,6 +22,7 @@ class Findings:
 
     documents: Documents[UpkeepRecord]
     transfers: TransferRecords
+    stacks: StackTransferRecords
     is_plain: Callable[[str], bool]
     clock: Clock
 
@@ -35,7 +38,7 @@ class Findings:
                 await self._note_id(repository, order, new, state.repository_id)
 
     async def _note_id(self, repository: Repository, order: Order, new: UpkeepRecord, id: str) -> None:
-        """The volumes come first, so that a crash in between leaves the old ID to be missed again."""
+        """Volumes and stacks come first, so that a crash in between leaves the old ID to be missed again."""
 
         def address_of(cluster: str, node: str) -> str:
             return findings.address_of(repository, cluster, node, is_plain=self.is_plain(cluster))
@@ -48,4 +51,7 @@ class Findings:
         lost = findings.lost_id(await self.documents.get(new.name) or new, address, id, has_backups=bool(there))
         for backup in there:
             await self.transfers.change(backup.cluster, backup.volume, lambda now: findings.with_loss(now, id, lost))
+        for last in filter(None, (record.last_good or record.lost_backup for record in self.stacks.all())):
+            if (last.repository, address_of(last.cluster, node_of(last))) == (repository.name, address):
+                await self.stacks.change(last.stack, lambda now: findings.with_loss(now, id, lost))
         await self.documents.update(new.name, new, lambda now: findings.with_id(now, address, id, lost, new.checked_s))

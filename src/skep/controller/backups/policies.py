@@ -11,6 +11,7 @@ from skep.controller.volume_pins import Pins
 from skep.model.backup_policy import BackupPolicy, CoveredVolume, full_name
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.volumes import backup_policies
+from skep.planner.backups.upkeep import Covered
 from skep.planner.sets.members import CoveredStack, members_of, services_of
 from skep.store.documents import SpecDocument, spec_of
 
@@ -76,6 +77,11 @@ class Policies:
                 services, changed_s = services_of(name, here.values()), document.history[0].when_s
                 found[name] = CoveredStack(cluster, name, policy, data.members, data.outside, services, changed_s)
         return found
+
+    async def using(self, repository: str) -> list[Covered]:
+        """The volumes and stacks whose policy names the repository."""
+        covered: list[Covered] = [*(await self.all()).values(), *(await self.stacks()).values()]
+        return [user for user in covered if user.policy.to == repository]
 
 
 def owner_of(spec: Spec) -> str:

@@ -8,6 +8,7 @@ from skep.controller.backups.policies import Policies
 from skep.controller.loop.alarm import CLOCK_CHECK_S, Alarm
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.site_pause import SitePause
+from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.controller.repository.transfers import TransferRecords
 from skep.model.backup_policy import CoveredVolume, full_name
 from skep.model.errors import RefusedError
@@ -15,7 +16,16 @@ from skep.model.overview import ProblemView
 from skep.model.schedules import ScheduleStart
 from skep.model.transfers import Transfer
 from skep.model.upkeep import UpkeepRecord
-from skep.planner.backups.problems import hold_problems, loss_problems, repository_problems, volume_problems
+from skep.planner.backups.problems import (
+    hold_problems,
+    loss_problems,
+    part_backups,
+    repository_problems,
+    taken_s,
+    volume_problems,
+)
+from skep.planner.backups.upkeep import Covered
+from skep.planner.sets.members import CoveredStack
 from skep.ports import Clock, Store
 from skep.store.documents import BACKUP_SCHEDULES_PATH, decode
 
@@ -34,6 +44,7 @@ class BackupProblems:
         store: Store,
         policies: Policies,
         records: TransferRecords,
+        stacks: StackTransferRecords,
         upkeep: Documents[UpkeepRecord],
         repositories: Collection[str],
         clock: Clock,
@@ -44,13 +55,19 @@ class BackupProblems:
         self._store, self._policies, self._records, self._clock = store, policies, records, clock
         self._publish, self._excuses, self.alarm = publish, excuses, Alarm(clock)
         self._upkeep, self._repositories, self._pause = upkeep, repositories, pause
+        self._stacks = stacks
+        stacks.listeners.append(self.alarm.ring)
         upkeep.listeners.append(self.alarm.ring)
         policies.listeners.append(self.alarm.ring)
         records.listeners.append(self.alarm.ring)
 
     def last_good(self, cluster: str) -> Mapping[str, Transfer]:
-        """The last good backup of each volume of a cluster."""
-        return {one.volume: one.last_good for one in self._records.all() if one.cluster == cluster and one.last_good}
+        """The last good backup of each volume of a cluster, alone or with its stack."""
+        backups = [(record.volume, record.last_good) for record in self._records.all() if record.last_good]
+        sets = (record.last_good for record in self._stacks.all() if record.last_good)
+        backups += ((part.volume, part) for backup in sets for part in part_backups(backup))
+        backups.sort(key=lambda pair: taken_s(pair[1]))
+        return {volume: backup for volume, backup in backups if backup.cluster == cluster}
 
     async def step(self) -> float:
         """Update after each change, and each minute while time alone can begin or end a problem."""
@@ -69,18 +86,18 @@ class BackupProblems:
             problems += volume_problems(record, policy, starts.get(name, now_s), now_s)
         problems = [p for p in problems if not (p.reason == "BackupOverdue" and self._excuses(p.since_s))]
         for upkeep in filter(None, map(self._upkeep.known.get, self._repositories)):
-            problems += self._of_repository(upkeep, covered.values(), now_s)
+            problems += self._of_repository(upkeep, await self._policies.using(upkeep.name), now_s)
         self._publish("backups", problems)
         return bool(starts or problems)
 
-    def _of_repository(
-        self, record: UpkeepRecord, covered: Collection[CoveredVolume], now_s: float
-    ) -> Iterator[ProblemView]:
+    def _of_repository(self, record: UpkeepRecord, own: Sequence[Covered], now_s: float) -> Iterator[ProblemView]:
         """Without a policy it gets no upkeep, which alone could end the problems of its checks."""
-        own = [volume for volume in covered if volume.policy.to == record.name]
-        backups = (self._records.of(volume.cluster, volume.volume).lost_backup for volume in own)
+        volumes = (user for user in own if isinstance(user, CoveredVolume))
+        backups = (self._records.of(volume.cluster, volume.volume).lost_backup for volume in volumes)
         lost = [backup.volume for backup in backups if backup and backup.repository == record.name]
-        yield from loss_problems(record, lost, now_s)
+        sets = (self._stacks.of(user.name).lost_backup for user in own if isinstance(user, CoveredStack))
+        stacks = [backup.stack for backup in sets if backup and backup.repository == record.name]
+        yield from loss_problems(record, lost, now_s, stacks)
         yield from hold_problems(record, own)
         yield from repository_problems(record) if own else ()
 

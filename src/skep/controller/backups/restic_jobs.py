@@ -16,14 +16,17 @@ from skep.model.restic import (
     HELPER_LABEL,
     TARGET_LABEL,
     VOLUME_LABEL,
+    Action,
     Backup,
     Cause,
     CopyVolume,
     Failure,
+    Forget,
     JobState,
     Measure,
     Order,
     Outcome,
+    Read,
     ReadOnly,
     Repository,
     Restore,
@@ -70,13 +73,16 @@ class ResticJobs:
         self.pause = pause
         self._progress: dict[str, tuple[float, JobState]] = {}
         self._swept: set[tuple[str, str]] = set()
-        self._passing: set[str] = set()
+        self._passing: dict[str, Action] = {}
         self.listeners: list[Callable[[Repository, Order, JobState], Awaitable[None]]] = []
 
     async def create(self, order: Order) -> None:
         """RejectedError if the job cannot start. On a plain Engine this may have to pull the image."""
         if self.pause.is_on and not isinstance(order.action, ReadOnly):
             raise RejectedError(self.pause.refusal())
+        forgotten = (id for action in self._passing.values() if isinstance(action, Forget) for id in action.snapshots)
+        if isinstance(order.action, Read | Restore) and order.action.snapshot in forgotten:
+            raise RejectedError("this backup is just being removed, because `keep` no longer covers it")
         place = await self._place(order)
         for name, driver in self._drivers(order, place).items():
             own = {HELPER_LABEL: _PASSING} if order.name in self._passing else _stored_labels(order, place)
@@ -130,7 +136,7 @@ class ResticJobs:
 
         If the call is cancelled, the job goes on, and a call with the same order takes it over.
         """
-        self._passing.add(order.name)
+        self._passing[order.name] = order.action
         try:
             state = await self._follow(order, limit_s)
             with suppress(*_RETRIED, RejectedError, TimeoutError):
@@ -144,7 +150,7 @@ class ResticJobs:
             self._swept.clear()
             raise
         finally:
-            self._passing.discard(order.name)
+            self._passing.pop(order.name, None)
         if state.outcome:
             return state.outcome
         cause = Cause.NOT_STARTED if not state.has_started else Cause.UNREACHABLE if state.detail else Cause.OTHER
@@ -275,7 +281,8 @@ class ResticJobs:
         else:
             outcome = restic_output.failure(order, repository, part.node_name, part.end, log)
         id, backups_s = restic_output.repository_id(log), restic_output.backups_s(order, outcome, log)
-        return JobState(outcome, part.may_run, part.has_started, repository_id=id, backups_s=backups_s)
+        sets = restic_output.sets_beside(outcome, log)
+        return JobState(outcome, part.may_run, part.has_started, repository_id=id, backups_s=backups_s, sets=sets)
 
     async def _running(self, order: Order, driver: JobDriver, part: JobPart) -> JobState:
         now_s = self._clock.monotonic_s()

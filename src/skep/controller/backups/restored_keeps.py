@@ -8,11 +8,12 @@ from functools import partial
 from skep.controller.backups.policies import Policies, owner_of
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.repository.transfers import TransferRecords
 from skep.model.backup_policy import full_name
 from skep.model.errors import RefusedError
-from skep.model.restic import Confirm, JobState, Order, Repository
+from skep.model.restic import Confirm, JobState, Order, Repository, Seal
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.upkeep import DeclaredKeep, UpkeepRecord
 from skep.model.volumes import backup_policies
@@ -29,6 +30,7 @@ class RestoredKeeps:
     catalog: SpecCatalog
     policies: Policies
     transfers: TransferRecords
+    stacks: StackTransferRecords
     clock: Clock
 
     async def hold(self) -> None:
@@ -41,14 +43,21 @@ class RestoredKeeps:
 
     async def note(self, repository: Repository, order: Order, state: JobState) -> None:
         """A store that was restored without skep has no marker. The next backup reveals it, before its retention."""
-        if not isinstance(order.action, Confirm) or (record := self.documents.known.get(repository.name)) is None:
-            return
-        covered = (await self.policies.all()).get(full_name(order.cluster, order.action.volume))
-        if covered and covered.policy.keep and covered.policy.to == repository.name:
-            volumes = (known.volume for known in self.transfers.all() if known.cluster == order.cluster)
-            documents = [self.transfers.document(order.cluster, volume) for volume in volumes]
-            if upkeep.has_gone_back(record, covered, documents, state.backups_s):
-                await self.hold()
+        if (record := self.documents.known.get(repository.name)) and await self._has_gone_back(record, order, state):
+            await self.hold()
+
+    async def _has_gone_back(self, record: UpkeepRecord, order: Order, state: JobState) -> bool:
+        if isinstance(order.action, Seal):
+            stack = (await self.policies.stacks()).get(order.action.backup.stack)
+            if stack and stack.policy.keep and stack.policy.to == record.name:
+                return upkeep.has_unknown_sets(record, stack, self.stacks.document(stack.name), state.sets)
+        elif isinstance(order.action, Confirm):
+            covered = (await self.policies.all()).get(full_name(order.cluster, order.action.volume))
+            if covered and covered.policy.keep and covered.policy.to == record.name:
+                volumes = (known.volume for known in self.transfers.all() if known.cluster == order.cluster)
+                documents = [self.transfers.document(order.cluster, volume) for volume in volumes]
+                return upkeep.has_gone_back(record, covered, documents, state.backups_s)
+        return False
 
     def awaits(self, spec: Spec) -> bool:
         """Whether applying this spec would end a hold."""
@@ -71,4 +80,7 @@ def _keeps_of(specs: Sequence[Spec]) -> dict[str, list[DeclaredKeep]]:
         for volume, policy in backup_policies([workload]).items():
             if policy.keep:
                 found.setdefault(policy.to, []).append(DeclaredKeep(owner_of(workload), volume, policy.keep))
+    for stack in specs:
+        if isinstance(stack, StackSpec) and (backup := stack.contents.backup) and backup.keep:
+            found.setdefault(backup.to, []).append(DeclaredKeep(owner_of(stack), "", backup.keep))
     return found

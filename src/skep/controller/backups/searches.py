@@ -10,11 +10,19 @@ from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.supervisor import Supervisor
 from skep.model.backup_policy import full_name
+from skep.model.backup_sets import BackupSet
 from skep.model.engine import Node
-from skep.model.restic import Failure, Listing, ListSnapshots, Order
+from skep.model.restic import Failure, JobState, Listing, ListSnapshots, Order, Repository
 from skep.model.transfers import BackupSearch
-from skep.model.volumes import backup_policies
-from skep.planner.volumes.first_use import NewVolume, empty_start, known_search, search_of, unread
+from skep.planner.volumes.first_use import (
+    NewVolume,
+    empty_start,
+    known_search,
+    search_of,
+    unread,
+    unread_warning,
+    without_error,
+)
 from skep.system.logs import log
 
 SEARCH_S = 120.0
@@ -49,10 +57,18 @@ class BackupSearches:
         assert isinstance(outcome, Listing | Failure)
         return search_of(new, outcome)
 
+    async def note(self, _: Repository, order: Order, state: JobState) -> None:
+        """A stack's backup ends the warnings of failed searches, though its volumes may have had no transfer."""
+        for part in state.outcome.parts if isinstance(state.outcome, BackupSet) else ():
+            if unread_warning(self._records.document(order.cluster, part.volume)):
+                await self._records.change(order.cluster, part.volume, without_error)
+                self._places.clusters.announce(order.cluster)
+
     async def before_pin(self, cluster: str, volumes: Sequence[str], node: Node) -> tuple[list[str], list[str]]:
         """The losses and notes of a user's pin of these new volumes. Before the deploy, any repository may be meant."""
         specs, origin = await self._places.specs(cluster), (await self._places.clusters.state(cluster)).id
-        policies, declared = backup_policies(specs), {mount.source for spec in specs for mount in spec.mounts}
+        policies = await self._places.pins.policies(cluster, specs)
+        declared = {mount.source for spec in specs for mount in spec.mounts}
         asked = [
             NewVolume(cluster, volume, repository, node, origin)
             for volume in volumes

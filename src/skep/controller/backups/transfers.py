@@ -336,10 +336,13 @@ def _known_snapshots(record: TransferRecord) -> list[SnapshotView]:
 
 
 def _snapshot_views(listing: Listing, repository: str, cluster: str) -> list[SnapshotView]:
-    return [
-        SnapshotView(
-            one.id, one.time_s, repository, "backup" if one.kind is SnapshotKind.BACKUP else "saved", one.size_bytes
-        )
-        for one in listing.snapshots
-        if one.kind is not SnapshotKind.DRAFT and one.cluster == cluster
-    ]
+    own = (snapshot for snapshot in listing.snapshots if snapshot.cluster == cluster)
+    return [_snapshot_view(snapshot, repository) for snapshot in own if snapshot.kind is not SnapshotKind.DRAFT]
+
+
+def _snapshot_view(snapshot: restic.Snapshot, repository: str) -> SnapshotView:
+    stack = snapshot.part_of.stack if snapshot.part_of else ""
+    view = SnapshotView(snapshot.id, snapshot.time_s, repository, "backup", snapshot.size_bytes, stack)
+    if snapshot.kind is SnapshotKind.DUMP:
+        return replace(view, purpose="dump")
+    return view if snapshot.kind.is_backup else replace(view, purpose="saved")

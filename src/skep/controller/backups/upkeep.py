@@ -9,17 +9,20 @@ from functools import partial
 
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.backups.set_retention import SetRetention
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.transfers import TransferRecords
-from skep.model.backup_policy import CoveredVolume
 from skep.model.restic import Failure, Order, Outcome, Repository
+from skep.model.stack_transfers import StackTransferRecord
+from skep.model.transfers import TransferRecord
 from skep.model.upkeep import UpkeepRecord
 from skep.planner.backups import upkeep
 from skep.planner.backups.problems import REPOSITORY, upkeep_event
-from skep.planner.backups.upkeep import Task, Use
+from skep.planner.backups.upkeep import Covered, Task, Use
+from skep.planner.sets.members import CoveredStack
 from skep.ports import Clock
 from skep.system.logs import log
 
@@ -35,12 +38,13 @@ class Upkeep:
         documents: Documents[UpkeepRecord],
         policies: Policies,
         records: TransferRecords,
+        sets: SetRetention,
         jobs: ResticJobs,
         event_log: EventLog,
         supervisor: Supervisor,
         clock: Clock,
     ) -> None:
-        self._policies, self._records, self._jobs = policies, records, jobs
+        self._policies, self._records, self._sets, self._jobs = policies, records, sets, jobs
         self._event_log, self._supervisor, self._clock, self._documents = event_log, supervisor, clock, documents
         self._unsaved: dict[str, Callable[[UpkeepRecord], UpkeepRecord]] = {}
         self._yielding_s: dict[str, float] = {}
@@ -51,6 +55,7 @@ class Upkeep:
             alarm = Alarm(self._clock)
             self._policies.listeners.append(alarm.ring)
             self._records.listeners.append(alarm.ring)
+            self._sets.records.listeners.append(alarm.ring)
             self._documents.listeners.append(alarm.ring)
             self._jobs.pause.listeners.append(alarm.ring)
             self._supervisor.repeat("retention and checks", partial(self._advance, name), alarm, name)
@@ -61,7 +66,7 @@ class Upkeep:
         await self._save(name)
         if self._jobs.pause.is_on:
             return math.inf
-        covered = [one for one in (await self._policies.all()).values() if one.policy.to == name]
+        covered = await self._policies.using(name)
         uses, now_s = self._uses(covered), self._clock.wall_s()
 
         def current(record: UpkeepRecord | None) -> UpkeepRecord | None:
@@ -80,20 +85,25 @@ class Upkeep:
         await self._do(repository, record, task)
         return now_s
 
-    def _uses(self, covered: Sequence[CoveredVolume]) -> list[Use]:
-        backups = ((one, self._records.of(one.cluster, one.volume).last_good) for one in covered)
-        return [Use(one, good) for one, good in backups if good and good.repository == one.policy.to]
+    def _uses(self, covered: Sequence[Covered]) -> list[Use]:
+        backups = ((user, self._record_of(user).last_good) for user in covered)
+        return [Use(user, good) for user, good in backups if good and good.repository == user.policy.to]
+
+    def _record_of(self, covered: Covered) -> TransferRecord | StackTransferRecord:
+        if isinstance(covered, CoveredStack):
+            return self._sets.records.of(covered.name)
+        return self._records.of(covered.cluster, covered.volume)
 
     def _is_busy(self, name: str) -> bool:
-        return any(one.active and one.active.repository == name for one in self._records.all())
+        records: list[TransferRecord | StackTransferRecord] = [*self._records.all(), *self._sets.records.all()]
+        return any(record.active and record.active.repository == name for record in records)
 
     def _patience_s(self, name: str) -> float:
         now_s = self._clock.monotonic_s()
         return self._yielding_s.setdefault(name, now_s) + YIELD_MAX_S - now_s
 
     async def _do(self, repository: Repository, record: UpkeepRecord, task: Task) -> None:
-        limit_s = upkeep.LIMITS_S[task.chore]
-        outcomes = [await self._run_one(orders, limit_s) for orders in upkeep.orders(repository, record, task)]
+        outcomes = [await self._run_one(task, orders) for orders in upkeep.orders(repository, record, task)]
         outcome = next((one for one in outcomes if isinstance(one, Failure)), outcomes[0])
         if isinstance(outcome, Failure):
             log.warning("upkeep has failed", repository=record.name, chore=task.chore, error=outcome.message)
@@ -108,8 +118,10 @@ class Upkeep:
             await self._documents.change(name, lambda record: record and change(record))
             del self._unsaved[name]
 
-    async def _run_one(self, orders: Sequence[Order], limit_s: float) -> Outcome:
-        outcome = await self._jobs.run(orders[0], limit_s)
-        return (
-            await self._run_one(orders[1:], limit_s) if orders[1:] and upkeep.suits_another_node(outcome) else outcome
-        )
+    async def _run_one(self, task: Task, orders: Sequence[Order]) -> Outcome:
+        covered, limit_s = task.uses[0].covered, upkeep.LIMITS_S[task.chore]
+        if task.subject and isinstance(covered, CoveredStack):
+            outcome = await self._sets.run(covered, orders[0], limit_s)
+        else:
+            outcome = await self._jobs.run(orders[0], limit_s)
+        return await self._run_one(task, orders[1:]) if orders[1:] and upkeep.suits_another_node(outcome) else outcome

@@ -12,6 +12,7 @@ from skep.controller.backups.problems import BackupProblems
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.restored_keeps import RestoredKeeps
 from skep.controller.backups.searches import BackupSearches
+from skep.controller.backups.set_retention import SetRetention
 from skep.controller.backups.stack_cargo import StackCargo
 from skep.controller.backups.stops import Stops
 from skep.controller.backups.transfers import Transfers
@@ -49,13 +50,14 @@ class BackupFeature(Feature):
         self.policies = policies = Policies(core.catalog, core.topology, core.pins)
         holds = core.maintenance_holds
         self._repositories = repositories = Documents(core.store, UPKEEP_PATH, UpkeepRecord)
-        jobs.listeners.append(Findings(repositories, records, places.is_plain, clock).note)
-        self.restored_keeps = RestoredKeeps(repositories, core.catalog, policies, records, clock)
+        jobs.listeners.append(Findings(repositories, records, core.stack_records, places.is_plain, clock).note)
+        self.restored_keeps = RestoredKeeps(repositories, core.catalog, policies, records, core.stack_records, clock)
         jobs.listeners.append(self.restored_keeps.note)
         self._problems = BackupProblems(
             core.store,
             policies,
             records,
+            core.stack_records,
             repositories,
             options.repositories,
             clock,
@@ -64,10 +66,12 @@ class BackupFeature(Feature):
             core.pause,
         )
         self.searches = BackupSearches(places, jobs, core.supervisor, world.rng)
+        jobs.listeners.append(self.searches.note)
         core.pins.search = self.searches.start
         core.status.monitor.last_backups = self._problems.last_good
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
-        self._upkeep = Upkeep(repositories, policies, records, jobs, events, core.supervisor, clock)
+        sets = SetRetention(core.catalog, core.stack_records, records, jobs, clock, world.rng)
+        self._upkeep = Upkeep(repositories, policies, records, sets, jobs, events, core.supervisor, clock)
         self._mounts = MountWatch(core.mounts, core.pins, world.clusters, clock, core.publish, options.disk_check_s)
 
     async def begin(self, *, is_restored: bool) -> None:

@@ -28,6 +28,7 @@ class InstallationFeature(Feature):
             core.jobs,
             backups.jobs,
             core.pins.transfers,
+            core.stack_records,
             world.secrets,
             core.event_log,
             clock,

@@ -14,6 +14,7 @@ from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.searches import SEARCH_S
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.restic_repositories import ResticRepositories
+from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.controller.repository.transfers import TransferRecords
 from skep.controller.runs.jobs import Jobs
 from skep.model.errors import ConflictError, RefusedError, RejectedError
@@ -55,6 +56,7 @@ class RepositoryDeliveries:
     jobs: Jobs
     restic: ResticJobs
     transfers: TransferRecords
+    stacks: StackTransferRecords
     hashes: Secrets
     event_log: EventLog
     clock: Clock
@@ -129,7 +131,7 @@ class RepositoryDeliveries:
         errors = (other.message for other in outcomes.values() if isinstance(other, Failure) and not is_absent(other))
         if not is_new:
             return RepositoryDelivery(candidate.name, RepositoryChange.OPENED, tuple(errors))
-        warnings = (*errors, *left_behind(candidate.name, self.transfers.all()))
+        warnings = (*errors, *left_behind(candidate.name, self.transfers.all(), self.stacks.all()))
         return RepositoryDelivery(candidate.name, RepositoryChange.CREATED, warnings)
 
     async def _create(self, candidate: Repository, offer: RepositoryOffer, node: str) -> Outcome:

@@ -2,10 +2,14 @@
 
 import hashlib
 from dataclasses import replace
+from typing import TypeVar
 
 from skep.model.restic import Cause, Repository
+from skep.model.stack_transfers import StoredStackTransfers
 from skep.model.transfers import StoredTransfers
 from skep.model.upkeep import Chore, Loss, Setback, UpkeepRecord
+
+_Document = TypeVar("_Document", StoredTransfers, StoredStackTransfers)
 
 UNKNOWN_ID = "unknown"
 """Stands for the ID of a repository that has backups from before skep stored IDs."""
@@ -52,8 +56,8 @@ def with_id(record: UpkeepRecord, address: str, found_id: str, lost: str, now_s:
     return replace(record, ids={**record.ids, address: found_id}, losses=losses)
 
 
-def with_loss(document: StoredTransfers, found_id: str, lost: str) -> StoredTransfers:
-    """The document of a volume whose last backup went to that address."""
+def with_loss(document: _Document, found_id: str, lost: str) -> _Document:
+    """The document of a volume or stack whose last backup went to that address."""
     if not document.lost_with:
         return replace(document, lost_with=lost)
     return replace(document, lost_with="") if document.lost_with == found_id else document

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from skep.model.installed import RepositoryAccess, RepositoryChange
 from skep.model.restic import ADDRESS_VARIABLES, Cause, Failure, Outcome, Repository
+from skep.model.stack_transfers import StackTransferRecord
 from skep.model.transfers import TransferRecord
 
 
@@ -40,13 +41,18 @@ def deciding_node(outcomes: Mapping[str, Outcome]) -> str:
     return min(outcomes, key=rank)
 
 
-def left_behind(name: str, records: Iterable[TransferRecord]) -> Iterator[str]:
-    """The warning for a repository that was just created, if volumes have backups under its name."""
-    if volumes := [record.volume for record in records if record.last_good and record.last_good.repository == name]:
-        yield (
-            f"it is empty, so skep cannot restore the earlier backups of {', '.join(volumes)}. If its address or mount "
-            "is wrong, correct that, and run `skep install`. Otherwise run `skep volume backup` for each volume"
-        )
+def left_behind(name: str, volumes: Iterable[TransferRecord], stacks: Iterable[StackTransferRecord]) -> Iterator[str]:
+    """The warnings for a repository that was just created, if volumes or stacks have backups under its name."""
+    owners = {
+        "volume": [record.volume for record in volumes if record.last_good and record.last_good.repository == name],
+        "stack": [record.stack for record in stacks if record.last_good and record.last_good.repository == name],
+    }
+    return (
+        f"it is empty, so skep cannot restore the earlier backups of {', '.join(names)}. If its address or mount "
+        f"is wrong, correct that, and run `skep install`. Otherwise run `skep {noun} backup` for each {noun}"
+        for noun, names in owners.items()
+        if names
+    )
 
 
 def is_absent(outcome: Outcome) -> bool:

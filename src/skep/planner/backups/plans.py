@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from itertools import count
 
 from skep.model.backup_policy import STOP_DEADLINE_S, BackupPolicy
+from skep.model.backup_sets import SetName
 from skep.model.copy_marks import TRIAL_S
 from skep.model.durations import duration_text, time_text
 from skep.model.engine import Node
@@ -390,34 +391,58 @@ def with_snapshots(
     chosen: list[Snapshot | None] = [first]
     for one in listings[1:]:
         backups = _backups(transfer, one, request.at_s)
-        chosen.append(min(backups, key=lambda snapshot: abs(snapshot.time_s - first.time_s), default=None))
+        same_set = [snapshot for snapshot in one.snapshots if _are_of_one_set(snapshot, first)]
+        chosen.append(min(same_set or backups, key=lambda snapshot: abs(snapshot.time_s - first.time_s), default=None))
+    of_sets = [_note_on_part(snapshot, snapshot.part_of) for snapshot in chosen if snapshot and snapshot.part_of]
     cargo = tuple(_with_snapshot(one, found) if found else one for one, found in zip(stored.cargo, chosen, strict=True))
     size = sum(one.size_bytes or 0 for one in cargo)
     transfer = replace(
         transfer, repository=first.repository, snapshot=first.id, snapshot_s=first.time_s, size_bytes=size
     )
-    notes = []
+    notes = [*dict.fromkeys(of_sets)]
     if first.origin != listings[0].origin:
         notes.append(f"another cluster named {first.cluster} took the snapshot, or this one before it was rebuilt")
     unnamed = () if request.snapshot else zip(chosen, listings, strict=True)
     passed = [note for found, listed in unnamed if found for note in _passed_over(found, listed)]
     notes += passed
     transfer = replace(transfer, warning="; ".join(passed))  # a script may never see the plan
-    if sum(map(bool, chosen)) > 1:
+    if any(snapshot and not _are_of_one_set(snapshot, first) for snapshot in chosen[1:]):
         notes.append("the volumes were backed up one by one, so their snapshots may not match")
     return replace(stored, transfer=transfer, cargo=cargo), notes
 
 
+def _are_of_one_set(snapshot: Snapshot, other: Snapshot) -> bool:
+    return snapshot.kind.is_backup and snapshot.part_of is not None and snapshot.part_of == other.part_of
+
+
+def _note_on_part(part: Snapshot, name: SetName) -> str:
+    """RefusedError for a dump."""
+    if part.kind is SnapshotKind.DUMP:
+        raise RefusedError(
+            f"the backup of volume {part.volume} of {time_text(part.time_s)} is a dump, which must be loaded. Run "
+            f"{_restore_command(part)}, or choose a snapshot of its files from `skep volume history {part.volume}`"
+        )
+    return (
+        f"the snapshot is part of a backup of stack {name.stack}, whose other volumes stay as they are. To restore "
+        f"all, run `skep stack restore {name.stack} --at {name.id[:ID_SHOWN]}`"
+    )
+
+
+def _restore_command(snapshot: Snapshot) -> str:
+    if snapshot.kind is SnapshotKind.DUMP and snapshot.part_of:
+        return f"`skep stack restore {snapshot.part_of.stack} --at {snapshot.part_of.id[:ID_SHOWN]}`"
+    return f"`skep volume restore {snapshot.volume} --at {snapshot.id[:ID_SHOWN]}`"
+
+
 def _passed_over(chosen: Snapshot, found: Listing) -> Iterator[str]:
     """Name the last backup of each earlier Swarm. A rebuilt one may have backed up an empty volume since."""
-    backups = (other for other in found.snapshots if (other.kind, other.cluster) == (chosen.kind, chosen.cluster))
+    backups = (other for other in found.snapshots if other.kind.is_backup and other.cluster == chosen.cluster)
     for origin, last in {other.origin: other for other in sorted(backups, key=lambda other: other.time_s)}.items():
         if origin not in (chosen.origin, found.origin):
             yield (
                 f"this passes over the backups of {chosen.volume} from before cluster {chosen.cluster} was rebuilt, or "
                 f"from a namesake. Their last is of {time_text(last.time_s)} and has {size_text(last.size_bytes)}, "
-                f"against {size_text(chosen.size_bytes)}. To take it, run `skep volume restore {chosen.volume} --at "
-                f"{last.id[:ID_SHOWN]}`"
+                f"against {size_text(chosen.size_bytes)}. To take it, run {_restore_command(last)}"
             )
 
 
@@ -435,7 +460,7 @@ def _merged(listings: Mapping[str, Listing]) -> Listing:
 
 def _backups(transfer: Transfer, found: Listing, at_s: float) -> list[Snapshot]:
     """Those of a namesake count only if this cluster has none. A time is given in whole seconds."""
-    backups = [one for one in found.snapshots if one.kind is SnapshotKind.BACKUP and one.cluster == transfer.cluster]
+    backups = [one for one in found.snapshots if one.kind.is_backup and one.cluster == transfer.cluster]
     backups = [one for one in backups if not at_s or int(one.time_s) <= at_s]
     return [one for one in backups if one.origin == found.origin] or backups
 
@@ -457,7 +482,7 @@ def _chosen(transfer: Transfer, request: TransferRequest, found: Listing, place:
     if later := _backups(transfer, found, 0.0):
         oldest = time_text(min(one.time_s for one in later))
         raise NotFoundError(f"{missing} up to {time_text(request.at_s)}. The oldest is of {oldest}")
-    if foreign := [one for one in usable if one.kind is SnapshotKind.BACKUP]:
+    if foreign := [one for one in usable if one.kind.is_backup]:
         last = max(foreign, key=lambda one: one.time_s)
         way = f"For the newest of cluster {last.cluster}, add --at {last.id[:ID_SHOWN]}"
         raise NotFoundError(f"{missing} of cluster {transfer.cluster}. {way}")

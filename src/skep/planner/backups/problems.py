@@ -8,9 +8,10 @@ from skep.model.backup_policy import BackupPolicy, CoveredVolume, full_name
 from skep.model.durations import age_text, time_text
 from skep.model.overview import Attention, ProblemView
 from skep.model.restic import Cause, Failure, Outcome
+from skep.model.stack_transfers import StackTransfer
 from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState
 from skep.model.upkeep import Chore, Setback, UpkeepRecord
-from skep.planner.backups.upkeep import DAY_S, Task, is_held, retry_s
+from skep.planner.backups.upkeep import DAY_S, Covered, Task, declared_by, is_held, retry_s, title_of
 from skep.planner.explain.object_problems import NAMES_SHOWN, listing
 from skep.planner.overdue import Recurrence, overdue_s
 from skep.planner.schedules import LATE_MAX_S
@@ -122,6 +123,13 @@ def taken_s(backup: Transfer) -> float:
 # --- Nodes that are gone
 
 
+def part_backups(backup: StackTransfer) -> list[Transfer]:
+    """A stack's last good backup, as a backup of each of its volumes."""
+    bare = Transfer(backup.id, TransferKind.BACKUP, "", backup.cluster, backup.repository, TransferState.SUCCEEDED)
+    timed = replace(bare, stack=backup.stack, snapshot_s=backup.set_s, ended_s=backup.ended_s)
+    return [replace(timed, volume=part.volume, source_id=part.node_id) for part in backup.parts]
+
+
 def with_backups(
     problem: ProblemView, volumes: Sequence[str], good: Mapping[str, Transfer], now_s: float
 ) -> ProblemView:
@@ -131,8 +139,11 @@ def with_backups(
     if saved:
         ages = [f"{one} is {age_text(now_s - taken_s(good[one]))} old" for one in saved[:NAMES_SHOWN]]
         more = "; see `skep volume ls` for the others" if saved[NAMES_SHOWN:] else ""
-        command = f"skep volume restore {'VOLUME' if saved[1:] else saved[0]} --node NODE"
-        sentences.append(f"The last backup of {', of '.join(ages)}{more}. To restore it elsewhere: `{command}`.")
+        singles = [volume for volume in saved if not good[volume].stack]
+        ways = [f"stack restore {stack}" for stack in sorted({good[volume].stack for volume in saved} - {""})]
+        ways += [f"volume restore {'VOLUME' if singles[1:] else volume}" for volume in singles[:1]]
+        commands = " and ".join(f"`skep {way} --node NODE`" for way in ways)
+        sentences.append(f"The last backup of {', of '.join(ages)}{more}. To restore it elsewhere: {commands}.")
     if unsaved:
         sentences.append(f"skep knows of no backup of {listing(unsaved)}.")
     return replace(problem, advice=" ".join(sentences))
@@ -186,27 +197,29 @@ def _damaged(record: UpkeepRecord) -> ProblemView:
     )
 
 
-def loss_problems(record: UpkeepRecord, volumes: Sequence[str], now_s: float) -> list[ProblemView]:
-    """`volumes` have a policy with this repository, and no backup since its loss."""
+def loss_problems(
+    record: UpkeepRecord, volumes: Sequence[str], now_s: float, stacks: Sequence[str] = ()
+) -> list[ProblemView]:
+    """`volumes` and `stacks` have a policy with this repository, and no backup since its loss."""
     since_s = max((loss.at_s for loss in record.losses.values()), default=None)
-    if since_s is None or not (volumes or abs(now_s - since_s) < SHOWN_S):
+    if since_s is None or not (volumes or stacks or abs(now_s - since_s) < SHOWN_S):
         return []
     cause = f"it was found emptied or replaced at {time_text(since_s)}, so its earlier backups are gone"
     advice = "Check its storage for a rule that deletes files, or a missing mount. Backups go on in a new repository. "
-    advice += (
-        f"Run `skep volume backup` for {listing(sorted(volumes))}." if volumes else "This problem ends after a day."
-    )
+    lost = {"volume": volumes, "stack": stacks}
+    ways = [f"Run `skep {noun} backup` for {listing(sorted(names))}." for noun, names in lost.items() if names]
+    advice += " ".join(ways) or "This problem ends after a day."
     problem = _needing_you(record, "Loss", "RepositoryLost", cause, advice)
     return [replace(problem, since_s=since_s)]
 
 
-def hold_problems(record: UpkeepRecord, covered: Sequence[CoveredVolume]) -> list[ProblemView]:
-    """The problem of the volumes whose retention waits for a deploy, if any does."""
-    if not (held := [volume for volume in covered if is_held(record, volume)]):
+def hold_problems(record: UpkeepRecord, covered: Sequence[Covered]) -> list[ProblemView]:
+    """The problem of the volumes and stacks whose retention waits for a deploy, if any does."""
+    if not (held := [user for user in covered if is_held(record, user)]):
         return []
-    volumes, owners = sorted(volume.volume for volume in held), sorted({volume.owner for volume in held})
+    titles, owners = sorted(map(title_of, held)), sorted({*map(declared_by, held)})
     cause = (
-        f"the retention of {listing(volumes)} waits for a deploy, because skep's restored state may have an old `keep`"
+        f"the retention of {listing(titles)} waits for a deploy, because skep's restored state may have an old `keep`"
     )
     advice = f"Deploy {listing(owners)} from the current files, even if they are unchanged. Backups go on meanwhile."
     return [_needing_you(record, "Hold", "RetentionHeld", cause, advice)]
@@ -219,7 +232,9 @@ def _needing_you(record: UpkeepRecord, topic: str, reason: str, cause: str, advi
 
 def upkeep_event(task: Task, outcome: Outcome) -> tuple[str, str] | None:
     """The reason and message of the event for a task's outcome. A retention follows each backup, and needs none."""
-    what = f"the retention of volume {task.uses[0].covered.volume}" if task.subject else f"the {task.chore}"
+    covered = task.uses[0].covered
+    noun = "volume " if isinstance(covered, CoveredVolume) else ""
+    what = f"the retention of {noun}{title_of(covered)}" if task.subject else f"the {task.chore}"
     if isinstance(outcome, Failure):
         return "CheckFailed" if task.chore is Chore.CHECK else "RetentionFailed", f"{what} failed: {outcome.message}"
     return _SUCCESSES.get(task.chore)

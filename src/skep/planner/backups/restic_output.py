@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from skep.model import restic
-from skep.model.backup_sets import SetName
+from skep.model.backup_sets import BackupSet, SetName
 from skep.model.engine import KILLED_CODE
 from skep.model.errors import shortened
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
@@ -210,6 +210,14 @@ def backups_s(order: Order, outcome: Outcome, log: Sequence[LogLine]) -> tuple[f
     return tuple(found.time_s for found in listed if (found.kind, found.cluster, found.origin) == own)
 
 
+def sets_beside(outcome: Outcome, log: Sequence[LogLine]) -> tuple[BackupSet, ...]:
+    """The sets of the same cluster and origin as one that was sealed."""
+    if not isinstance(outcome, BackupSet):
+        return ()
+    own = outcome.cluster, outcome.origin
+    return tuple(backup for backup in _listing(log).sets if (backup.cluster, backup.origin) == own)
+
+
 def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Outcome:
     match order.action:
         case restic.Backup(volume, _, part_of, dump_of):
@@ -230,7 +238,8 @@ def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Out
 
 
 def _listing(log: Sequence[LogLine], origin: str = "") -> restic.Listing:
-    return listing_of(list_at(_output(log)), origin)
+    unread = sum(line.stderr and line.text.startswith("Ignoring ") for line in log)
+    return replace(listing_of(list_at(_output(log)), origin), unread=unread)
 
 
 def _visible(action: restic.Action, listing: restic.Listing) -> restic.Listing:

@@ -22,7 +22,6 @@ from skep.planner.backups.restic_tags import (
     PART_KINDS,
     SEAL_TAG,
     SEALS,
-    SET_TAG,
     STACK_TAG,
     VOLUME_TAG,
     VOLUMES,
@@ -71,7 +70,7 @@ copy-volume)
     [ -d {_SOURCE} ] || exit {NO_VOLUME_CODE}
     [ -n "$(ls -A {_SOURCE})" ] || {{ echo 'its source is empty' >&2; exit 1; }}
     report cp
-    find "$2" -mindepth 1 -delete && cp -a {_SOURCE}/. "$2" && sync -f "$2" & wait $!; exit;;
+    find "$2" -mindepth 1 -maxdepth 1 -exec rm -rf {{}} + && cp -a {_SOURCE}/. "$2" && sync -f "$2" & wait $!; exit;;
 read)
     export RESTIC_CACHE_DIR={_EMPTY_CACHE}
     report restic
@@ -195,7 +194,7 @@ def _variables(helper: Helper, secrets: Mapping[str, str]) -> dict[str, str]:
 def _listed_after(action: restic.Action) -> str:
     """The filter of the listing that shows the job's result, if it needs one."""
     if isinstance(action, restic.Seal):
-        return f"--tag={SET_TAG}{action.backup.id}"
+        return f"--tag={STACK_TAG}{action.backup.stack}"
     return f"--path={path_of(action.volume)}" if isinstance(action, restic.Confirm | restic.Retain) else ""
 
 

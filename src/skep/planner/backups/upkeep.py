@@ -5,12 +5,16 @@ import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.backup_policy import MANUAL_DAYS, CoveredVolume, utc_day
-from skep.model.restic import Cause, Check, Failure, Order, Outcome, Prune, Repository, Retain
+from skep.model.backup_policy import MANUAL_DAYS, CoveredVolume, full_name, utc_day
+from skep.model.backup_sets import BackupSet
+from skep.model.restic import Cause, Check, Failure, ListSets, Order, Outcome, Prune, Repository, Retain
+from skep.model.spec import Key, Kind
+from skep.model.stack_transfers import StackTransfer, StackTransferKind, StoredStackTransfers
 from skep.model.timetable import next_due_s
 from skep.model.transfers import StoredTransfers, Transfer, TransferKind
 from skep.model.upkeep import Chore, DeclaredKeep, Setback, UpkeepRecord
 from skep.planner.schedules import CORRECTION_S
+from skep.planner.sets.members import CoveredStack
 
 DAY_S = 86_400.0
 
@@ -22,18 +26,42 @@ RETRY_FIRST_S, RETRY_MAX_S = 60.0, 3600.0
 LIMITS_S = {Chore.RETAIN: 3600.0, Chore.PRUNE: DAY_S, Chore.CHECK: DAY_S}
 """After this time a job is stopped, and has failed."""
 
+Covered = CoveredVolume | CoveredStack
+
+
+def title_of(covered: Covered) -> str:
+    """`shop_data` or `stack shop`."""
+    return f"stack {covered.name}" if isinstance(covered, CoveredStack) else covered.volume
+
+
+def subject_of(covered: Covered) -> str:
+    """Its key in an `UpkeepRecord`."""
+    return full_name(covered.cluster, title_of(covered))
+
+
+def declared_by(covered: Covered) -> str:
+    """The key of the stack or workload that has the policy."""
+    return str(Key(Kind.STACK, covered.name)) if isinstance(covered, CoveredStack) else covered.owner
+
+
+def node_of(backup: Transfer | StackTransfer) -> str:
+    """The ID of a node that has reached the backup's repository."""
+    if isinstance(backup, StackTransfer):
+        return next((part.node_id for part in backup.parts), "")
+    return backup.target_id or backup.source_id
+
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """A volume whose policy names the repository, and its last good backup, which went there."""
+    """A volume or stack whose policy names the repository, and its last good backup, which went there."""
 
-    covered: CoveredVolume
-    good: Transfer
+    covered: Covered
+    good: Transfer | StackTransfer
 
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """A chore, and the volumes that it serves, the last backed up first. A check that `reads_all` ends damage."""
+    """A chore, and the uses that it serves, the last backed up first. A check that `reads_all` ends damage."""
 
     chore: Chore
     uses: tuple[Use, ...]
@@ -42,7 +70,7 @@ class Task:
 
     @property
     def subject(self) -> str:
-        return self.uses[0].covered.name if self.chore is Chore.RETAIN else ""
+        return subject_of(self.uses[0].covered) if self.chore is Chore.RETAIN else ""
 
 
 def next_task(repository: Repository, record: UpkeepRecord, uses: Sequence[Use], now_s: float) -> Task | None:
@@ -73,9 +101,15 @@ def _tasks(repository: Repository, record: UpkeepRecord, uses: Sequence[Use], no
 
 def _owes_retention(record: UpkeepRecord, use: Use) -> bool:
     """A new `keep` waits for the next backup, so that there is time to correct it."""
-    covered, good = use.covered, use.good
-    is_new = good.ended_s >= covered.changed_s and record.retained.get(covered.name) != good.id
-    return covered.policy.keep is not None and (is_new or record.setback(Chore.RETAIN, covered.name) is not None)
+    covered, good, subject = use.covered, use.good, subject_of(use.covered)
+    is_backup = good.kind is not StackTransferKind.RESTORE
+    is_new = is_backup and good.ended_s >= covered.changed_s and record.retained.get(subject) != good.id
+    return _has_retention(covered) and (is_new or record.setback(Chore.RETAIN, subject) is not None)
+
+
+def _has_retention(covered: Covered) -> bool:
+    """Even without `keep`, a stack's backups leave parts that no seal names."""
+    return isinstance(covered, CoveredStack) or covered.policy.keep is not None
 
 
 def _delayed(task: Task, record: UpkeepRecord, now_s: float) -> Task:
@@ -102,8 +136,10 @@ def orders(repository: Repository, record: UpkeepRecord, task: Task) -> list[lis
     plain Engine retains only its own backups. The same job gets the same name, so that a new leader finds it.
     """
     covered = task.uses[0].covered
-    action: Retain | Prune | Check = Prune()
-    if task.chore is Chore.RETAIN and covered.policy.keep:
+    action: Retain | ListSets | Prune | Check = Prune()
+    if task.chore is Chore.RETAIN and isinstance(covered, CoveredStack):
+        action = ListSets(covered.name)
+    elif task.chore is Chore.RETAIN and isinstance(covered, CoveredVolume) and covered.policy.keep:
         action = Retain(covered.volume, covered.policy.keep, _manual_days(max(task.due_s, task.uses[0].good.ended_s)))
     elif task.chore is Chore.CHECK:
         action = Check(100 if task.reads_all else repository.check_percent)
@@ -113,8 +149,8 @@ def orders(repository: Repository, record: UpkeepRecord, task: Task) -> list[lis
         name = f"skep-upkeep-{task.chore}-{hashlib.sha256(repr(facts).encode()).hexdigest()[:12]}"
         return Order(name, cluster, node, repository.name, action, f"upkeep-{repository.name}")
 
-    places = dict.fromkeys((one.covered.cluster, one.good.target_id or one.good.source_id) for one in task.uses)
-    if repository.folder or task.chore is Chore.RETAIN:
+    places = dict.fromkeys((use.covered.cluster, node_of(use.good)) for use in task.uses)
+    if repository.folder or isinstance(action, Retain):
         return [[on(*place)] for place in places]
     return [[on(*next(iter(places))), on(covered.cluster, "")]]
 
@@ -146,9 +182,9 @@ def after(record: UpkeepRecord, task: Task, outcome: Outcome, now_s: float) -> U
     return replace(record, checked_s=now_s, is_damaged=record.is_damaged and not task.reads_all, needs_check=False)
 
 
-def without_obsolete(repository: Repository, record: UpkeepRecord, covered: Sequence[CoveredVolume]) -> UpkeepRecord:
-    """Forget the chores that neither the settings nor the policies of these volumes ask for any longer."""
-    kept = {one.name: one.policy.keep for one in covered if one.policy.keep}
+def without_obsolete(repository: Repository, record: UpkeepRecord, covered: Sequence[Covered]) -> UpkeepRecord:
+    """Forget the chores that neither the settings nor these policies ask for any longer."""
+    kept = {subject_of(user): user.policy.keep for user in covered if _has_retention(user)}
     wanted = {
         (Chore.PRUNE, "", None),
         *((Chore.RETAIN, name, keep) for name, keep in kept.items()),
@@ -179,6 +215,15 @@ def has_gone_back(
     return any(time_s > since_s and time_s not in known for time_s in backups_s)
 
 
+def has_unknown_sets(
+    record: UpkeepRecord, covered: CoveredStack, document: StoredStackTransfers, sets: Sequence[BackupSet]
+) -> bool:
+    """Like `has_gone_back`, for a stack."""
+    good, known = document.last_good, {stored.transfer.set_id for stored in document.transfers}
+    since_s = max(record.restored_s, good.ended_s if good else covered.changed_s)
+    return any(backup.time_s > since_s and backup.id not in known for backup in sets)
+
+
 def restored(record: UpkeepRecord, keeps: Sequence[DeclaredKeep], now_s: float) -> UpkeepRecord:
     """The record in a store that has gone back in time, and has these rules."""
     checks = tuple(setback for setback in record.setbacks if setback.chore is Chore.CHECK)
@@ -192,7 +237,7 @@ def confirmed(record: UpkeepRecord, keeps: Sequence[DeclaredKeep]) -> UpkeepReco
     return replace(record, restored_keeps=tuple(keep for keep in record.restored_keeps if keep not in keeps))
 
 
-def is_held(record: UpkeepRecord, covered: CoveredVolume) -> bool:
-    """Whether the volume's retention waits for a deploy."""
-    keep = covered.policy.keep
-    return keep is not None and DeclaredKeep(covered.owner, covered.volume, keep) in record.restored_keeps
+def is_held(record: UpkeepRecord, covered: Covered) -> bool:
+    """Whether its retention waits for a deploy."""
+    keep, volume = covered.policy.keep, covered.volume if isinstance(covered, CoveredVolume) else ""
+    return keep is not None and DeclaredKeep(declared_by(covered), volume, keep) in record.restored_keeps

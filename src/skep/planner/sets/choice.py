@@ -47,6 +47,8 @@ def passed_over(listing: Listing, chosen: BackupSet, at_s: float = 0.0) -> list[
     """Warnings for a set that was not chosen by its ID: newer broken ones, and the last of each earlier Swarm."""
     others = [backup for backup in sets_of(listing, chosen.cluster, chosen.stack) if _is_by(backup, at_s)]
     broken = [_unusable(backup) for backup in others if backup.time_s > chosen.time_s and not backup.is_whole]
+    if listing.unread:
+        broken.append(f"restic cannot read {listing.unread} of the repository's snapshots, so a newer backup may exist")
     return broken + [
         f"this passes over the backups of stack {last.stack} from before cluster {last.cluster} was rebuilt, or from a "
         f"namesake. Their last is of {time_text(last.time_s)} and has {size_text(last.size_bytes)}, against "

@@ -3,7 +3,7 @@
 `controller/backups/searches.py` looks into the repository.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from skep.model.durations import time_text
 from skep.model.engine import Node
@@ -30,8 +30,11 @@ def search_of(new: NewVolume, outcome: Listing | Failure) -> BackupSearch:
         error = "" if outcome.cause is Cause.NO_REPOSITORY else outcome.message
         return BackupSearch(new.origin, new.repository, error=error)
     own = (found for found in outcome.snapshots if found.cluster == new.cluster)
-    times = (found.time_s for found in own if found.kind is not SnapshotKind.DRAFT)
-    return BackupSearch(new.origin, new.repository, max(times, default=0.0))
+    usable = (found for found in own if found.kind is not SnapshotKind.DRAFT)
+    backups = [(found.time_s, found.part_of.stack if found.part_of else "") for found in usable]
+    backups += ((backup.time_s, backup.stack) for backup in outcome.sets if backup.cluster == new.cluster)
+    time_s, stack = max(backups, default=(0.0, ""))
+    return BackupSearch(new.origin, new.repository, time_s, stack=stack)
 
 
 def known_search(new: NewVolume, document: StoredTransfers) -> BackupSearch | None:
@@ -46,10 +49,13 @@ def held_pins(new: NewVolume, search: BackupSearch | None, kept: tuple[str, ...]
     if search is None:
         return ServicePins(kept, hold=f"looking for backups of the new volume {volume} in repository {new.repository}")
     start = "start all its new volumes empty" if kept[1:] else "start empty"
+    restore = f"it with `skep volume restore {volume} --from {new.repository} --node {node} --wait`"
+    if search.stack:
+        restore = f"its stack with `skep stack restore {search.stack} --wait`, or a site with `skep install --restore`"
     trouble = waiting(
         empty_start(new, search),
-        f"Restore it with `skep volume restore {volume} --from {new.repository} --node {node} --wait`. Or {start}, "
-        f"which deletes nothing: `skep volume pin {volume} {node} --force`. Then repeat a deploy that has failed.",
+        f"Restore {restore}. Or {start}, which deletes nothing: `skep volume pin {volume} {node} --force`. "
+        "Then repeat a deploy that has failed.",
     )
     return ServicePins(kept, trouble=trouble, hold=trouble.cause)
 
@@ -63,6 +69,11 @@ def empty_start(new: NewVolume, search: BackupSearch) -> str:
 def unread(volume: str, search: BackupSearch) -> str:
     """Say that a search has failed."""
     return f"skep could not look for earlier backups of the new volume {volume}: {search.error}"
+
+
+def without_error(document: StoredTransfers) -> StoredTransfers:
+    """End `unread_warning`."""
+    return replace(document, search=document.search and replace(document.search, error=""))
 
 
 def unread_warning(document: StoredTransfers) -> VolumeTrouble | None:

@@ -897,8 +897,9 @@ export interface SnapshotView {
   id: string;
   timeSeconds: number;
   repository: string;
-  purpose: "backup" | "saved";
+  purpose: "backup" | "saved" | "dump";
   sizeBytes: number | null;
+  stack: string;
 }
 
 export interface StackChangeBody {

@@ -20,6 +20,12 @@ import { mayAffectVolumes } from "./details/volumes.js";
 
 await loadStyles("details");
 
+/** @param {SnapshotView} snapshot */
+function detailOf({ purpose, stack }) {
+  if (stack) return `${purpose === "dump" ? "A dump" : "Files"} in a backup of stack ${stack}`;
+  return purpose === "saved" && "Saved before the data was replaced";
+}
+
 /** @type {TableOptions<SnapshotView & {volume: VolumeView}>} */
 const SNAPSHOTS = {
   title: "Snapshots",
@@ -28,12 +34,12 @@ const SNAPSHOTS = {
     { title: "ID", cell: (one) => h("code", null, shortId(one.id)) },
     { title: "Size", class: "num", cell: (one) => one.sizeBytes !== null && bytes(one.sizeBytes) },
     { title: "Repository", class: "dim", cell: (one) => one.repository },
-    { title: "Detail", class: "notes", cell: (one) => one.purpose === "saved" && "Saved before the data was replaced" },
+    { title: "Detail", class: "notes", cell: detailOf },
     {
       title: "Action",
       class: "row-actions",
       optional: true,
-      cell: (one) => restoreButton(one.volume, one, shortId(one.id)),
+      cell: (one) => one.purpose !== "dump" && restoreButton(one.volume, one, shortId(one.id)),
     },
   ],
   key: (one) => `${one.repository}/${one.id}`,

@@ -1,0 +1,70 @@
+"""Lists a stack's sets, and forgets those that `planner/sets/retention.py` gives up."""
+
+from dataclasses import dataclass, replace
+from random import Random
+
+from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import policy_of, spared_sets, stack_of
+from skep.controller.repository.stack_transfers import StackTransferRecords
+from skep.controller.repository.transfers import TransferRecords
+from skep.model.backup_policy import Keep
+from skep.model.restic import Cause, Done, Failure, Forget, Listing, Order, Outcome
+from skep.model.spec import Key, Kind
+from skep.model.stack_transfers import StackTransferRecord
+from skep.planner.sets.members import CoveredStack
+from skep.planner.sets.retention import Retention, needed_sets, surplus
+from skep.ports import Clock
+from skep.store.documents import SpecDocument, readable
+
+FORGET_MAX = 1000
+"""Snapshots in one job, whose IDs must fit into a service's spec. More take further jobs."""
+
+
+@dataclass(frozen=True, slots=True)
+class SetRetention:
+    """It stores nothing, and can be repeated."""
+
+    catalog: SpecCatalog
+    records: StackTransferRecords
+    transfers: TransferRecords
+    jobs: ResticJobs
+    clock: Clock
+    rng: Random
+
+    async def run(self, covered: CoveredStack, order: Order, limit_s: float) -> Outcome:
+        """`order` lists the sets."""
+        while True:
+            before = self.records.of(covered.name)
+            listing = await self.jobs.run(self._renamed(order), limit_s)
+            if not isinstance(listing, Listing):
+                return listing
+            if listing.unread:  # if one is a seal, its parts look abandoned
+                return Failure(Cause.OTHER, f"restic cannot read {listing.unread} of the repository's snapshots")
+            rules = await self._rules(covered, before)
+            if not (ids := surplus(listing, rules, self.clock.wall_s()) if rules else []):
+                return Done()
+            outcome = await self.jobs.run(replace(self._renamed(order), action=Forget((*ids[:FORGET_MAX],))), limit_s)
+            if isinstance(outcome, Failure) or len(ids) <= FORGET_MAX:
+                return outcome
+
+    def _renamed(self, order: Order) -> Order:
+        """A new leader must not take over an old listing, in which a set that is sealed by now has no seal."""
+        return replace(order, name=f"{order.name}-{self.rng.getrandbits(32):08x}")
+
+    async def _rules(self, covered: CoveredStack, before: StackTransferRecord) -> Retention | None:
+        """None if the policy has changed meanwhile. A `keep` that came with a release waits for the next backup."""
+        document = await self.catalog.get(Key(Kind.STACK, covered.name))
+        if document is None or policy_of(document) != covered.policy:
+            return None
+        record, keep = self.records.of(covered.name), covered.policy.keep
+        if before.last_good and before.last_good.release and _previous_keep(document) != keep:
+            keep = None
+        read = {cargo.snapshot for stored in self.transfers.unfinished() for cargo in stored.cargo}
+        spared = needed_sets(before, record, covered.policy) | spared_sets(document) | read
+        return Retention(covered.cluster, covered.name, keep, spared)
+
+
+def _previous_keep(document: SpecDocument) -> Keep | None:
+    policies = (stack_of(revision.spec).contents.backup for revision in readable(document.history[1:2]))
+    return next((policy.keep for policy in policies if policy), None)

@@ -1,0 +1,82 @@
+"""Decides which snapshots of a stack's sets are forgotten.
+
+`restic forget` cannot decide: it would count broken sets and those of releases, and forget good ones in their place.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from skep.model.backup_policy import MANUAL_DAYS, Keep, StackPolicy
+from skep.model.backup_sets import BackupSet, SetReason
+from skep.model.restic import Listing
+from skep.model.stack_transfers import StackTransferKind, StackTransferRecord
+from skep.model.transfers import TransferState
+
+_MANUAL_S = (MANUAL_DAYS + 1) * 86_400.0
+"""A day more covers a backup that took long."""
+
+_PERIODS = {"hourly": "%Y %j %H", "daily": "%Y %j", "weekly": "%G %V", "monthly": "%Y %m", "yearly": "%Y"}
+
+
+@dataclass(frozen=True, slots=True)
+class Retention:
+    """The rules for a stack. Without `keep`, only the parts that no seal names go.
+
+    spared: the IDs of sets that stay, or of any of their parts.
+    """
+
+    cluster: str
+    stack: str
+    keep: Keep | None
+    spared: Collection[str] = ()
+
+
+def needed_sets(before: StackTransferRecord, now: StackTransferRecord, policy: StackPolicy) -> set[str]:
+    """The IDs of the sets that stay because of the stack's transfers. `before` is from before the listing.
+
+    The proven set cannot wait for a drill to fail: `keep` would have forgotten it by then.
+    """
+    ended = {transfer.id for transfer in before.transfers if not transfer.is_active}
+    drills = (transfer.state for transfer in now.transfers if transfer.kind is StackTransferKind.DRILL)
+    verdict = next((state for state in drills if state in (TransferState.SUCCEEDED, TransferState.FAILED)), None)
+    proof = now.last_proof if policy.drill or verdict is TransferState.FAILED else None
+    recent = (transfer for transfer in now.transfers if transfer.id not in ended)
+    return {transfer.set_id for transfer in (*recent, now.last_good, proof) if transfer}
+
+
+def surplus(listing: Listing, rules: Retention, now_s: float) -> list[str]:
+    """The IDs to forget, seals first. Any prefix of them is safe, and the next retention finds the rest."""
+    own = rules.cluster, listing.origin, rules.stack
+    sets = [backup for backup in listing.sets if (backup.cluster, backup.origin, backup.stack) == own]
+    readable = [backup for backup in reversed(sets) if backup.is_readable]
+    kept = {backup.id for backup in _kept(readable, rules, now_s)}
+    named = {part.snapshot for backup in readable if backup.id in kept for part in backup.parts}
+    unsettled = {*rules.spared, *(backup.id for backup in listing.sets)} - {backup.id for backup in readable}
+    unsettled |= kept & {backup.id for backup in readable if backup.missing}  # another pass may be all that is left
+    return [seal for backup in readable if backup.id not in kept for seal in backup.seals] + [
+        snapshot.id
+        for snapshot in listing.snapshots
+        if snapshot.part_of and (snapshot.cluster, snapshot.origin, snapshot.part_of.stack) == own
+        if snapshot.id not in named and snapshot.part_of.id not in unsettled
+    ]
+
+
+def _kept(newest_first: Sequence[BackupSet], rules: Retention, now_s: float) -> Iterator[BackupSet]:
+    """A broken set or that of a release stays as long as any other would, but takes no other's place."""
+    whole = [backup for backup in newest_first if backup.is_whole]
+    regular = [backup for backup in whole if backup.reason is not SetReason.RELEASE]
+    for candidates in (newest_first, whole, regular):
+        yield from _by_rules(candidates, rules.keep) if rules.keep and rules.keep != Keep() else candidates
+    for backup in newest_first:
+        is_spared = any(id in rules.spared for id in (backup.id, *(part.snapshot for part in backup.parts)))
+        if is_spared or (backup.reason is SetReason.MANUAL and now_s - backup.time_s < _MANUAL_S):
+            yield backup
+
+
+def _by_rules(newest_first: Sequence[BackupSet], keep: Keep) -> Iterator[BackupSet]:
+    """As in restic, a rule that is not used up also keeps the oldest."""
+    yield from newest_first[: keep.last]
+    for rule, form in _PERIODS.items():
+        periods = {f"{datetime.fromtimestamp(backup.time_s, UTC):{form}}": backup for backup in reversed(newest_first)}
+        yield from [*reversed(periods.values()), *newest_first[-1:]][: getattr(keep, rule)]

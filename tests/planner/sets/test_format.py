@@ -1,0 +1,69 @@
+"""Sets are read from a listing that real restic has printed. The recording is a promise: never change it."""
+
+import json
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from skep.model.backup_sets import BackupSet, Part, SetReason
+from skep.model.restic import Listing
+from skep.planner.backups.restic_tags import listing_of, seal_tags
+
+RECORDED = json.loads((Path(__file__).parents[2] / "data/sets/format-1.json").read_text())
+DUMP, FILES, SEAL, TORN = RECORDED
+SET = BackupSet(
+    "0123456789abcdef",
+    "shop",
+    1_700_000_000.5,
+    (
+        Part("shop_data", DUMP["id"], "worker-1", 4, "shop_db", 4096),
+        Part("shop_uploads", FILES["id"], "a, b&c=$(id) {{.Node.ID}} é ", 3),
+    ),
+    SetReason.SCHEDULE,
+    7,
+    {"shop_db": f"postgres:17@sha256:{'a' * 64}", "shop_web": "registry.test:5000/web:1"},
+    "prod",
+    "6fkd4ie30pw3vacw5ocg3me4e",
+    (SEAL["id"],),
+)
+
+
+def retagged(change: Callable[[str], str], *more: Any) -> Listing:
+    entries = [{**entry, "tags": change(",".join(entry["tags"])).split(",")} for entry in RECORDED]
+    return listing_of([*entries, *more], "")
+
+
+def test_the_recorded_set_is_read_and_written_as_it_was() -> None:
+    listing = listing_of(RECORDED, "")
+    assert (listing.sets, [snapshot.kind for snapshot in listing.snapshots]) == ((SET,), ["dump", "part", "draft"])
+    assert [*seal_tags(SET), f"skep.origin={SET.origin}"] == SEAL["tags"]
+
+
+def test_unknown_tags_fields_and_snapshots_are_ignored() -> None:
+    foreign = ({**TORN, "tags": tags} for tags in (None, ["skep.seal"], ["skep.part", "skep.volume=x"]))
+    listing = retagged(lambda tags: f"mine,skep.new=1,{tags.replace('&bytes', '&new=1&bytes')}", *foreign)
+    assert listing == listing_of(RECORDED, "")
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("skep.format=1", "skep.format=2"),
+        ("skep.holds=volume=shop_data", "removed"),
+        ("&snapshot=", "&id="),
+        ("bytes=4", "bytes=many"),
+        ("skep.time=2023", "skep.time=then"),
+    ],
+)
+def test_a_later_or_edited_seal_is_listed_and_does_not_count(old: str, new: str) -> None:
+    listing = retagged(lambda tags: tags.replace(old, new))
+    assert [(backup.id, backup.is_readable, backup.is_whole) for backup in listing.sets] == [(SET.id, False, False)]
+    assert not any(snapshot.kind.is_backup for snapshot in listing.snapshots)
+
+
+def test_no_other_pass_or_kind_stands_in_for_a_part() -> None:
+    assert listing_of([DUMP, SEAL, TORN], "").sets == (replace(SET, missing=("shop_uploads",)),)
+    assert retagged(lambda tags: tags.replace("skep.dump", "skep.part")).sets[0].missing == ("shop_data",)

@@ -1,0 +1,115 @@
+"""Which sets of a listing are kept, and which one is chosen for a restore."""
+
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+
+from skep.model.backup_policy import Keep, StackPolicy
+from skep.model.backup_sets import BackupSet, Part, SetName, SetReason
+from skep.model.errors import NotFoundError, RefusedError
+from skep.model.restic import Listing, Snapshot, SnapshotKind
+from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.transfers import TransferState
+from skep.planner.sets.choice import chosen_set, passed_over
+from skep.planner.sets.retention import Retention, needed_sets, surplus
+
+NOW_S, DAY_S = datetime(2026, 6, 3, 12, tzinfo=UTC).timestamp(), 86_400
+LAST = Keep(last=1)
+BROKEN, LATER = {"missing": ("other",)}, {"is_readable": False}
+MANUAL, RELEASE = {"reason": SetReason.MANUAL}, {"reason": SetReason.RELEASE}
+
+
+def listing(ages: dict[float, Any]) -> Listing:
+    """A set for each age in days, with these fields. Their IDs are a, b, c and so on."""
+    sets, parts = [], []
+    for id, (age, fields) in zip("abcdef", ages.items(), strict=False):
+        bare = BackupSet(id, "shop", NOW_S - age * DAY_S, (Part("data", f"part-{id}"),), SetReason.SCHEDULE)
+        sets.append(made := replace(replace(bare, cluster="prod", origin="own", seals=(f"seal-{id}",)), **fields))
+        parts.append(Snapshot(f"part-{id}", "data", SnapshotKind.PART, 0, made.cluster, made.origin, part_of=made.name))
+    return Listing(tuple(parts), "own", tuple(sets))
+
+
+@pytest.mark.parametrize(
+    ("ages", "keep", "spared", "gone"),
+    [
+        ({2: {}, 1: {}, 0: {}}, LAST, (), "ba"),
+        ({2: {}, 1: {}, 0: {}}, None, (), ""),
+        ({2: {}, 1: {}, 0: {}}, Keep(), (), ""),
+        ({2: {}, 1: {}, 0: {}}, LAST, ("a", "part-b"), ""),
+        ({9: {}, 5.1: {}, 5: {}, 0.1: {}, 0: {}}, Keep(daily=2), (), "dba"),
+        ({0.2: {}, 0.1: {}, 0: {}}, Keep(daily=2), (), "b"),
+        ({400: {}, 300: {}, 4: {}, 3: {}, 2: {}, 0: {}}, Keep(weekly=2, yearly=2), (), "eca"),
+        ({9: MANUAL, 7: MANUAL, 0: {}}, LAST, (), "a"),
+        ({3: {}, 2: RELEASE, 1: RELEASE, 0: RELEASE}, LAST, ("b",), "c"),
+        ({1: {}, 0.1: {}, 0: RELEASE}, Keep(daily=1), ("c",), "a"),
+        ({2: BROKEN, 1: {}, 0: BROKEN}, LAST, (), "a"),
+        ({1: RELEASE, 0: BROKEN}, LAST, (), ""),
+        ({2: LATER, 1: {}, 0: LATER}, LAST, (), ""),
+        ({3: {"origin": "lost"}, 2: {"cluster": "test"}, 1: {"stack": "blog"}, 0: {}}, LAST, (), ""),
+        ({1: {}, 0: {"origin": "namesake"}}, LAST, (), ""),
+    ],
+)
+def test_a_set_goes_as_one_with_its_seal_first(ages: Any, keep: Keep | None, spared: Any, gone: str) -> None:
+    ids = surplus(listing(ages), Retention("prod", "shop", keep, spared), NOW_S)
+    assert ids == [f"seal-{id}" for id in gone] + [f"part-{id}" for id in sorted(gone)]
+
+
+def test_a_pass_that_no_seal_names_goes_unless_it_may_be_needed() -> None:
+    found = listing({2: LATER, 1: BROKEN, 0: {}})
+    passes = [replace(found.snapshots[0], id=id, part_of=SetName("shop", id)) for id in (*"abc", "failed", "running")]
+    found = replace(found, snapshots=(*found.snapshots, *passes, replace(passes[3], id="foreign", origin="lost")))
+    assert surplus(found, Retention("prod", "shop", None, ("c", "running")), NOW_S) == ["c", "failed"]
+
+
+def transfer(id: str, kind: str = "backup", state: str = "succeeded") -> StackTransfer:
+    return StackTransfer(id, StackTransferKind(kind), "shop", "prod", "offsite", TransferState(state), set_id=id)
+
+
+def test_each_set_that_was_in_use_since_the_listing_is_needed() -> None:
+    before = StackTransferRecord("shop", (transfer("b", state="running"), transfer("a")))
+    now = StackTransferRecord("shop", (transfer("d", "restore", "running"), *map(transfer, "cba")))
+    assert needed_sets(before, replace(now, last_good=transfer("e")), StackPolicy("offsite")) == {*"bcde"}
+
+
+@pytest.mark.parametrize(("drill", "state", "needed"), [("@weekly", "succeeded", "a"), ("", "failed", "a"), ("", "succeeded", "")])
+def test_the_proven_set_is_needed_while_drills_are_due_or_fail(drill: str, state: str, needed: str) -> None:
+    drills = transfer("c", "drill", "cancelled"), transfer("b", "drill", state)
+    record = StackTransferRecord("shop", drills, last_proof=transfer("a", "drill"))
+    assert needed_sets(record, record, StackPolicy("offsite", drill=drill)) == {*needed}
+
+
+@pytest.mark.parametrize(
+    ("ages", "asked", "id", "warning"),
+    [
+        ({1: {}, 0: {}}, {}, "b", ""),
+        ({1: {}, 0: BROKEN}, {"at_s": NOW_S - DAY_S}, "a", ""),
+        ({1: {"cluster": "test"}, 0: {}}, {"id": "a"}, "a", ""),
+        ({1: {}, 0: BROKEN}, {}, "a", "has lost its snapshot of other"),
+        ({1: {}, 0: LATER}, {}, "a", "a newer version of skep"),
+        ({1: {"origin": "lost"}}, {}, "a", ""),
+        ({1: {}, 0: {"origin": "namesake"}}, {}, "a", "`skep stack restore shop --at b`"),
+    ],
+)
+def test_the_choice_names_what_it_passes_over(ages: Any, asked: Any, id: str, warning: str) -> None:
+    chosen = chosen_set(listing(ages), "prod", "shop", "offsite", **asked)
+    warnings = passed_over(listing(ages), chosen, asked.get("at_s", 0))
+    assert (chosen.id, [warning in text for text in warnings]) == (id, [True] * bool(warning))
+
+
+@pytest.mark.parametrize(
+    ("ages", "asked", "error", "text"),
+    [
+        ({0: {"stack": "blog"}}, {}, NotFoundError, "has no backup of stack shop$"),
+        ({0: {}}, {"id": "f"}, NotFoundError, "no backup f of stack shop"),
+        ({0: {}}, {"at_s": NOW_S - 1}, NotFoundError, "The oldest is of"),
+        ({0: {"cluster": "test"}}, {}, NotFoundError, "newest of cluster test"),
+        ({0: BROKEN}, {}, RefusedError, "cannot be restored"),
+        ({1: {}, 0: BROKEN}, {"id": "b"}, RefusedError, "cannot be restored"),
+        ({1: {}, 0: {"id": "ab"}}, {"id": "a"}, RefusedError, "Give more of the ID"),
+    ],
+)
+def test_without_a_whole_set_the_choice_says_why(ages: Any, asked: Any, error: type[Exception], text: str) -> None:
+    with pytest.raises(error, match=text):
+        chosen_set(listing(ages), "prod", "shop", "offsite", **asked)
