@@ -108,7 +108,7 @@ CHORE_SCRIPT = f"""
 chore=$1; cd "$2" || exit; shift 2
 case $chore in
 open) chmod 777 .;;
-empty) find . -mindepth 1 -delete;;
+empty) find . -mindepth 1 -maxdepth 1 -exec rm -rf {{}} +;;
 check)
     [ -n "$(find . -type f -size +0 | head -n 1)" ] || exit {EMPTY_CODE}
     find . -type l ! -name '*.sock' -exec readlink {{}} ';' | while read -r link; do
