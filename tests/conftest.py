@@ -34,7 +34,9 @@ gc.set_threshold(20_000)
 # These helpers hold whole scenarios. Without this, their failed assertions show no values.
 pytest.register_assert_rewrite(
     "tests.contract.set_checks",
-    "tests.e2e.containers.classic_faults", "tests.e2e.lasting_faults", "tests.e2e.containers.swarm_faults"
+    "tests.e2e.containers.classic_faults",
+    "tests.e2e.lasting_faults",
+    "tests.e2e.containers.swarm_faults",
 )
 
 BEGAN_CPU_S = pytest.StashKey[float]()

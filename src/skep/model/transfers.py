@@ -282,6 +282,7 @@ class Cargo:
     target_id, target: the node that gets it. In a request, a name without an ID is only a preference.
     is_new: that node has no such volume.
     is_dump: its data comes from a dump, by way of the volume `scratch` on that node, or else is loaded in place.
+    has_fallback: its home is still in the Swarm, and the copy there is whole.
     """
 
     volume: str
@@ -306,6 +307,7 @@ class Cargo:
     is_new: bool = False
     is_dump: bool = False
     scratch: str = ""
+    has_fallback: bool = False
 
     @property
     def loads_in_place(self) -> bool:

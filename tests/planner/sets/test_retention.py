@@ -73,7 +73,9 @@ def test_each_set_that_was_in_use_since_the_listing_is_needed() -> None:
     assert needed_sets(before, replace(now, last_good=transfer("e")), StackPolicy("offsite")) == {*"bcde"}
 
 
-@pytest.mark.parametrize(("drill", "state", "needed"), [("@weekly", "succeeded", "a"), ("", "failed", "a"), ("", "succeeded", "")])
+@pytest.mark.parametrize(
+    ("drill", "state", "needed"), [("@weekly", "succeeded", "a"), ("", "failed", "a"), ("", "succeeded", "")]
+)
 def test_the_proven_set_is_needed_while_drills_are_due_or_fail(drill: str, state: str, needed: str) -> None:
     drills = transfer("c", "drill", "cancelled"), transfer("b", "drill", state)
     record = StackTransferRecord("shop", drills, last_proof=transfer("a", "drill"))

@@ -216,9 +216,8 @@ class Driver:
             except UnavailableError:
                 work.doubted[job.name] = self._clock.monotonic_s()
                 raise
-        for user in facts.sight.users if facts.sight else ():
-            is_due = stored.transfer.step is Step.STOP and user.is_unsettled
-            if (is_due or user.may_stop) and user.name not in stored.queued:
+        for user in facts.sight.users if facts.sight and stored.transfer.step is Step.STOP else ():
+            if user.is_unsettled and user.name not in stored.queued:
                 self._wake(Key(Kind.WORKLOAD, user.name))
         if pins := steps.due_pins(stored, self._completed(stored, work, facts)):
             await self._places.pin(stored.transfer.cluster, pins)

@@ -28,7 +28,6 @@ from skep.model.service_drain import is_settled
 from skep.model.service_update import has_completed
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import Dependency
-from skep.model.state import Record
 from skep.model.transfers import Dependant, Step, StoredTransfer, StoredTransfers, TransferKind, TransferRequest
 from skep.model.volumes import local_volumes, volumes_on
 from skep.planner.backups import plans, turns
@@ -39,7 +38,7 @@ from skep.planner.render.service_spec import WORKLOAD_LABEL, canary_name
 from skep.planner.stacks.on_engine import with_restart
 from skep.planner.volumes.changes import Survey, survey_of, would_rerun
 from skep.planner.volumes.sites import SwarmData, pin_to, site_of
-from skep.ports import Clock, Engine
+from skep.ports import Engine
 from skep.store.documents import SpecDocument, spec_of
 
 TASK_LABEL = "com.docker.swarm.task.id"
@@ -70,7 +69,6 @@ class Places:
     engine_of: Callable[[str, Node], Awaitable[Engine | None]]
     marks: Marks
     stops: Stops
-    clock: Clock
 
     # --- Requests
 
@@ -200,25 +198,14 @@ class Places:
         has_noticed = seen is not None and seen.desired.stopped and not is_starting
         is_job = _is_job(stored, spec) or bool(record.ledger.completed)
         is_held = any(keeps_stopped(volume, spec) for volume in self._damaged(stored))
-        is_wanted = should_run and not is_job and not is_held
         return User(
             spec.name,
             is_managed=not is_foreign,
-            is_wanted=is_wanted,
+            is_wanted=should_run and not is_job and not is_held,
             is_releasing=should_run and not is_job and record.begun > record.settled and is_newer(document, record),
             is_unsettled=document.removed or (has_replicas and not is_foreign and not has_noticed),
             is_bystander=not disturbs(stored, spec),
-            may_stop=is_wanted and self._may_stop(stored, document.key, record),
         )
-
-    def _may_stop(self, stored: StoredTransfer, key: Key, record: Record) -> bool:
-        """A reconcile that began during the halt still sends the stop. Only a later one shows that none will."""
-        if not (stored.queued and stored.transfer.failed_step is Step.STOP):
-            return False
-        seen, age_s = self.observations.seen(key), abs(self.clock.wall_s() - stored.turn_s)
-        if seen is None or seen.desired.stopped or self.clock.monotonic_s() - seen.at_s >= age_s:
-            return True
-        return any(entry.kind is ActionKind.STOP for entry in record.ledger.entries)
 
     def _damaged(self, stored: StoredTransfer) -> list[StoredTransfers]:
         """The volumes on which no service starts, even after this transfer."""
@@ -352,6 +339,7 @@ def _service_user(
         user,
         is_active=bool(left),
         is_up=is_up,
+        is_starting=any((task.state, task.desired_state) == ("starting", "running") for task in tasks),
         is_wanted=user.is_wanted and not has_completed(service, tasks),
         is_busy=is_job and any(task.node_id for task in left),
     )

@@ -41,7 +41,6 @@ class BackupFeature(Feature):
             core.node_engines.if_known,
             core.marks,
             Stops(core.mounts, core.previous_logs.save),
-            clock,
         )
         self.jobs = jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock)
         self._driver = Driver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)

@@ -64,7 +64,8 @@ def undo_commands(stored: StoredTransfer) -> tuple[str, ...]:
     transfer, commands = stored.transfer, []
     for cargo in stored.cargo:
         if cargo.home_id not in ("", cargo.target_id):
-            commands += [f"skep volume pin {cargo.volume} {cargo.home} --force"] if cargo.fill == "pinned" else []
+            if cargo.fill == "pinned" and cargo.has_fallback:
+                commands.append(f"skep volume pin {cargo.volume} {cargo.home} --force")
         elif cargo.saved and cargo.fill in ("partial", "pinned"):
             saved = f"--from {transfer.repository} --at {cargo.saved[:ID_SHOWN]}"
             commands.append(f"skep volume restore {cargo.volume} {saved} --yes --wait")

@@ -18,7 +18,7 @@ class User:
     is_unsettled: its workload has not yet taken notice of the stop, or is being deleted. A removed service shows no
         tasks while its containers stop.
     is_bystander: it stops only because it depends on a user.
-    may_stop: the transfer has called its stop off, but that may still be on its way.
+    is_starting: it has a container that is not healthy yet.
     """
 
     name: str
@@ -30,7 +30,7 @@ class User:
     is_releasing: bool = False
     is_unsettled: bool = False
     is_bystander: bool = False
-    may_stop: bool = False
+    is_starting: bool = False
 
 
 @dataclass(frozen=True, slots=True)

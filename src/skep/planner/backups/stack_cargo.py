@@ -71,8 +71,10 @@ def with_targets(
         refusals += _target_refusals(request, survey, group, node)
         data = after_move(data, group, members[0].home_id, node.id)
         for item in members:
-            is_new = node.id in seen[item.volume].lacks
-            cargo[item.volume] = replace(item, target_id=node.id, target=node.name, is_new=is_new)
+            is_new, has_home = node.id in seen[item.volume].lacks, data.node(item.home_id) is not None
+            cargo[item.volume] = replace(
+                item, target_id=node.id, target=node.name, is_new=is_new, has_fallback=has_home
+            )
     if named and not refusals and all(item.target_id != named.id for item in cargo.values()):
         refusals.append("--node is for volumes that have lost their node, and none has. See `skep volume move`")
     return tuple(cargo.values()), refusals
@@ -169,7 +171,11 @@ def new_transfer(request: CargoRequest, records: Mapping[str, TransferRecord], n
     """The request's cargo has its nodes. A backup leaves the dumps to its caller."""
     is_backup = request.kind is TransferKind.BACKUP
     cargo = tuple(
-        replace(item, was_partial=plans.was_partial(item, item.target_id, records[item.volume]))
+        replace(
+            item,
+            was_partial=plans.was_partial(item, item.target_id, records[item.volume]),
+            has_fallback=item.has_fallback and not records[item.volume].damage,
+        )
         for item in request.cargo
         if not (is_backup and item.is_dump)
     )

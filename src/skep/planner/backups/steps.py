@@ -134,7 +134,8 @@ def advance(stored: StoredTransfer, facts: Facts) -> Turn:
 def _next(stored: StoredTransfer, now_s: float) -> StoredTransfer:
     """Enter the next step that has work."""
     step, *rest = stored.steps or (Step.DONE,)
-    queued = {Step.STOP: turns.needed_by(stored.dependants), Step.START: turns.queued_at_start(stored)}
+    to_stop = stored.queued if stored.outcome else turns.needed_by(stored.dependants)
+    queued = {Step.STOP: to_stop, Step.START: turns.queued_at_start(stored)}
     stored = replace(
         _with(stored, step=step),
         steps=tuple(rest),
@@ -153,7 +154,7 @@ def _next(stored: StoredTransfer, now_s: float) -> StoredTransfer:
     elif step is Step.MARK:
         cargo = (replace(cargo, fill="partial") if cargo.loads_in_place else cargo for cargo in stored.cargo)
         stored = replace(stored, cargo=tuple(cargo))
-    elif step is Step.PIN:
+    elif step is Step.PIN or (step is Step.STOP and stored.outcome):
         stored = replace(stored, deadline_s=0.0)
     elif step is Step.DONE:
         stored = _with(stored, ended_s=now_s)
@@ -186,6 +187,8 @@ def _way_back(stored: StoredTransfer) -> tuple[Step, ...]:
         return stored.steps  # the services may have written to the target by now
     if step is Step.PIN or any(is_live(stored, one) and one.fill for one in stored.cargo):
         return (Step.UNDO, Step.PIN, Step.START, Step.TIDY)
+    if step is Step.STOP and stored.dependants:
+        return (Step.STOP, Step.START, Step.TIDY)
     return (Step.START, Step.TIDY) if stored.is_halted or stored.queued else (Step.TIDY,)
 
 
@@ -316,6 +319,8 @@ def _halt(stored: StoredTransfer, facts: Facts) -> Turn:
 
 
 def _stop(stored: StoredTransfer, facts: Facts) -> Turn:
+    if stored.outcome:
+        return _finish_stops(stored, facts)
     sight = _seen(facts)
     if obstacle := _obstacle(stored, sight):
         return failed(stored, obstacle, facts.now_s)
@@ -327,6 +332,15 @@ def _stop(stored: StoredTransfer, facts: Facts) -> Turn:
     if sight.is_blank:
         stored = replace(stored, steps=tuple(step for step in stored.steps if step is not Step.MEASURE))
     return _next(replace(stored, marks=tuple(sorted(sight.marks)), term=facts.term), facts.now_s)
+
+
+def _finish_stops(stored: StoredTransfer, facts: Facts) -> Turn:
+    """A stop cannot be called off. A dependency would look ready, and then end while its dependants start."""
+    due = {*turns.needed_by(stored.dependants)}.difference(stored.queued)
+    awaited = _names(user for user in _seen(facts).users if user.name in due and (user.is_active or user.is_unsettled))
+    if awaited and abs(facts.now_s - stored.since_s) < STUCK_S:
+        return Wait(f"waiting for {awaited} to stop")
+    return _next(stored, facts.now_s)
 
 
 def _mark(stored: StoredTransfer, facts: Facts) -> Turn:

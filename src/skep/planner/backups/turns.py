@@ -79,9 +79,9 @@ def awaited(stored: StoredTransfer, sight: Sight, waited_s: float) -> dict[str, 
         user = users.get(need.service) or User(need.service)
         if user.name in stored.queued or (need.condition == "completed" and user.is_busy):
             return False
-        if not (user.is_wanted and user.name in stored.transfer.services) or (user.is_up and not user.may_stop):
+        if not (user.is_wanted and user.name in stored.transfer.services) or user.is_up:
             return True
-        return waited_s >= GRACE_S and (not need.required or (need.condition == "started" and user.is_active))
+        return waited_s >= GRACE_S and (not need.required or (need.condition == "started" and user.is_starting))
 
     waiting = (dependant for dependant in stored.dependants if dependant.name in stored.queued)
     unmet = {dependant.name: {need.service for need in dependant.needs if not is_met(need)} for dependant in waiting}

@@ -1,0 +1,62 @@
+"""The order in which a stack's transfer stops and starts its services."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.model.spec import StackSpec
+from skep.model.stack import Dependency, StackContents, StackService
+from skep.model.transfers import Dependant
+from skep.planner.backups import steps, turns
+from skep.planner.backups.sight import User
+from tests.planner.backups.test_steps import NOW_S, STOPPED, UP, at, seen
+
+STARTING = replace(STOPPED, is_starting=True)
+HEALTHY = Dependency("db", "healthy")
+
+
+def starting(need: Dependency, waited_s: float):
+    order = {"dependants": (Dependant("web", (need,)),), "queued": ("web",), "turn_s": NOW_S - waited_s}
+    return at("backup", "start", stack="shop", services=("db", "web"), **order)
+
+
+@pytest.mark.parametrize(
+    ("need", "db", "waited_s", "starts"),
+    [
+        (HEALTHY, UP, 0, True),
+        (HEALTHY, STARTING, 599, False),
+        (HEALTHY, User("db"), 0, True),
+        (Dependency("db"), STARTING, 59, False),
+        (Dependency("db"), STARTING, 60, True),
+        (Dependency("db"), STOPPED, 60, False),
+        (replace(HEALTHY, required=False), STOPPED, 59, False),
+        (replace(HEALTHY, required=False), STOPPED, 60, True),
+        (Dependency("db", "completed"), User("db", is_busy=True), 60, False),
+        (Dependency("db", "completed"), User("db"), 0, True),
+    ],
+)
+def test_a_dependant_starts_when_its_condition_is_met(need: Dependency, db: User, waited_s: int, starts: bool) -> None:
+    turn = steps.advance(starting(need, waited_s), seen(db))
+    assert turn.queued == () if starts else turn == steps.Wait("waiting for db to be ready before starting web")
+
+
+def test_a_dependency_that_never_gets_healthy_is_reported_and_passed() -> None:
+    after = steps.advance(steps.advance(starting(HEALTHY, 600), seen(STARTING)), seen(STARTING))
+    assert (after.queued, after.transfer.warning) == ((), "db was not ready after 10m, so web started without it")
+
+
+def stack(**needs: str) -> StackSpec:
+    services = (StackService(name, {}, tuple(map(Dependency, names.split()))) for name, names in needs.items())
+    return StackSpec("s", StackContents(tuple(services)))
+
+
+@pytest.mark.parametrize(
+    ("revisions", "expected"),
+    [
+        ([stack(db="dns", web="db cache", proxy="web", mail="cache")], ["s_proxy", "s_web"]),
+        ([stack(old="db"), stack(new="db")], ["s_new", "s_old"]),
+        ([stack(web="db"), stack(db="web")], ["s_web"]),
+    ],
+)
+def test_dependants_come_from_all_revisions_that_may_run(revisions: list[StackSpec], expected: list[str]) -> None:
+    assert [dependant.name for dependant in turns.dependants_of(["s_db"], turns.graph_of(revisions))] == expected
