@@ -55,6 +55,7 @@ KINDS: Mapping[str, type | None] = {
     documents.host_path("prod", "10.0.0.1"): HostRecord,
     documents.SCHEDULES_PATH: ScheduleStart,
     documents.BACKUP_SCHEDULES_PATH: ScheduleStart,
+    documents.STACK_SCHEDULES_PATH: ScheduleStart,
     documents.DOCTOR_SCHEDULES_PATH: ScheduleStart,
     documents.MAINTENANCE_SCHEDULES_PATH: ScheduleStart,
     documents.REBUILDS_PATH: Rebuild,

@@ -30,18 +30,34 @@ def _volume_row(one: View) -> tuple[str, ...]:
 
 
 def volume_lines(found: Sequence[View], whole: Callable[[Table], list[str]]) -> list[str]:
-    """The table of the volumes, then their running transfers and old copies. `whole` formats the table."""
+    """The table of the volumes, then their running transfers, old copies and sets. `whole` formats the table."""
     is_ambiguous = len({one["cluster"] for one in found}) > 1
     notes = [plain(f"{one['name']}: {note}") for one in found for note in _notes(one, is_ambiguous)]
+    stacks = {summary["stack"]: summary for volume in found if (summary := volume.get("stackBackups"))}
+    notes += [plain(f"stack {name}: {note}") for name, summary in stacks.items() for note in _stack_notes(summary)]
     return [*whole(volumes(found)), *([""] if notes else []), *notes]
+
+
+def _stack_notes(summary: View) -> Iterator[str]:
+    def ago(time_s: float) -> str:
+        return f"{age(max(0, time.time() - time_s))} ago"
+
+    last = f"last set {short_id(summary['setId'])}, {ago(summary['setSeconds'])}"
+    proven = f"last proven {ago(summary['provenSeconds'])}: {proof_text(summary)}"
+    yield f"{last}; {proven if summary['proof'] else 'never proven'}" if summary["setId"] else "no set"
+    yield from (
+        f"the last {kind} failed: {error}" for kind in ("backup", "drill") if (error := summary[f"{kind}Error"])
+    )
+    if transfer := summary["transfer"]:
+        yield f"a {transfer['kind']} is running: {progress_text(transfer)}"
 
 
 def _notes(volume: View, names_cluster: bool) -> Iterator[str]:
     if volume.get("damage"):
         yield volume["damage"]
-    if volume.get("backupError"):
+    if volume.get("backupError") not in (None, "", (volume.get("stackBackups") or {}).get("backupError")):
         yield f"the last backup failed: {volume['backupError']}"
-    if transfer := volume.get("transfer"):
+    if (transfer := volume.get("transfer")) and not (transfer.get("stack") and volume.get("stackBackups")):
         yield f"a {transfer['kind']}{_destination(transfer)} is running: {progress_text(transfer)}"
     for copy in volume.get("oldCopies", ()):
         what = "an old copy" if copy["isWhole"] else "an incomplete copy"

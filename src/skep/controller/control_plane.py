@@ -42,7 +42,7 @@ class ControlPlane:
         backups = BackupFeature(core, self._node_id)
         sets = SetFeature(core, backups)
         drains = DrainFeature(core, backups)
-        checkups = CheckupFeature(core)
+        checkups = CheckupFeature(core, backups)
         urls = UrlFeature(core)
         maintenance = MaintenanceFeature(core, drains, urls.urls)
         alerts = AlertFeature(core)

@@ -8,6 +8,7 @@ from enum import StrEnum
 from ipaddress import IPv4Network
 
 from skep.model.disks import DiskUse
+from skep.model.gaps import Gap
 
 PROBE_LABEL = "skep.doctor"
 """On the services and networks of a checkup. They never outlast it for long."""
@@ -71,12 +72,16 @@ class Finding:
 
 @dataclass(frozen=True, slots=True)
 class Checkup:
-    """All findings on a Swarm at the wall time `atSeconds`. It has `passed` unless one is `failed` or `unknown`."""
+    """All findings on a Swarm at the wall time `atSeconds`. It has `passed` unless one is `failed` or `unknown`.
+
+    `gaps` would not come back after the loss of all hosts. They fail nothing.
+    """
 
     cluster: str
     at_s: float
     passed: bool
     findings: tuple[Finding, ...]
+    gaps: tuple[Gap, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,9 +2,29 @@
 
 from dataclasses import dataclass
 
+from skep.model.stack_transfers import Proof, StackTransfer
 from skep.model.transfers import OldCopy, Transfer
 from skep.model.views import KeyView
 from skep.model.volumes import VolumeSite, VolumeState
+
+
+@dataclass(frozen=True, slots=True)
+class StackBackupSummary:
+    """The backups of a stack. `transfer` is the running one. An error is that of the last attempt, if it has failed.
+
+    `setId` and `setSeconds` are of the last good set. `proof` is the result of the last drill that passed, at the wall
+    time `provenSeconds`, and `restoreSeconds` is how long its restore took.
+    """
+
+    stack: str
+    transfer: StackTransfer | None = None
+    backup_error: str = ""
+    drill_error: str = ""
+    set_id: str = ""
+    set_s: float = 0.0
+    proof: Proof | None = None
+    proven_s: float = 0.0
+    restore_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,6 +35,7 @@ class VolumeView:
     good backup, or 0. `repository` is that of its backup policy, or empty without one. `transfer` is the running one.
     `damage` says why a failed restore keeps its services stopped. `policy` describes the backup policy.
     `backupError` is the error of the last backup, if that has failed. `isBackupLost`: its repository is gone.
+    `stackBackups` is set if it is backed up with its stack.
     """
 
     name: str
@@ -32,6 +53,7 @@ class VolumeView:
     policy: str = ""
     backup_error: str = ""
     is_backup_lost: bool = False
+    stack_backups: StackBackupSummary | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,6 +31,7 @@ class ScheduleFacts:
     active: the names of the runs that have not ended.
     is_observed: `active` is current. After an outage, it may list runs that have ended meanwhile.
     hold: the reason why the latest due time waits, or "". `last_hold` is that of the previous decision.
+    turn_s: other work had the turn until this time, so no due time is late before it.
     """
 
     timetable: Timetable
@@ -41,6 +42,7 @@ class ScheduleFacts:
     is_observed: bool = True
     hold: str = ""
     last_hold: str = ""
+    turn_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +53,11 @@ class PassOver:
     due_s: int
     message: str
     count: int = 1
+
+    @property
+    def text(self) -> str:
+        """The message with the count, for a record that has no field for that."""
+        return self.message + (f", nor {self.count - 1} before it" if self.count > 1 else "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,9 +101,10 @@ def decide(facts: ScheduleFacts, now_s: float) -> tuple[Step, ...]:
 
     if facts.suspended:
         return (pass_over(RunState.SKIPPED, due, facts.suspended),)
-    if now_s - due[-1] >= LATE_MAX_S:
+    late_s = now_s - max(due[-1], facts.turn_s)
+    if late_s >= LATE_MAX_S:
         return (pass_over(RunState.MISSED, due, f"skep could not start it within {duration_text(LATE_MAX_S)}"),)
-    steps = () if facts.hold and now_s - due[-1] < HOLD_MAX_S else _at_due_time(facts, due[-1])
+    steps = () if facts.hold and late_s < HOLD_MAX_S else _at_due_time(facts, due[-1])
     if len(due) == 1:
         return steps
     hold = facts.hold or facts.last_hold

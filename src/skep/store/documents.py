@@ -247,6 +247,9 @@ def host_path(cluster: str | None = None, address: str = "") -> str:
 SCHEDULES_PATH = "schedule/"
 """Followed by the name of a workload. The document is its `ScheduleStart`."""
 
+STACK_SCHEDULES_PATH = "stack-schedule/"
+"""Followed by `stack/backup` or `stack/drill`. The document is a `ScheduleStart`."""
+
 BACKUP_SCHEDULES_PATH = "backup-schedule/"
 """Followed by `cluster/volume`. The document is the `ScheduleStart` of its backups."""
 

@@ -22,6 +22,8 @@ def doctor(client: Client, name: str, form: str) -> None:
     Checks the quorum, the nodes, the free addresses, and the traffic between containers on different nodes. It starts
     probes on each node, and removes them again. Exits 1 if a check has failed or could not be made.
 
+    Also lists what would not come back after the loss of all hosts. That list does not change the exit code.
+
     \b
     Examples:
       skep doctor prod
@@ -30,12 +32,20 @@ def doctor(client: Client, name: str, form: str) -> None:
     if sys.stderr.isatty():
         sys.stderr.write("Probing the nodes. This takes seconds, or minutes if one does not respond.\n")
     view = client.post(f"/v1/clusters/{quoted(name)}/doctor", timeout_s=CHECKUP_S)
-    emit(view, form, lambda: show_whole(table(view["findings"])))
+    emit(view, form, lambda: [*show_whole(table(view["findings"])), *_gap_lines(view.get("gaps", []))])
     if not view["passed"]:
         counts = Counter(one["result"] for one in view["findings"])
         parts = ((counts["failed"], "failed"), (counts["unknown"], "could not be made"))
         told = (f"{count} {'check' if count == 1 else 'checks'} {what}" for count, what in parts if count)
         raise Failure(f"cluster {view['cluster']}: {', and '.join(told)}")
+
+
+def _gap_lines(gaps: list[View]) -> list[str]:
+    rows = tuple(
+        (gap["kind"], gap["name"], ",".join(gap["services"]), f"{gap['detail']}; {gap['advice']}") for gap in gaps
+    )
+    heading = "After the loss of all hosts, this will not come back:"
+    return ["", heading, *show_whole(Table(("KIND", "NAME", "SERVICES", "DETAIL"), rows))] if gaps else []
 
 
 def table(findings: list[View]) -> Table:

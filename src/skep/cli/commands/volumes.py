@@ -15,8 +15,8 @@ CHANGE_S = 180.0
 def ls(client: Client, cluster: str, form: str) -> None:
     """List the local volumes, with their nodes, sizes and backups.
 
-    SIZE is as of the last backup, restore or move, and BACKUP is the age of the last good backup. Running copies and
-    old copies follow the table.
+    SIZE is as of the last backup, restore or move, and BACKUP is the age of the last good backup. Running copies,
+    old copies, and each stack's last set and drill follow the table.
 
     Exits 1 if a Swarm is unreachable. Its volumes are listed as last seen, with the state `unknown`.
 

@@ -45,8 +45,7 @@ class BackupSchedules(Schedules):
                 request = TransferRequest(TransferKind.BACKUP, volume, WHO, "", cluster, due_s=due_s)
                 with self._holds.starting_backup(cluster):
                     await self._transfers.start(request)
-            case PassOver(state, due_s, message, count):
-                others = f", nor {count - 1} before it" if count > 1 else ""
-                await self._transfers.pass_over(cluster, volume, TransferState(state), due_s, message + others)
+            case PassOver(state, due_s):
+                await self._transfers.pass_over(cluster, volume, TransferState(state), due_s, step.text)
             case Rewind(to_s):
                 await self._transfers.rewind(cluster, volume, to_s)

@@ -1,4 +1,4 @@
-"""Deals with the due times of schedules: those of `run_schedules.py`, and those of `backup_schedules.py`.
+"""Deals with the due times of all schedules. The other modules of this folder each supply one kind.
 
 `planner/schedules.py` decides. The owner of a schedule stores each due time with its outcome in one write, before
 anything is created, and ignores a due time that it has seen. So a crash or a new leader neither repeats nor loses one.
@@ -48,6 +48,7 @@ class Schedule:
     suspended: str = ""
     active: tuple[str, ...] = ()
     hold: str = ""
+    turn_s: float = 0.0
 
 
 class Schedules(Protocol):
@@ -170,6 +171,7 @@ class Scheduler:
             self._clock.monotonic_s() >= self._observed_s,
             schedule.hold,
             self._holds.pop(name, ""),
+            schedule.turn_s,
         )
         now_s = self._clock.wall_s()
         with suppress(NotFoundError):  # deleted meanwhile

@@ -1,5 +1,6 @@
 """Examines a Swarm through one of its managers. `planner/doctor/` judges what is seen."""
 
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 
 from skep.controller.clusters.registry import NO_SWARM
@@ -12,6 +13,7 @@ from skep.controller.node_facts.session import ProbeSession, at_once
 from skep.controller.volume_pins import Pins
 from skep.model.doctor import Check, Checkup, Finding
 from skep.model.errors import NotFoundError, RefusedError
+from skep.model.gaps import Gap
 from skep.planner.backups.records import old_copies_by_node
 from skep.planner.doctor import output, requests, subnets
 from skep.planner.doctor.mounts import mount_finding
@@ -36,6 +38,7 @@ class Doctor:
     forming: Forming
     pins: Pins
     clock: Clock
+    gaps: Callable[[str, SwarmData], Awaitable[tuple[Gap, ...]]]
 
     async def examine(self, cluster: str) -> Checkup:
         """Make every check. With a schedule, this updates the problems, unless the Swarm is forming."""
@@ -56,7 +59,8 @@ class Doctor:
                     cluster, lambda old: replace(old, findings=open_findings(old.findings, lasting))
                 )
         found.sort(key=lambda one: ([*Check].index(one.check), one.network, one.node, one.node_id))
-        return Checkup(cluster, self.clock.wall_s(), not any(one.result.fails for one in found), tuple(found))
+        passed = not any(finding.result.fails for finding in found)
+        return Checkup(cluster, self.clock.wall_s(), passed, tuple(found), await self.gaps(cluster, data))
 
     async def _require_swarm(self, cluster: str) -> None:
         jobs = self.facts.jobs

@@ -67,7 +67,7 @@ class BackupFeature(Feature):
         self.searches = BackupSearches(places, jobs, core.supervisor, world.rng)
         jobs.listeners.append(self.searches.note)
         core.pins.search = self.searches.start
-        core.status.monitor.last_backups = self._problems.last_good
+        self.last_good = core.status.monitor.last_backups = self._problems.last_good
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
         sets = SetRetention(core.catalog, core.stack_records, records, jobs, clock, world.rng)
         self._upkeep = Upkeep(repositories, policies, records, sets, jobs, events, core.supervisor, clock)

@@ -9,19 +9,22 @@ from skep.controller.doctor.doctor import Doctor
 from skep.controller.doctor.forming import Forming
 from skep.controller.doctor.join_tests import JoinTests
 from skep.controller.doctor.records import CheckupRecords
+from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.sets.gaps import Gaps
 
 
 class CheckupFeature(Feature):
     """Both work on request, and by themselves if the settings say so."""
 
-    def __init__(self, core: Core) -> None:
+    def __init__(self, core: Core, backups: BackupFeature) -> None:
         world, options, clock = core.world, core.options, core.clock
         self._watches_disks = bool(options.disk_check_s)
         records = CheckupRecords(core.store, options.doctor, core.publish)
         forming = Forming(core.catalog, core.topology, core.observations, clock)
-        self.doctor = Doctor(core.node_facts, core.mounts, records, forming, core.pins, clock)
+        gaps = Gaps(core.catalog, core.topology, core.repositories, backups.last_good, options.installed is not None)
+        self.doctor = Doctor(core.node_facts, core.mounts, records, forming, core.pins, clock, gaps.of)
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
         self._join_tests = JoinTests(core.hosts.parts, core.node_facts, core.supervisor, core.publish)
         needs = StoredNeeds(core.catalog, core.observations, (options.backup_image, *options.helper_images))

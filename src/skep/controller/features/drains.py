@@ -44,7 +44,16 @@ class DrainFeature(Feature):
         self.nodes = Nodes(clusters, world.static, self.queue, self._data_drains, core.groups_on, observations, clock)
         engine_of = core.node_engines.if_known
         self.volumes = Volumes(
-            pins, self.nodes, clusters, engine_of, events, clock, observations, backups.places, backups.searches
+            pins,
+            self.nodes,
+            clusters,
+            engine_of,
+            events,
+            clock,
+            observations,
+            backups.places,
+            backups.searches,
+            core.stack_records,
         )
 
     async def begin(self, *, is_restored: bool) -> None:

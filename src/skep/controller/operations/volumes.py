@@ -11,6 +11,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
 from skep.controller.operations.nodes import LIST_S, Nodes
 from skep.controller.repository.events import EventLog
+from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.controller.volume_pins import LOOK_S, Pins, change_mark, constrain
 from skep.model.copy_marks import CopyState, marked
 from skep.model.engine import Container, Node
@@ -37,6 +38,7 @@ from skep.planner.backups.plans import EngineVolumes, busy_refusal
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.problems import failed_backups
 from skep.planner.backups.records import old_copies_by_node, pinned, stopper_of, with_old_copy, without_old_copy
+from skep.planner.sets.problems import with_stack
 from skep.planner.volumes import changes
 from skep.planner.volumes.changes import Survey
 from skep.planner.volumes.pins import Sightings
@@ -64,7 +66,9 @@ class Volumes:
         observations: Observations,
         places: Places,
         searches: BackupSearches,
+        stacks: StackTransferRecords,
     ) -> None:
+        self._stacks = stacks
         self._places, self._transfers, self._searches = places, pins.transfers, searches
         self._pins, self._nodes, self._clusters, self._engine_of = pins, nodes, clusters, engine_of
         self._event_log, self._clock, self._observations = event_log, clock, observations
@@ -124,6 +128,7 @@ class Volumes:
         """Add what the store knows. An old copy is gone for skep once its node has left the `nodes`, if known."""
         if self._observations.is_standing_by:
             await self._transfers.load()
+            await self._stacks.load()
         policies = backup_policies(await self._places.specs(cluster)) if views else {}
 
         def completed(view: VolumeView) -> VolumeView:
@@ -142,6 +147,22 @@ class Volumes:
                 is_backup_lost=record.lost_backup is not None,
                 backup_error=next((one.error for one in failed_backups(record)), ""),
             )
+
+        return await self._with_stacks(cluster, [*map(completed, views)]) if views else ()
+
+    async def _with_stacks(self, cluster: str, views: Sequence[VolumeView]) -> tuple[VolumeView, ...]:
+        """A stack without a policy may have a set from a command."""
+        backups = (backup for record in self._stacks.all() for backup in (record.last_good, record.active) if backup)
+        owners = {
+            **{part.volume: (last.stack, None) for last in backups if last.cluster == cluster for part in last.parts},
+            **await self._pins.set_policies(cluster),
+        }
+
+        def completed(view: VolumeView) -> VolumeView:
+            if view.policy or view.name not in owners:
+                return view
+            stack, policy = owners[view.name]
+            return with_stack(view, self._stacks.of(stack), policy, self._clock.wall_s())
 
         return tuple(map(completed, views))
 

@@ -2,18 +2,23 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 from skep.model.addresses import normal_address
 from skep.model.gaps import Gap, GapKind
+from skep.model.images import registry_host
 from skep.model.restic import Repository
 from skep.model.spec import Key, Mount, StackSpec, WorkloadSpec
-from skep.model.volumes import backup_policies, is_local, is_on_disk
+from skep.model.volumes import Pin, backup_policies, is_on_disk
+from skep.planner.sets.members import Exclusion, members_of, unsuited
 from skep.planner.stacks.objects import declared, external, references
 from skep.planner.volumes.checks import NO_DATA
 
 _BUILT_IN = {("network", name) for name in ("host", "bridge", "none", "ingress")}
+
+_OF_HOST = re.compile(r"/|/(var/lib/docker(/containers|/volumes)?|var/log|etc/(hostname|machine-id|ssl/certs))/?")
+"""Paths that any new host has too. Monitoring agents mount them."""
 
 _HOST = re.compile(r"(?:rest|s3|sftp):(?:https?:)?(?://)?(?:[^/]*@)?(?:\[([^]]+)\]|([^:/]+))")
 
@@ -36,6 +41,7 @@ class Holdings:
     backed_up: Collection[str] = ()
     local_images: Collection[str] = ()
     foreign: Collection[Key] = ()
+    pins: Mapping[str, Pin] = field(default_factory=dict)
 
 
 def gaps(holdings: Holdings) -> tuple[Gap, ...]:
@@ -48,32 +54,42 @@ def gaps(holdings: Holdings) -> tuple[Gap, ...]:
     return tuple(sorted(found, key=lambda gap: ([*GapKind].index(gap.kind), gap.name)))
 
 
-def _destinations(holdings: Holdings) -> dict[str, str]:
-    """The repository of each volume that has a policy."""
-    return {volume: policy.to for volume, policy in backup_policies(holdings.workloads).items()}
+def destinations(holdings: Holdings) -> dict[str, str]:
+    """The repository of each volume that has a policy: its own, or that of its stack."""
+    found = {volume: policy.to for volume, policy in backup_policies(holdings.workloads).items()}
+    for stack in holdings.stacks:
+        if policy := stack.contents.backup:
+            members = members_of(stack.name, policy, holdings.workloads, holdings.pins).members
+            found |= {member.volume: policy.to for member in members}
+    return found
 
 
 def _mounts(holdings: Holdings) -> Iterator[tuple[Gap, str]]:
-    covered = _destinations(holdings)
+    covered = destinations(holdings)
+    memberships = (members_of(stack.name, None, holdings.workloads, holdings.pins) for stack in holdings.stacks)
+    reasons = {outsider.source: outsider.reason for membership in memberships for outsider in membership.outside}
     for workload in holdings.workloads:
         for mount in workload.mounts:
-            if gap := _mount_gap(mount, covered, holdings.backed_up):
-                yield gap, workload.name
+            name = mount.source
+            if mount.type == "bind" and not (NO_DATA.fullmatch(name) or _OF_HOST.fullmatch(name)):
+                advice = "turn it into a volume or a config"
+                yield Gap(GapKind.BIND_MOUNT, name, "skep saves no path of a node", advice), workload.name
+            elif name in covered and name not in holdings.backed_up:
+                yield Gap(GapKind.VOLUME, name, f"it has no backup in {covered[name]}", "back it up"), workload.name
+            elif name not in covered and _is_lost_with_node(mount, holdings.pins.get(name)):
+                yield _uncovered(mount, unsuited(mount) or reasons.get(name)), workload.name
 
 
-def _mount_gap(mount: Mount, covered: Collection[str], backed_up: Collection[str]) -> Gap | None:
-    if mount.type == "bind" and not NO_DATA.fullmatch(mount.source):
-        return Gap(GapKind.BIND_MOUNT, mount.source, "skep saves no host path", "turn it into a volume or a config")
-    if mount.type != "volume" or mount.disposable or not is_on_disk(mount.driver, mount.options):
-        return None
-    if not is_local(mount):
-        name, advice = mount.source or mount.target, "use a volume with a fixed name and no driver options"
-        return Gap(GapKind.VOLUME, name, "it cannot have a backup policy", advice)
-    if mount.source not in covered:
+def _is_lost_with_node(mount: Mount, pin: Pin | None) -> bool:
+    is_remote = not is_on_disk(mount.driver, mount.options) or (pin is not None and pin.exempt == "remote")
+    return mount.type == "volume" and not (mount.disposable or is_remote)
+
+
+def _uncovered(mount: Mount, reason: Exclusion | None) -> Gap:
+    if reason in (None, Exclusion.BORROWED, Exclusion.DISPOSABLE):
         return Gap(GapKind.VOLUME, mount.source, "it has no backup policy", "add one, or mark it as disposable")
-    if mount.source not in backed_up:
-        return Gap(GapKind.VOLUME, mount.source, "it has no backup yet", "take one")
-    return None
+    assert reason is not None
+    return Gap(GapKind.VOLUME, mount.source or mount.target, reason.text, "skep copies only volumes that it can pin")
 
 
 def _objects(holdings: Holdings) -> Iterator[tuple[Gap, str]]:
@@ -88,15 +104,17 @@ def _objects(holdings: Holdings) -> Iterator[tuple[Gap, str]]:
 
 
 def _images(holdings: Holdings) -> Iterator[tuple[Gap, str]]:
+    advice = "push it to a registry outside the cluster"
     for workload in holdings.workloads:
-        if workload.image in holdings.local_images:
-            advice = "push it to a registry outside the cluster"
+        if _is_node(re.sub(r":[0-9]+$", "", registry_host(workload.image)).strip("[]"), holdings.addresses):
+            yield Gap(GapKind.IMAGE, workload.image, "its registry is on a node", advice), workload.name
+        elif workload.image in holdings.local_images:
             yield Gap(GapKind.IMAGE, workload.image, "no registry is known to have it", advice), workload.name
 
 
 def _repositories(holdings: Holdings) -> Iterator[Gap]:
     """A repository that no policy names, such as one for moves, holds nothing that must come back."""
-    used = {*_destinations(holdings).values()}
+    used = {*destinations(holdings).values()}
     for repository in holdings.repositories:
         if repository.name in used and (place := _place_inside(repository, holdings.addresses)):
             detail = f"it is {place}, so its backups may be lost with the cluster"

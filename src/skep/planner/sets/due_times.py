@@ -1,0 +1,37 @@
+"""Says from when the schedules of a stack's backups and drills count, and what their due times wait for."""
+
+from skep.model.schedules import ScheduleStart
+from skep.model.stack_transfers import StackTransferKind, StackTransferRecord
+from skep.model.transfers import TransferState
+from skep.planner.sets.members import CoveredStack
+
+
+def schedule_name(stack: str, kind: StackTransferKind) -> str:
+    """`shop/drill`."""
+    return f"{stack}/{kind}"
+
+
+def schedules_of(covered: CoveredStack, record: StackTransferRecord) -> dict[StackTransferKind, ScheduleStart]:
+    """The schedules that have work. Drills begin with the first set, so none fails or is overdue before it."""
+    policy, found = covered.policy, {}
+    if covered.members and policy.schedule:
+        found[StackTransferKind.BACKUP] = ScheduleStart("", policy.schedule, policy.timezone, covered.changed_s)
+    good = record.last_good
+    if covered.members and policy.drill and good and (good.cluster, good.repository) == (covered.cluster, policy.to):
+        began_s = good.due_s - 1 if good.due_s else good.created_s  # a drill may be due together with that backup
+        since_s = max(covered.changed_s, began_s)
+        found[StackTransferKind.DRILL] = ScheduleStart("", policy.drill, policy.timezone, since_s)
+    return found
+
+
+def hold_of(record: StackTransferRecord, kind: StackTransferKind) -> str:
+    """A due time waits for a transfer of another kind. A transfer of its own kind makes it needless."""
+    active = record.active
+    return f"the {active.kind} of stack {record.stack} was running" if active and active.kind is not kind else ""
+
+
+def turn_s(record: StackTransferRecord, kind: StackTransferKind, now_s: float) -> float:
+    """The wall time until which transfers of other kinds have kept this kind waiting, or 0."""
+    unstarted = (TransferState.MISSED, TransferState.SKIPPED)
+    others = (other for other in record.transfers if other.kind is not kind and other.state not in unstarted)
+    return max((now_s if other.is_active else min(now_s, other.ended_s) for other in others), default=0.0)

@@ -1,0 +1,137 @@
+"""Derives the problems of a stack's backups, restores and drills, and their summary for lists."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from skep.model.backup_policy import StackPolicy
+from skep.model.durations import time_text
+from skep.model.overview import Attention, ProblemView
+from skep.model.schedules import ScheduleStart
+from skep.model.spec import Kind
+from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.transfers import TransferState
+from skep.model.volume_views import StackBackupSummary, VolumeView
+from skep.planner.backups.policy_checks import policy_text
+from skep.planner.backups.problems import SHOWN_S
+from skep.planner.overdue import Recurrence, overdue_s
+from skep.planner.schedules import LATE_MAX_S
+from skep.planner.sets.due_times import turn_s
+from skep.planner.sets.members import CoveredStack
+
+BACKUP, RESTORE, DRILL = StackTransferKind.BACKUP, StackTransferKind.RESTORE, StackTransferKind.DRILL
+
+OVERDUE = {BACKUP: "BackupOverdue", DRILL: "DrillOverdue"}
+_FAILED = {BACKUP: "BackupFailed", RESTORE: "RestoreFailed", DRILL: "DrillFailed"}
+
+PLANNING_S = 120.0
+"""A due time is stored only after the jobs of its plan."""
+
+
+def stack_problems(
+    record: StackTransferRecord,
+    covered: CoveredStack | None,
+    starts: Mapping[StackTransferKind, ScheduleStart],
+    now_s: float,
+) -> list[ProblemView]:
+    """At most one problem for each kind, since a failure explains why work is overdue."""
+    problems = []
+    for kind in StackTransferKind:
+        failed = failures(record, kind)
+        lasts = covered and covered.members and kind is not RESTORE
+        if failed and (lasts or abs(now_s - failed[0].ended_s) < SHOWN_S):
+            problem = _problem(record, failed[0].cluster, kind, _FAILED[kind], f"its last {kind} failed")
+            problems.append(replace(problem, error=failed[0].error, since_s=failed[-1].ended_s))
+        elif covered and kind in starts and now_s >= (late_s := _overdue_s(record, kind, starts[kind], now_s)):
+            last = next((transfer for transfer in record.transfers if transfer.kind is kind), None)
+            why = last.error or last.message if last and last.state is not TransferState.SUCCEEDED else ""
+            problem = _problem(record, covered.cluster, kind, OVERDUE[kind], f"its {kind} is overdue")
+            problems.append(replace(problem, error=why, since_s=late_s))
+    return problems
+
+
+def _last_success(record: StackTransferRecord, kind: StackTransferKind) -> StackTransfer | None:
+    return {BACKUP: record.last_good or record.lost_backup, DRILL: record.last_proof}.get(kind)
+
+
+def failures(record: StackTransferRecord, kind: StackTransferKind) -> list[StackTransfer]:
+    """The failures that no success has followed, newest first. The drill of an older set does not count as one."""
+    own = [transfer for transfer in record.transfers if transfer.kind is kind]
+    if (last := _last_success(record, kind)) and last.kind is kind and not record.named(last.id):
+        own = sorted([*own, last], key=lambda transfer: -transfer.created_s)
+    found, passed = [], list[StackTransfer]()
+    for transfer in own:
+        is_mended = any(kind is not DRILL or success.set_s >= transfer.set_s for success in passed)
+        if transfer.state is TransferState.SUCCEEDED:
+            passed.append(transfer)
+        elif transfer.state is TransferState.FAILED and not is_mended:
+            found.append(transfer)
+    return found
+
+
+def _overdue_s(record: StackTransferRecord, kind: StackTransferKind, start: ScheduleStart, now_s: float) -> float:
+    """Due times during the last success were skipped for it, so they do not count."""
+    last = _last_success(record, kind)
+    since_s = max(start.since_s, min(now_s, last.ended_s) if last else 0.0)
+    own = (transfer for transfer in record.transfers if transfer.kind is kind)
+    missed = tuple((due.due_s, due.ended_s) for due in own if due.state is TransferState.MISSED)
+    is_catching_up = record.active is not None or now_s - turn_s(record, kind, now_s) < PLANNING_S
+    grace_s = LATE_MAX_S if is_catching_up else PLANNING_S
+    return overdue_s(Recurrence(start.schedule, start.timezone, since_s, missed, grace_s))
+
+
+def _problem(
+    record: StackTransferRecord, cluster: str, kind: StackTransferKind, reason: str, cause: str
+) -> ProblemView:
+    stack, good, proof = record.stack, record.last_good, record.last_proof
+    standing = {
+        BACKUP: f"; the last good one is from {time_text(good.set_s)}" if good else "; it has no good one",
+        DRILL: f"; a backup was last proven at {time_text(proof.ended_s)}" if proof else "; no backup is proven",
+        RESTORE: "",
+    }
+    advice = {
+        BACKUP: f"Fix the cause. The next good backup ends this problem. To take one: `skep stack backup {stack}`.",
+        DRILL: "Its backups may not restore. Fix the cause, and take a new backup if the set is at fault. The next "
+        f"drill that passes ends this problem. To run one: `skep stack drill {stack}`.",
+        RESTORE: "Fix the cause, and repeat the restore. This problem ends then, or after a day.",
+    }
+    return ProblemView(
+        id=f"{Kind.STACK}/{stack}/{kind.capitalize()}",
+        attention=Attention.NEEDS_YOU,
+        kind=Kind.STACK.value,
+        subject=stack,
+        name=stack,
+        reason=reason,
+        cause=cause + standing[kind],
+        cluster=cluster,
+        advice=advice[kind],
+        command=f"skep stack backups {stack}",
+    )
+
+
+# --- Lists
+
+
+def with_stack(view: VolumeView, record: StackTransferRecord, policy: StackPolicy | None, now_s: float) -> VolumeView:
+    """Add the backups of a volume's stack. A set counts for the volume only if it has a part of it."""
+    view = replace(view, stack_backups=_summary(record))
+    if policy:
+        error = next((failure.error for failure in failures(record, BACKUP)), "")
+        view = replace(view, repository=policy.to, policy=policy_text(policy, now_s), backup_error=error)
+    last = record.last_good or record.lost_backup
+    part = next((part for part in last.parts if part.volume == view.name), None) if last else None
+    if last is None or part is None or last.cluster != view.cluster or last.set_s < view.backup_s:
+        return view
+    if record.lost_backup:
+        return replace(view, is_backup_lost=not view.backup_s)
+    size_bytes = view.size_bytes if part.service or view.size_bytes is not None else part.size_bytes
+    return replace(view, backup_s=last.set_s, size_bytes=size_bytes, is_backup_lost=False)
+
+
+def _summary(record: StackTransferRecord) -> StackBackupSummary:
+    errors = (next((failure.error for failure in failures(record, kind)), "") for kind in (BACKUP, DRILL))
+    summary = StackBackupSummary(record.stack, record.active, next(errors), next(errors))
+    if good := record.last_good:
+        summary = replace(summary, set_id=good.set_id, set_s=good.set_s)
+    if good and (drill := record.last_proof):
+        summary = replace(summary, proof=drill.proof, proven_s=drill.ended_s, restore_s=drill.restore_s)
+    return summary
