@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.doctor import Check, CheckResult, Checkup, Finding
+from skep.model.gaps import Gap, GapKind
 from tests.api.bodies import as_json
 from tests.api.front_double import FrontDouble
 from tests.cli.shell import Shell, check_golden
@@ -28,6 +29,13 @@ def test_alike_findings_share_a_row_and_failures_are_counted(shell: Shell, front
     result = shell.skep("doctor", "prod")
     assert (result.code, result.err) == (1, "skep: cluster prod: 1 check failed, and 1 check could not be made\n")
     check_golden("doctor", result.out)
+
+
+def test_gaps_follow_the_checks_and_fail_nothing(shell: Shell, front: FrontDouble) -> None:
+    front.checkup = Checkup("prod", 0.0, True, (DISK,), (Gap(GapKind.VOLUME, "data", "why", "advice", ("db",)),))
+    result = shell.skep("doctor", "prod")
+    assert result.code == 0
+    assert " ".join(result.out.split()).endswith("not come back: KIND NAME SERVICES DETAIL volume data db why; advice")
 
 
 @pytest.mark.parametrize(("findings", "code"), [(FINDINGS[:4], 0), (FINDINGS, 1)])

@@ -373,7 +373,7 @@ def _stack_transfer_commands() -> tuple[Command, ...]:
     at, spare = _at_option("set"), _node_option("Restore the volumes here that have no working node.")
     changes = (WHY, DRY_RUN, WAITS[0], COPY_TIMEOUT, OUTPUT)
     rows = {
-        "backup": (to, *changes),
+        "backup": (to, switch("confirmed", "--yes", help="Go ahead even if a dump may not fit on its node."), *changes),
         "backups": (source, OUTPUT),
         "restore": (at, spare, source, *REPLACES, *changes),
         "drill": (at, _node_option("Run the drill on this node."), source, *changes),

@@ -69,14 +69,15 @@ class TransferRequests(ABC):
             emit(plan, self.form, lambda: [*plan_lines(plan), UNCHANGED])
             flush()
             if not dry_run:
-                raise Failure(f"{title(plan)} replaces data. To go ahead, add --yes")
+                harm = "may fill a disk" if kind == "backup" else "replaces data"
+                raise Failure(f"{title(plan)} {harm}. To go ahead, add --yes")
             return
         if self.form == "table":
             say(*plan_lines(plan))
             flush()
         if asks:
             ask()
-            body |= {"force": has_losses, **self.planned_source(plan)}
+            body |= {"force": has_losses, **(self.planned_source(plan) if kind == "restore" else {})}
         started = self.client.post(self.path(kind), body, ASK_S)
         if wait or started["state"] == "skipped":
             self._report(self._follow(started, timeout_s))

@@ -28,15 +28,16 @@ NOT_READ = "reading a repository requires skep:admin, so only the last set is li
 
 class StackBackupBody(Body):
     """repository: defaults to that of the stack's policy, or else the only one. why: a reason, shown in the history
-    and in events."""
+    and in events. force: go ahead although the plan has losses."""
 
     kind: ClassVar[StackTransferKind] = StackTransferKind.BACKUP
 
     repository: str = ""
     why: Why = ""
+    force: bool = False
 
     def about(self, stack: str, request: Request) -> StackTransferRequest:
-        return StackTransferRequest(self.kind, stack, who(request), self.why, self.repository)
+        return StackTransferRequest(self.kind, stack, who(request), self.why, self.repository, force=self.force)
 
 
 class StackDrillBody(StackBackupBody):
@@ -62,11 +63,10 @@ class StackRestoreBody(StackDrillBody):
 
     kind = StackTransferKind.RESTORE
 
-    force: bool = False
     no_save: bool = False
 
     def about(self, stack: str, request: Request) -> StackTransferRequest:
-        return replace(super().about(stack, request), force=self.force, no_save=self.no_save)
+        return replace(super().about(stack, request), no_save=self.no_save)
 
 
 class StackCancelBody(Body):

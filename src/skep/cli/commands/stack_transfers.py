@@ -13,7 +13,7 @@ from skep.cli.volume_tables import View, proof_text, short_id
 from skep.model.sizes import size_text
 
 
-def backup(client: Client, name: str, form: str, **options: Any) -> None:
+def backup(client: Client, name: str, confirmed: bool, form: str, **options: Any) -> None:
     """Back up all volumes of a stack as one set.
 
     Services with a `dump` go on running. The writers of the other volumes stop once, unless their policy says `while:
@@ -24,7 +24,7 @@ def backup(client: Client, name: str, form: str, **options: Any) -> None:
       skep stack backup shop --wait
       skep stack backup shop --to offsite --dry-run
     """
-    _Requests(client, name, form).start("backup", {}, **options)
+    _Requests(client, name, form).start("backup", {"force": confirmed}, **options)
 
 
 def restore(

@@ -1,8 +1,9 @@
-"""Reports the problems of backups, moves, restores and repositories. `planner/backups/problems.py` decides."""
+"""Reports the problems of backups, moves, restores, drills and repositories. The planner decides."""
 
 import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from skep.controller.backups.policies import Policies
 from skep.controller.loop.alarm import CLOCK_CHECK_S, Alarm
@@ -25,9 +26,11 @@ from skep.planner.backups.problems import (
     volume_problems,
 )
 from skep.planner.backups.upkeep import Covered
+from skep.planner.sets.due_times import schedule_name, schedules_of
 from skep.planner.sets.members import CoveredStack
+from skep.planner.sets.problems import OVERDUE, stack_problems
 from skep.ports import Clock, Store
-from skep.store.documents import BACKUP_SCHEDULES_PATH, decode
+from skep.store.documents import BACKUP_SCHEDULES_PATH, STACK_SCHEDULES_PATH, decode
 
 PAUSE_S = 0.5
 """The least time between two updates."""
@@ -84,11 +87,22 @@ class BackupProblems:
         for name, record in sorted(records.items()):
             policy = covered[name].policy if name in covered else None
             problems += volume_problems(record, policy, starts.get(name, now_s), now_s)
-        problems = [p for p in problems if not (p.reason == "BackupOverdue" and self._excuses(p.since_s))]
+        stacks = await self._policies.stacks()
+        for name in sorted({*stacks, *(record.stack for record in self._stacks.all())}):
+            problems += await self._of_stack(name, stacks.get(name))
+        problems = [p for p in problems if not (p.reason in OVERDUE.values() and self._excuses(p.since_s))]
         for upkeep in filter(None, map(self._upkeep.known.get, self._repositories)):
             problems += self._of_repository(upkeep, await self._policies.using(upkeep.name), now_s)
         self._publish("backups", problems)
-        return bool(starts or problems)
+        return bool(starts or stacks or problems)
+
+    async def _of_stack(self, name: str, covered: CoveredStack | None) -> list[ProblemView]:
+        declared = schedules_of(covered, self._stacks.of(name)) if covered else {}
+        starts = {
+            kind: await self._start_of(STACK_SCHEDULES_PATH + schedule_name(name, kind), start)
+            for kind, start in declared.items()
+        }
+        return stack_problems(self._stacks.of(name), covered, starts, self._clock.wall_s())
 
     def _of_repository(self, record: UpkeepRecord, own: Sequence[Covered], now_s: float) -> Iterator[ProblemView]:
         """Without a policy it gets no upkeep, which alone could end the problems of its checks."""
@@ -102,10 +116,14 @@ class BackupProblems:
         yield from repository_problems(record) if own else ()
 
     async def _since_s(self, covered: CoveredVolume) -> float:
-        """When the volume got its schedule. The scheduler may not have stored that yet."""
-        if stored := await self._store.get(BACKUP_SCHEDULES_PATH + covered.name):
+        declared = ScheduleStart("", covered.policy.schedule, covered.policy.timezone, covered.changed_s)
+        return (await self._start_of(BACKUP_SCHEDULES_PATH + covered.name, declared)).since_s
+
+    async def _start_of(self, path: str, declared: ScheduleStart) -> ScheduleStart:
+        """The start of a schedule. The scheduler may not have stored that yet."""
+        if stored := await self._store.get(path):
             with suppress(RefusedError):
                 start = decode(ScheduleStart, stored.value)
-                if (start.schedule, start.timezone) == (covered.policy.schedule, covered.policy.timezone):
-                    return start.since_s
-        return min(self._pause.counted_from_s(covered.changed_s), self._clock.wall_s())
+                if (start.schedule, start.timezone) == (declared.schedule, declared.timezone):
+                    return start
+        return replace(declared, since_s=min(self._pause.counted_from_s(declared.since_s), self._clock.wall_s()))

@@ -11,7 +11,7 @@ from skep.model.restic import Repository
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.transfers import Transfer
 from skep.planner.render.service_spec import image_of
-from skep.planner.sets.gaps import Holdings, destinations, gaps
+from skep.planner.sets.gaps import Holdings, gaps
 from skep.planner.volumes.sites import SwarmData
 from skep.store.documents import spec_of
 
@@ -27,19 +27,16 @@ class Gaps:
     has_folder: bool
 
     async def of(self, cluster: str, data: SwarmData) -> tuple[Gap, ...]:
-        """A backup counts only in the repository that the volume's policy names now."""
         holdings = await self._declared(cluster)
         bare = {service.name for service in data.services if "@" not in image_of(service.spec)}
         holdings = replace(
             holdings,
             addresses={address for node in data.nodes for address in (node.addr, node.hostname)},
             local_images={workload.image for workload in holdings.workloads if workload.name in bare},
+            backed_up=self.last_backups(cluster),
             pins=data.pins,
         )
-        wanted, backups = destinations(holdings), self.last_backups(cluster).items()
-        return gaps(
-            replace(holdings, backed_up={name for name, last in backups if last.repository == wanted.get(name)})
-        )
+        return gaps(holdings)
 
     async def _declared(self, cluster: str) -> Holdings:
         documents = [document for document in await self.catalog.list() if not document.fault]

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import NamedTuple
 
-from skep.model.backup_policy import BackupPolicy, Keep
+from skep.model.backup_policy import BackupPolicy, Keep, StackPolicy
 from skep.model.durations import duration_text, time_text
 from skep.model.errors import Fault, did_you_mean
 from skep.model.restic import Repository
@@ -158,9 +158,15 @@ def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
     """Describe a policy in a line, or return "" without one."""
     if policy is None:
         return ""
-    next_s = next_due_s(policy.schedule, policy.timezone, now_s) if policy.schedule else None
-    when = f"on the schedule {policy.schedule}, next at {time_text(next_s)}" if next_s else "only on a command"
-    return f"backups go to {policy.to} {when}; keeps {_rules(policy.keep) if policy.keep else 'all'}"
+
+    def when(schedule: str) -> str:
+        next_s = next_due_s(schedule, policy.timezone, now_s) if schedule else None
+        return f"on the schedule {schedule}, next at {time_text(next_s)}" if next_s else "only on a command"
+
+    text = f"backups go to {policy.to} {when(policy.schedule)}; keeps {_rules(policy.keep) if policy.keep else 'all'}"
+    if isinstance(policy, StackPolicy):
+        text += "; a backup precedes each release" * policy.before_release + f"; drills run {when(policy.drill)}"
+    return text
 
 
 def _described(volume: str, promise: _Promise, now_s: float) -> str:

@@ -66,7 +66,7 @@ def _damage(record: TransferRecord) -> ProblemView | None:
 def _failed_change(record: TransferRecord, now_s: float) -> ProblemView | None:
     """The last move or restore, if it has failed. A user may have started it without waiting."""
     last = next((one for one in record.transfers if one.kind is not TransferKind.BACKUP), None)
-    if last is None or last.state is not TransferState.FAILED or not _is_recent(last, now_s):
+    if last is None or last.stack or last.state is not TransferState.FAILED or not _is_recent(last, now_s):
         return None
     what = f"move to node {last.target}" if last.kind is TransferKind.MOVE and last.target else last.kind
     advice = f"Fix the cause, and repeat the {last.kind}. This problem ends then, or after a day."
@@ -98,13 +98,14 @@ def _backup_problem(
 
 
 def failed_backups(record: TransferRecord) -> list[Transfer]:
-    """The backups that have failed since the last good one, newest first."""
+    """The backups that have failed since the last good one, newest first. Those of its stack are the stack's."""
     good, transfers = record.last_good or record.lost_backup, record.transfers
     if good and any(one.id == good.id for one in transfers):
         transfers = tuple(takewhile(lambda one: one.id != good.id, transfers))
     elif good:  # it is a move that is stored with another volume
         transfers = tuple(one for one in transfers if one.created_s > good.created_s)
-    return [one for one in transfers if one.kind is TransferKind.BACKUP and one.state is TransferState.FAILED]
+    own = (transfer for transfer in transfers if transfer.kind is TransferKind.BACKUP and not transfer.stack)
+    return [backup for backup in own if backup.state is TransferState.FAILED]
 
 
 def _recurrence(record: TransferRecord, policy: BackupPolicy, since_s: float) -> Recurrence:

@@ -17,7 +17,7 @@ def schedules_of(covered: CoveredStack, record: StackTransferRecord) -> dict[Sta
     if covered.members and policy.schedule:
         found[StackTransferKind.BACKUP] = ScheduleStart("", policy.schedule, policy.timezone, covered.changed_s)
     good = record.last_good
-    if covered.members and policy.drill and good and (good.cluster, good.repository) == (covered.cluster, policy.to):
+    if covered.members and policy.drill and good and good.cluster == covered.cluster:
         began_s = good.due_s - 1 if good.due_s else good.created_s  # a drill may be due together with that backup
         since_s = max(covered.changed_s, began_s)
         found[StackTransferKind.DRILL] = ScheduleStart("", policy.drill, policy.timezone, since_s)

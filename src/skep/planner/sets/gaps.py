@@ -75,7 +75,7 @@ def _mounts(holdings: Holdings) -> Iterator[tuple[Gap, str]]:
                 advice = "turn it into a volume or a config"
                 yield Gap(GapKind.BIND_MOUNT, name, "skep saves no path of a node", advice), workload.name
             elif name in covered and name not in holdings.backed_up:
-                yield Gap(GapKind.VOLUME, name, f"it has no backup in {covered[name]}", "back it up"), workload.name
+                yield Gap(GapKind.VOLUME, name, "it has no backup yet", "back it up"), workload.name
             elif name not in covered and _is_lost_with_node(mount, holdings.pins.get(name)):
                 yield _uncovered(mount, unsuited(mount) or reasons.get(name)), workload.name
 

@@ -49,17 +49,10 @@ def stack_problems(
     return problems
 
 
-def _last_success(record: StackTransferRecord, kind: StackTransferKind) -> StackTransfer | None:
-    return {BACKUP: record.last_good or record.lost_backup, DRILL: record.last_proof}.get(kind)
-
-
 def failures(record: StackTransferRecord, kind: StackTransferKind) -> list[StackTransfer]:
     """The failures that no success has followed, newest first. The drill of an older set does not count as one."""
-    own = [transfer for transfer in record.transfers if transfer.kind is kind]
-    if (last := _last_success(record, kind)) and last.kind is kind and not record.named(last.id):
-        own = sorted([*own, last], key=lambda transfer: -transfer.created_s)
     found, passed = [], list[StackTransfer]()
-    for transfer in own:
+    for transfer in (transfer for transfer in record.transfers if transfer.kind is kind):
         is_mended = any(kind is not DRILL or success.set_s >= transfer.set_s for success in passed)
         if transfer.state is TransferState.SUCCEEDED:
             passed.append(transfer)
@@ -70,7 +63,7 @@ def failures(record: StackTransferRecord, kind: StackTransferKind) -> list[Stack
 
 def _overdue_s(record: StackTransferRecord, kind: StackTransferKind, start: ScheduleStart, now_s: float) -> float:
     """Due times during the last success were skipped for it, so they do not count."""
-    last = _last_success(record, kind)
+    last = record.last_proof if kind is DRILL else record.last_good or record.lost_backup
     since_s = max(start.since_s, min(now_s, last.ended_s) if last else 0.0)
     own = (transfer for transfer in record.transfers if transfer.kind is kind)
     missed = tuple((due.due_s, due.ended_s) for due in own if due.state is TransferState.MISSED)
@@ -123,7 +116,7 @@ def with_stack(view: VolumeView, record: StackTransferRecord, policy: StackPolic
         return view
     if record.lost_backup:
         return replace(view, is_backup_lost=not view.backup_s)
-    size_bytes = view.size_bytes if part.service or view.size_bytes is not None else part.size_bytes
+    size_bytes = view.size_bytes if part.service or part.size_bytes is None else part.size_bytes
     return replace(view, backup_s=last.set_s, size_bytes=size_bytes, is_backup_lost=False)
 
 

@@ -9,12 +9,13 @@ import { mayChange } from "./target.js";
 const dialogs = () => import("./volumes.js");
 
 /**
- * The buttons that apply to the volume now. None for a viewer, and while the server is unreachable.
+ * The buttons that apply to the volume now. None for a viewer, while the server is unreachable, and during a transfer
+ * of its stack.
  * @param {VolumeView} volume
  * @param {string} [style] The buttons' class.
  */
 export function volumeButtons(volume, style = "") {
-  if (!mayChange() || volume.state === "remote") return [];
+  if (!mayChange() || volume.state === "remote" || volume.stackBackups?.transfer) return [];
   const { name, transfer, state } = volume;
   /** @type {(label: string, open: () => unknown) => HTMLElement} */
   const button = (label, open) =>

@@ -78,6 +78,7 @@ export interface Checkup {
   atSeconds: number;
   passed: boolean;
   findings: Array<Finding>;
+  gaps: Array<Gap>;
 }
 
 export interface CleanBody {
@@ -284,6 +285,16 @@ export interface Finding {
   nodeId: string;
   network: string;
 }
+
+export interface Gap {
+  kind: GapKind;
+  name: string;
+  detail: string;
+  advice: string;
+  services: Array<string>;
+}
+
+export type GapKind = "repository" | "volume" | "bind-mount" | "stack" | "workload" | "secret" | "config" | "network" | "image";
 
 export interface GenerationBody {
   key: string;
@@ -613,6 +624,20 @@ export interface ProblemView {
   remedy: Remedy | null;
 }
 
+export type Proof = "files restored" | "verified";
+
+export interface RebuildBody {
+  files: Array<FileBody>;
+  stacks: Array<string>;
+  startEmpty?: Array<string>;
+}
+
+export interface RebuildView {
+  restores: Array<string>;
+  gaps: Array<string>;
+  notes: Array<string>;
+}
+
 export interface ReceiverAnswer {
   accepted: boolean;
   status: string;
@@ -663,6 +688,7 @@ export interface ReplicaSummary {
 
 export interface RepositoriesBody {
   repositories: Record<string, RepositoryBody>;
+  mayCreate?: boolean;
 }
 
 export interface RepositoryBody {
@@ -893,6 +919,19 @@ export interface Session {
   servers: Array<string>;
 }
 
+export interface SetView {
+  id: string;
+  timeSeconds: number;
+  repository: string;
+  parts: Array<StackPartView>;
+  sizeBytes: number | null;
+  revision: number;
+  reason: string;
+  proof: Proof | null;
+  provenSeconds: number;
+  restoreSeconds: number;
+}
+
 export interface SnapshotView {
   id: string;
   timeSeconds: number;
@@ -900,6 +939,39 @@ export interface SnapshotView {
   purpose: "backup" | "saved" | "dump";
   sizeBytes: number | null;
   stack: string;
+}
+
+export interface StackBackupBody {
+  repository?: string;
+  why?: string;
+  force?: boolean;
+}
+
+export interface StackBackupSummary {
+  stack: string;
+  transfer: StackTransfer | null;
+  backupError: string;
+  drillError: string;
+  setId: string;
+  setSeconds: number;
+  proof: Proof | null;
+  provenSeconds: number;
+  restoreSeconds: number;
+}
+
+export interface StackBackupsView {
+  stack: string;
+  cluster: string;
+  sets: Array<SetView>;
+  transfers: Array<StackTransfer>;
+  lastProof: StackTransfer | null;
+  errors: Array<string>;
+  notes: Array<string>;
+  policy: string;
+}
+
+export interface StackCancelBody {
+  why?: string;
 }
 
 export interface StackChangeBody {
@@ -933,6 +1005,15 @@ export interface StackDeployResult {
   warnings: Array<Fault>;
 }
 
+export interface StackDrillBody {
+  repository?: string;
+  why?: string;
+  force?: boolean;
+  atSeconds?: number | null;
+  setId?: string | null;
+  node?: string | null;
+}
+
 export interface StackFileBody {
   name: string;
   text: string;
@@ -943,6 +1024,15 @@ export interface StackLifecycleBody {
   why?: string;
   ifGeneration?: number | null;
   services?: Array<string>;
+}
+
+export interface StackPartView {
+  volume: string;
+  node: string;
+  service: string;
+  sizeBytes: number | null;
+  savedSnapshot: string;
+  nodeId: string;
 }
 
 export interface StackPlanBody {
@@ -977,6 +1067,16 @@ export interface StackPlanView {
   backsUp: boolean;
 }
 
+export interface StackRestoreBody {
+  repository?: string;
+  why?: string;
+  force?: boolean;
+  atSeconds?: number | null;
+  setId?: string | null;
+  node?: string | null;
+  noSave?: boolean;
+}
+
 export interface StackServiceView {
   name: string;
   state: string;
@@ -990,6 +1090,8 @@ export interface StackServiceView {
   previousBuild: string;
 }
 
+export type StackStep = "queued" | "dump" | "load" | "volumes" | "seal" | "clean" | "done";
+
 export interface StackTotalsView {
   created: number;
   configured: number;
@@ -999,6 +1101,53 @@ export interface StackTotalsView {
   orphaned: number;
   restarted: number;
   restarts: number;
+}
+
+export interface StackTransfer {
+  id: string;
+  kind: StackTransferKind;
+  stack: string;
+  cluster: string;
+  repository: string;
+  state: TransferState;
+  step: StackStep;
+  message: string;
+  setId: string;
+  setSeconds: number;
+  parts: Array<StackPartView>;
+  services: Array<string>;
+  who: string;
+  why: string;
+  release: number;
+  dueSeconds: number;
+  createdSeconds: number;
+  endedSeconds: number;
+  outageSeconds: number;
+  restoreSeconds: number;
+  proof: Proof | null;
+  bytesDone: number;
+  bytesTotal: number;
+  sizeBytes: number | null;
+  error: string;
+  failedStep: StackStep | null;
+  warning: string;
+}
+
+export type StackTransferKind = "backup" | "restore" | "drill";
+
+export interface StackTransferPlanView {
+  kind: StackTransferKind;
+  stack: string;
+  cluster: string;
+  repository: string;
+  setId: string;
+  setSeconds: number;
+  parts: Array<StackPartView>;
+  steps: Array<string>;
+  stops: Array<string>;
+  stopSeconds: number;
+  losses: Array<string>;
+  notes: Array<string>;
 }
 
 export interface Status {
@@ -1084,7 +1233,7 @@ export interface UnmanagedStackView {
   command: string;
 }
 
-export type UrlState = "unknown" | "answering" | "failing" | "stopped" | "halted";
+export type UrlState = "unknown" | "answering" | "failing" | "stopped" | "halted" | "paused";
 
 export interface UrlView {
   service: string;
@@ -1138,6 +1287,7 @@ export interface VolumeView {
   policy: string;
   backupError: string;
   isBackupLost: boolean;
+  stackBackups: StackBackupSummary | null;
 }
 
 export interface Work {

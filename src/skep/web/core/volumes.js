@@ -8,7 +8,7 @@ import { href } from "./router.js";
 import { store } from "./store.js";
 import { since } from "./time.js";
 
-/** @import { Transfer, VolumeView } from "./schema.js" */
+/** @import { StackTransfer, Transfer, VolumeView } from "./schema.js" */
 
 /** The words for each state, and who acts next. @type {Record<VolumeView["state"], [string, string]>} */
 const STATES = {
@@ -50,14 +50,17 @@ export function shortId(id) {
   return id.slice(0, 8);
 }
 
-/** `Moving to worker-2`. @param {Transfer} transfer */
-export function activity({ kind, repository, target, asName, error }) {
+/** `Moving to worker-2`. @param {Transfer | StackTransfer} transfer */
+export function activity(transfer) {
+  const { kind, repository, error } = transfer;
   if (error) return `Cleaning up after the ${kind}`;
   if (kind === "backup") return `Backing up to ${repository}`;
+  if (!("volume" in transfer)) return `${kind === "drill" ? "Drilling" : "Restoring"} set ${shortId(transfer.setId)}`;
+  const { target, asName } = transfer;
   return kind === "move" ? `Moving to ${target}` : `Restoring${asName && ` as ${asName}`}${target && ` on ${target}`}`;
 }
 
-/** The step of a running transfer, with a bar if its total is known. @param {Transfer} transfer */
+/** The step of a running transfer, with a bar if its total is known. @param {Transfer | StackTransfer} transfer */
 export function transferProgress(transfer) {
   const { bytesDone, bytesTotal } = transfer;
   const done = Math.min(bytesDone, bytesTotal);

@@ -12,6 +12,7 @@ import { Description, Resource } from "./details/description.js";
 import { Pager, portList, section, Table } from "./details/lists.js";
 import { revisionList } from "./details/revisions.js";
 import { DetailScreen } from "./details/screen.js";
+import { stackBackups } from "./details/stack-backups.js";
 import { objectPanel, problemNotes, readiness } from "./details/status.js";
 import { mayAffectVolumes, volumeList } from "./details/volumes.js";
 
@@ -73,6 +74,7 @@ export function render(name, signal) {
       if (!view && !error && rows.length === 0) return "loading";
       const cluster = view?.cluster || rows[0]?.service?.cluster || "";
       const count = view ?? { ready: rows.filter(SERVICES.isHealthy).length, desired: rows.length };
+      const member = view?.volumes.find((volume) => volume.stackBackups?.stack === name);
       return {
         breadcrumbs: [{ label: name }],
         badge: readyCount("stack", name),
@@ -81,6 +83,7 @@ export function render(name, signal) {
         main: table.draw(rows),
         side: [
           urlList(rows),
+          stackBackups(member, member?.policy),
           volumeList(view?.volumes, pagers.volumes),
           portList(ports(published.value ?? []), pagers.ports),
           revisionList(description, pagers.deploys),

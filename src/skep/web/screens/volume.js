@@ -12,6 +12,7 @@ import { duration, since, timestamp } from "../core/time.js";
 import { activity, lastBackup, nodeLink, shortId, transferProgress, volumeBadge } from "../core/volumes.js";
 import { Resource } from "./details/description.js";
 import { properties, section, Table } from "./details/lists.js";
+import { stackBackups } from "./details/stack-backups.js";
 import { statusPanel } from "./details/status.js";
 import { mayAffectVolumes } from "./details/volumes.js";
 
@@ -19,6 +20,9 @@ import { mayAffectVolumes } from "./details/volumes.js";
 /** @import { TableOptions } from "./details/lists.js" */
 
 await loadStyles("details");
+
+/** The ends of the IDs of the problems with a stack's data. */
+const STACK_TOPICS = /\/(Backup|Restore|Drill)$/;
 
 /** @param {SnapshotView} snapshot */
 function detailOf({ purpose, stack }) {
@@ -63,7 +67,7 @@ const TRANSFERS = {
   key: (one) => one.id,
   text: (one) => [one.kind, one.state, one.who, ...detailsOf(one)].join(" "),
   isHealthy: () => true,
-  empty: "There has been no backup, restore or move.",
+  empty: "There has been no backup, restore or move of this volume alone.",
 };
 
 /** The volume and its history. Only an admin's page has the repository read, because that starts a job. */
@@ -79,8 +83,11 @@ class Sources {
       draw();
     };
     this.name = name;
+    /** @param {VolumeListView} list */
+    const isChanging = ({ errors, volumes }) =>
+      errors.length > 0 || volumes.some((volume) => volume.name === name && volume.stackBackups?.transfer);
     /** @type {Resource<VolumeListView>} */
-    this.list = new Resource(`/v1/volumes?${query}`, draw, signal, ({ errors }) => errors.length > 0);
+    this.list = new Resource(`/v1/volumes?${query}`, draw, signal, isChanging);
     /** @type {Resource<VolumeHistoryView>} */
     this.stored = new Resource(`${path}&stored=true`, onStored, signal, ({ transfers }) => transfers.some(isRunning));
     /** @type {Resource<VolumeHistoryView>} */
@@ -124,14 +131,14 @@ export function render(argument, signal) {
     const history = stored.value?.transfers ?? [];
     const known = (read.value ?? stored.value)?.snapshots.map((one) => ({ ...one, volume }));
     const main = [known && snapshots.draw(known, originOf(read)), stored.value && transfers.draw(history)];
-    const side = [section("Details", null, properties(details(volume))), oldCopies(volume)];
+    const side = [section("Details", null, properties(details(volume))), stackBackups(volume), oldCopies(volume)];
     const columns = [h("div", { class: "detail-main" }, main), h("div", { class: "detail-side" }, side)];
     const faults = [...new Set([list, stored, read].flatMap(faultsOf))];
     patch(element, header(volume), status(volume, history[0], faults), h("div", { class: "detail-columns" }, columns));
   }
 
   store.subscribe((change) => {
-    if (change.all || mayAffectVolumes(change, [{ cluster }])) sources.refresh();
+    if (change.all || mayAffectVolumes(change, [sources.volume ?? { cluster }])) sources.refresh();
     if (change.all || change.problems.size) draw();
   }, signal);
   onQueryChange(() => sources.refresh(), signal);
@@ -175,6 +182,8 @@ function status(volume, last, faults) {
   const id = `${cluster}/${name}`;
   const waits = services.flatMap((one) => store.problemsOf("workload", one));
   const problems = [...store.problemsOf("volume", id), ...waits.filter((one) => one.reason === "WaitingForVolume")];
+  const stack = volume.stackBackups?.stack ?? "";
+  problems.push(...store.problemsOf("stack", stack).filter((problem) => STACK_TOPICS.test(problem.id)));
   const notes = faults.map((text) => h("p", { class: "status-note" }, message(capitalized(text))));
   const panel = { kind: "volume", id, cluster, events: [] };
   if (transfer) {
@@ -187,8 +196,10 @@ function status(volume, last, faults) {
       details: [details, notes],
     });
   }
-  const isReady = last?.state === "succeeded";
-  const summary = last ? outcome(last) : "This volume has no backup";
+  const isInSet = Boolean(stack) && volume.backupSeconds > (last && !last.stack ? last.endedSeconds : 0);
+  const isReady = isInSet || (last?.state === "succeeded" && !last.stack);
+  const alone = last && !last.stack ? outcome(last) : "This volume has no backup";
+  const summary = isInSet ? [`Backed up with stack ${stack} `, since(volume.backupSeconds, " ago")] : alone;
   return statusPanel({ ...panel, problems, summary, isReady, sign: !isReady && icon("unknown"), details: notes });
 }
 

@@ -96,7 +96,8 @@ export class Resource {
  */
 export function statusResource(kind, name, onLoad, signal) {
   /** @param {DescriptionView} view */
-  const isChanging = (view) => !view.converged || view.volumes.some((volume) => volume.transfer);
+  const isChanging = (view) =>
+    !view.converged || view.volumes.some((volume) => volume.transfer || volume.stackBackups?.transfer);
   return new Resource(`/v1/${kind}s/${encodeURIComponent(name)}`, onLoad, signal, isChanging);
 }
 

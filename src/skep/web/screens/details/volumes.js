@@ -23,12 +23,14 @@ export function volumeList(volumes, pager) {
 }
 
 /**
- * The events of a volume belong to its cluster.
+ * The events of a volume belong to its cluster, or to the stack with which it is backed up.
  * @param {Change} change
- * @param {readonly {cluster: string}[] | undefined} volumes
+ * @param {readonly {cluster: string, stackBackups?: {stack: string} | null}[] | undefined} volumes
  */
 export function mayAffectVolumes({ events }, volumes = []) {
-  return events.some(({ key }) => volumes.some(({ cluster }) => key === `cluster/${cluster}`));
+  return events.some(({ key }) =>
+    volumes.some(({ cluster, stackBackups }) => key === `cluster/${cluster}` || key === `stack/${stackBackups?.stack}`),
+  );
 }
 
 /** @param {VolumeView} volume */

@@ -1,0 +1,123 @@
+"""The commands for a stack's data, and the question before data is replaced."""
+
+import json
+import time
+from collections import deque
+from dataclasses import replace
+
+import pytest
+
+from skep.cli.completion import offered
+from skep.model.stack_transfers import Proof, SetView, StackBackupsView, StackPartView, StackTransfer, StackTransferKind
+from skep.model.transfers import TransferState
+from skep.model.volume_views import StackBackupSummary, VolumeListView
+from tests.api.front_double import FrontDouble
+from tests.api.running import Running
+from tests.api.transfers_double import PLAN, RESTORE, STACK_PLAN
+from tests.cli import test_volumes
+from tests.cli.shell import PROGRAM, Shell, check_golden
+from tests.cli.terminal import ENTER, Terminal
+
+PARTS = (StackPartView("shop_data", "worker-1", "shop_db"), StackPartView("shop_uploads", "worker-2"))
+RESTORED = replace(RESTORE, state=TransferState.SUCCEEDED, ended_s=RESTORE.created_s + 50, parts=PARTS)
+BACKED_UP = replace(RESTORED, kind=StackTransferKind.BACKUP, size_bytes=2**20, services=("shop_web",), outage_s=3.0)
+DRILLED = replace(RESTORED, kind=StackTransferKind.DRILL, proof=Proof.VERIFIED, restore_s=42.0)
+FAILED = replace(BACKED_UP, state=TransferState.FAILED, error="the dump is empty")
+SET = SetView(RESTORE.set_id, RESTORE.set_s, "offsite", PARTS, 2**20, 3, "schedule")
+
+
+@pytest.mark.parametrize(
+    ("ended", "end"),
+    [
+        (BACKED_UP, "lasted 3s.\nTo restore it, run: skep stack restore shop --at 5e7a0000 --from offsite"),
+        (RESTORED, "Stack shop is restored from set 5e7a0000 of 2027-01-15 05:13:20Z."),
+        (DRILLED, "Z: verified, restored in 42s."),
+        (replace(DRILLED, proof=Proof.FILES), "Z: files restored in 42s."),
+    ],
+)
+def test_a_wait_ends_with_the_result(shell: Shell, front: FrontDouble, ended: StackTransfer, end: str) -> None:
+    front.stack_transfers.states = deque([RESTORE, ended])
+    result = shell.skep("stack", ended.kind, "stack/shop", "--wait")
+    assert [(request.kind, request.stack) for request in front.stack_transfers.started] == [(ended.kind, "shop")]
+    assert (result.code, result.out[-len(end) - 1 :]) == (0, f"{end}\n")
+
+
+@pytest.mark.parametrize(
+    ("command", "last", "error"),
+    [
+        ("wait shop", FAILED, "the backup of stack shop failed: the dump is empty"),
+        ("wait shop --timeout 0.2s", RESTORE, "run: skep stack wait shop t2"),
+        ("backup shop", replace(FAILED, state=TransferState.SKIPPED), "was skipped"),
+        ("cancel shop", RESTORED, "no backup, restore or drill is running"),
+        ("drill shop/web", RESTORE, "is not a stack's name"),
+    ],
+)
+def test_only_a_success_exits_0(
+    shell: Shell, front: FrontDouble, command: str, last: StackTransfer, error: str
+) -> None:
+    front.stack_transfers.states = deque([last])
+    result = shell.skep("stack", *command.split())
+    assert (result.code, error in result.err) == (1, True)
+
+
+def test_a_restore_sends_its_options_only_with_a_confirmation(shell: Shell, front: FrontDouble) -> None:
+    front.stack_transfers.planned = replace(STACK_PLAN, losses=("a loss",))
+    command = "stack restore shop --at 5e7a0000 --node node/w3 --from old --no-save --why test -o json"
+    codes = [shell.skep(*f"{command} {flags}".split()).code for flags in ("", "--yes --dry-run", "--yes")]
+    [sent] = front.stack_transfers.started
+    assert (codes, sent.force, sent.no_save) == ([1, 0, 0], True, True)
+    assert (sent.set_id, sent.node, sent.repository, sent.why) == ("5e7a0000", "w3", "old", "test")
+
+
+def test_cancel_names_the_transfer_that_it_has_seen(shell: Shell, front: FrontDouble) -> None:
+    front.stack_transfers.states = deque([RESTORE, RESTORE, replace(RESTORE, state=TransferState.CANCELLED)])
+    assert (
+        shell.skep("stack", "cancel", "shop", "--wait", "--why", "no").out == "Cancelled the restore of stack shop.\n"
+    )
+    assert front.stack_transfers.cancels == [("t2", "no")]
+
+
+def test_backups_lists_sets_and_proofs(shell: Shell, front: FrontDouble, server: Running) -> None:
+    sets = (replace(SET, proof=Proof.VERIFIED, restore_s=42.0), replace(SET, id="01d00000", time_s=SET.time_s - 60))
+    known = StackBackupsView("shop", "managers", sets, (FAILED, DRILLED, BACKED_UP), DRILLED, policy="a policy")
+    front.stack_transfers.known = known
+    check_golden("stack-backups", shell.skep("stack", "backups", "shop").out)
+    assert offered("set", "5", {"socket": str(server.path), "name": "shop"}) == ["5e7a0000"]
+
+    front.stack_transfers.known = replace(known, errors=("cannot read it",))
+    result = shell.skep("stack", "backups", "shop", "-o", "json")
+    assert (result.code, result.err, len(json.loads(result.out)["sets"])) == (1, "skep: cannot read it\n", 2)
+
+
+def test_volume_ls_tells_of_a_stack_once(shell: Shell, front: FrontDouble) -> None:
+    ago_s = time.time() - 5 * 86_400
+    summary = StackBackupSummary("shop", RESTORE, "full", "torn", SET.id, ago_s, Proof.FILES, ago_s, 42.0)
+    member = replace(test_volumes.DATA, stack_backups=summary, backup_error="full")
+    front.volumes.listed = VolumeListView((member, replace(member, name="shop_uploads")))
+    assert shell.skep("volume", "ls").out.splitlines()[4:] == [
+        "stack shop: last set 5e7a0000, 5d ago; last proven 5d ago: files restored in 42s",
+        "stack shop: the last backup failed: full",
+        "stack shop: the last drill failed: torn",
+        "stack shop: a restore is running: queued",
+    ]
+
+
+def answered(shell: Shell, command: str, keys: str) -> int:
+    with Terminal([*PROGRAM, *command.split()], shell.environ()) as terminal:
+        terminal.expect("Go ahead? [y/N]")
+        terminal.type(keys)
+        code = terminal.exit_code()
+        assert terminal.text.count("- a step") == 1
+        return code
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("keys", "agrees"), [(f"y{ENTER}", True), (ENTER, False), ("\x04", False)])
+def test_a_terminal_asks_and_gets_the_planned_backup(shell: Shell, front: FrontDouble, keys: str, agrees: bool) -> None:
+    front.transfers.planned = replace(PLAN, losses=("a loss",), snapshot="4bba301e")
+    front.volumes.change = test_volumes.PLAN
+    commands = ("stack restore shop --at 1h", "volume restore shop_data", "volume rm shop_data")
+    assert {answered(shell, command, keys) for command in commands} == {int(not agrees)}
+    assert [(sent.set_id, sent.force) for sent in front.stack_transfers.started] == [(SET.id, False)] * agrees
+    assert [(sent.snapshot, sent.force) for sent in front.transfers.started] == [("4bba301e", True)] * agrees
+    assert [sent.force for sent, _ in front.volumes.requests if not sent.dry_run] == [False] * agrees

@@ -1,0 +1,78 @@
+"""The problems of a stack's backups and drills, and what its volumes show of them."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.model.backup_policy import StackPolicy
+from skep.model.stack_transfers import Proof, StackPartView, StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.transfers import TransferState
+from skep.model.volume_views import VolumeView
+from skep.model.volumes import VolumeState
+from skep.planner.sets.due_times import schedules_of
+from skep.planner.sets.members import CoveredStack, Member
+from skep.planner.sets.problems import stack_problems, with_stack
+
+DAY = 86_400
+POLICY = StackPolicy("offsite", "@daily", drill="0 12 * * *")
+SHOP = CoveredStack("prod", "shop", POLICY, (Member("shop_data"),), (), {})
+MANUAL = replace(SHOP, policy=replace(POLICY, schedule=""))
+PARTS = (StackPartView("shop_data", "worker-1", size_bytes=5),)
+
+
+def record_of(story: str) -> StackTransferRecord:
+    """Each transfer is `KIND STATE DAY`, oldest first. A further number is the day of its set."""
+    transfers = []
+    for kind, state, *days in map(str.split, filter(None, story.split(","))):
+        time_s, set_s = float(days[0]) * DAY, float(days[-1]) * DAY
+        bare = StackTransfer(days[0], StackTransferKind(kind), "shop", "prod", "offsite", TransferState(state))
+        times = replace(bare, due_s=time_s, created_s=time_s, ended_s=time_s + (7200 if state == "missed" else 60))
+        transfers.append(replace(times, set_s=set_s, parts=PARTS, proof=Proof.FILES))
+    last = {str(transfer.kind): transfer for transfer in transfers if transfer.state == "succeeded"}
+    return StackTransferRecord("shop", (*transfers[::-1],), last_good=last.get("backup"), last_proof=last.get("drill"))
+
+
+@pytest.mark.parametrize(
+    ("covered", "story", "day", "reasons"),
+    [
+        (SHOP, "", 2.001, ""),
+        (SHOP, "", 2.01, "BackupOverdue"),
+        (SHOP, "backup running 2", 2.01, ""),
+        (SHOP, "backup running 2", 2.1, "BackupOverdue"),
+        (SHOP, "backup missed 1", 1.1, "BackupOverdue"),
+        (SHOP, "backup failed 1, backup cancelled 2", 9, "BackupFailed"),
+        (SHOP, "backup failed 1, backup succeeded 2", 2.1, ""),
+        (SHOP, "backup succeeded 1", 9, "BackupOverdue DrillOverdue"),
+        (replace(SHOP, members=()), "backup failed 1", 9, ""),
+        (MANUAL, "", 30, ""),
+        (MANUAL, "backup succeeded 30", 31.4, ""),
+        (MANUAL, "backup succeeded 30", 31.6, "DrillOverdue"),
+        (MANUAL, "backup succeeded 30, drill succeeded 31.6", 31.7, ""),
+        (MANUAL, "drill failed 2 1, backup succeeded 3", 9, "DrillFailed"),
+        (MANUAL, "drill failed 3 2, drill succeeded 4 2", 4.1, ""),
+        (MANUAL, "drill failed 3 2, drill succeeded 4 1", 4.1, "DrillFailed"),
+        (MANUAL, "restore failed 1", 1.9, "RestoreFailed"),
+        (MANUAL, "restore failed 1", 2.1, ""),
+        (MANUAL, "restore failed 1, restore succeeded 1.1", 1.2, ""),
+        (None, "backup failed 1", 1.9, "BackupFailed"),
+        (None, "backup failed 1", 2.1, ""),
+    ],
+)
+def test_problems(covered: CoveredStack | None, story: str, day: float, reasons: str) -> None:
+    record = record_of(story)
+    found = stack_problems(record, covered, schedules_of(covered, record) if covered else {}, day * DAY)
+    assert [problem.reason for problem in found] == reasons.split()
+
+
+def test_a_set_counts_only_for_its_parts_and_while_its_repository_exists() -> None:
+    record = record_of("backup succeeded 1, drill succeeded 2 1")
+
+    def shown(name: str) -> tuple[object, ...]:
+        view = with_stack(VolumeView(name, "prod", VolumeState.PINNED), record, POLICY, 0)
+        assert view.stack_backups
+        return view.backup_s, view.size_bytes, view.is_backup_lost, view.stack_backups.proof
+
+    assert shown("shop_data") == (DAY, 5, False, Proof.FILES)
+    assert shown("shop_new")[:3] == (0, None, False)
+    record = replace(record, last_good=None, lost_backup=record.last_good)
+    assert shown("shop_data") == (0, None, True, None)
