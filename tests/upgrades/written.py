@@ -190,6 +190,7 @@ RUNS = {
 }
 CRON_LABELS = {f"swarm.cronjob.{k}": v for k, v in {"enable": "true", "schedule": "@hourly", "replicas": "2"}.items()}
 BACKUP = {"to": "offsite", "schedule": "@daily", "timezone": "Asia/Tokyo", "while": "running", "stop_deadline": "90s"}
+SETS = {"x-skep": {"backup": {**BACKUP, "keep": {"daily": 7}, "before_release": True, "drill": "@weekly"}}}
 
 STACK_FILES: Sequence[Mapping[str, object]] = [
     stack_file({"x-skep": {"leave": ["replicas", "image"], "rollback": "keep"}}),
@@ -199,5 +200,7 @@ STACK_FILES: Sequence[Mapping[str, object]] = [
     stack_file({}, {"x-skep": {"backup": {"to": "offsite"}}}),
     stack_file({}, {"x-skep": {"backup": {**BACKUP, "keep": {name.lower(): n for name, n in KEEP.items()}}}}),
     stack_file({"x-skep": {"url": "https://shop.example.org/health", "connect_to": "192.0.2.1", "expect_status": 401}}),
+    stack_file({}, {"x-skep": {"backup": {"while": "stopped"}}}, **SETS),
+    stack_file({"x-skep": {"dump_of": "data", "dump": "save $$SKEP_HOST", "load": "load", "verify": "check"}}, **SETS),
 ]
 """The keys of `x-skep`. The scenario has `encrypted`, which needs a file."""

@@ -15,6 +15,8 @@ _TOGETHER = ("dump_of", "dump", "load")
 _SHELL_TOKEN = re.compile(r"""\\.|'[^']*+'?|"(?:\\.|[^"\\])*+"?|(?<!\S)#[^\n]*|\|\||>\||\|""", re.DOTALL)
 """A pipe, and everything in which `|` is none."""
 
+_HOST_VARIABLE = re.compile(r"\$\{?SKEP_HOST\b")
+
 _PIPEFAIL = re.compile(r"^[^#\n]*\s-[a-zA-Z]*o\s+pipefail\b", re.MULTILINE)
 
 
@@ -46,6 +48,9 @@ def _check_commands(own: Section, report: Report) -> None:
     missing = [f"`{key}`" for key in _TOGETHER if key not in own.places]
     if missing and (first := next((key for key in ("dump", "load", "dump_of") if key in own.places), None)):
         report.error(own.at(first), f"needs {' and '.join(missing)}")
+    for key in own.keys() & KEYS.keys():
+        if _HOST_VARIABLE.search(own.at(key).template.replace("$$", "")):
+            report.error(own.at(key), "write $$SKEP_HOST; with one $, it is replaced when the file is read")
     for key in ("dump", "load"):
         if hides_failures(own.get(key, "")):
             advice = "Remove it, or begin with `set -o pipefail;` if the image's sh has that. restic compresses dumps"

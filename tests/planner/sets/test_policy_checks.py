@@ -1,0 +1,137 @@
+"""The members of a stack's set, the faults of its policy, and its notes in a deploy's plan."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.controller.repository.stack_workloads import workloads_of
+from skep.model.spec import Mount, StackSpec, WorkloadSpec
+from skep.model.volumes import Pin
+from skep.planner.backups.policy_checks import ClusterFacts
+from skep.planner.sets.members import Exclusion, Member, members_of
+from skep.planner.sets.policy_checks import SetPromise, leaving_notes, promise_of, set_faults, set_notes
+from skep.planner.stacks.delivery import held_back
+from tests.specs.compose.test_stack_backups import shop
+
+RUNNING = "{x-skep: {backup: {while: running}}}"
+UPLOADS = "[uploads:/uploads]"
+CHECK = "healthcheck: {test: pg_isready -h 127.0.0.1}"
+
+
+def outside(spec: StackSpec, *others: WorkloadSpec, **pins: Pin) -> list[tuple[str, Exclusion]]:
+    data = members_of("st", spec.contents.backup, [*workloads_of(spec, ""), *others], pins)
+    assert not {member.volume for member in data.members} & {outsider.source for outsider in data.outside}
+    return [(outsider.source, outsider.reason) for outsider in data.outside]
+
+
+def promise(spec: StackSpec) -> SetPromise:
+    found = promise_of("st", spec.contents, workloads_of(spec, ""), {})
+    assert found
+    return found
+
+
+def faults(spec: StackSpec, engines: int = 0) -> list[str]:
+    return [*map(str, set_faults("st", spec.contents, ClusterFacts(workloads_of(spec, ""), engines, {}), ["offsite"]))]
+
+
+def test_a_member_has_its_dump_its_own_while_or_that_of_the_stack() -> None:
+    plain = shop(RUNNING, "")
+    running = replace(plain.contents, backup=replace(promise(plain).policy, while_="running"))
+    assert promise(shop()).data.members == (Member("st_data", "running", "db"), Member("st_uploads", "running"))
+    assert promise(plain).data.members[1] == Member("st_uploads", "stopped")
+    assert promise(replace(plain, contents=running)).data == promise(shop()).data
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "source", "reason"),
+    [
+        ("while: running", "to: other", "st_uploads", Exclusion.OWN_POLICY),
+        (RUNNING, "{x-skep: {disposable: true}}", "st_uploads", Exclusion.DISPOSABLE),
+        (RUNNING, "{driver_opts: {type: nfs}}", "st_uploads", Exclusion.DRIVER),
+        (RUNNING, "{name: 'up{{.Task.Slot}}'}", "up{{.Task.Slot}}", Exclusion.TEMPLATE),
+        (UPLOADS, "[/uploads]", "/uploads", Exclusion.ANONYMOUS),
+        (UPLOADS, "[/srv:/uploads, /var/run/docker.sock:/docker.sock]", "/srv", Exclusion.BIND),
+        (UPLOADS, f"{UPLOADS}, deploy: {{replicas: 2}}", "st_uploads", Exclusion.SCATTERED),
+        (UPLOADS, f"{UPLOADS}, deploy: {{mode: global}}", "st_uploads", Exclusion.SCATTERED),
+    ],
+)
+def test_data_stays_outside_with_a_reason(old: str, new: str, source: str, reason: Exclusion) -> None:
+    assert outside(shop(old, new)) == [(source, reason)]
+
+
+def test_the_pin_decides_whether_a_volume_has_one_copy() -> None:
+    pin, scaled = Pin("st_uploads", "id", "node"), shop(UPLOADS, f"{UPLOADS}, deploy: {{replicas: 2}}")
+    assert outside(scaled, st_uploads=replace(pin, labelled=True)) == []
+    assert outside(shop(), st_uploads=replace(pin, exempt="remote")) == [("st_uploads", Exclusion.REMOTE)]
+
+
+def test_a_volume_that_only_another_application_writes_stays_outside() -> None:
+    other = WorkloadSpec("other", "other", 1, mounts=(Mount("volume", "/data", "st_uploads"),))
+    assert outside(shop(), other) == []
+    assert outside(shop(":/uploads", ":/uploads:ro"), other) == [("st_uploads", Exclusion.BORROWED)]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "fault"),
+    [
+        ("to: offsite", "to: ofsite", "x-skep.backup.to: the server's settings have no [repositories.ofsite]; did"),
+        ("  data:\n", "  data: {x-skep: {backup: {to: offsite}}}\n", "db.x-skep.dump_of: volume st_data is outside"),
+        ("  data:\n", "  data: {name: skep-scratch-1}\n", "x-skep.backup: rename volume skep-scratch-1"),
+        (CHECK, "deploy: {replicas: 2}", "db.x-skep.dump_of: volume st_data is outside"),
+        (CHECK, "deploy: {mode: replicated-job}", "db.x-skep.dump: needs a service that keeps running"),
+        (CHECK, "network_mode: host", "db.x-skep.dump: reaches the service by its name"),
+        ("postgresql/data", "postgresql/data:ro", "db.x-skep.dump_of: the service mounts volume st_data read-only"),
+        (UPLOADS, "[data:/d], x-skep: {dump_of: data, dump: a, load: b}", "dump_of: service web dumps volume st_data"),
+        (UPLOADS, "[], x-skep: {verify: a}", "web.x-skep.verify: has nothing to verify"),
+        ("{backup: {while", "{disposable: true, backup: {while", "st_uploads.x-skep.backup: the volume is outside"),
+    ],
+)
+def test_a_fault_has_its_path(old: str, new: str, fault: str) -> None:
+    assert fault in faults(shop(old, new))[0]
+
+
+def test_only_a_swarm_has_sets() -> None:
+    assert faults(shop()) == []
+    assert "that needs a Swarm" in faults(shop(), engines=1)[0]
+
+
+def test_a_health_check_may_come_from_the_image() -> None:
+    spec = shop(CHECK, "")
+    assert faults(spec) == []
+    assert "health check of st_db. If its image has none" in [*set_notes("st", promise(spec), {}, 0)][-1]
+
+
+def test_the_plan_names_the_set_the_dump_and_the_data_outside() -> None:
+    policy, drills, *rest = set_notes("st", promise(shop(UPLOADS, "[uploads:/uploads, /srv:/srv]")), {}, 0)
+    assert "to offsite as one set (st_data, st_uploads), next at 1970-01-01" in policy
+    assert "before each deploy that changes an image" in policy
+    assert "1970-01-04" in drills
+    assert rest == [
+        "no service stops for a backup of the stack",
+        "the dump of db replaces volume st_data, whose other files are not saved",
+        "volume st_uploads is read while in use, so a file that changes may be saved half-written",
+        "bind mount /srv is outside the set: it is a path on the node",
+    ]
+
+
+def test_the_plan_names_and_estimates_the_stop() -> None:
+    worker = "  worker: {image: web, depends_on: [web]}\n"
+    stopping = promise(shop(f"volumes:\n  data:\n  uploads: {RUNNING}", f"{worker}volumes: {{data: , uploads: }}"))
+    unknown, small, large = ("\n".join(set_notes("st", stopping, {"st_uploads": n}, 0)) for n in (None, 1, 2**40))
+    assert "each backup stops st_web and st_worker, for at most 10m" in unknown
+    assert ("takes about" in unknown, "takes about" in small) == (False, True)
+    assert ("pass its deadline" in small, "pass its deadline" in large) == (False, True)
+
+
+def test_the_plan_names_what_is_no_longer_covered() -> None:
+    def notes(new: SetPromise | None) -> str:
+        return "".join(leaving_notes("st", promise(shop()), new, []))
+
+    assert notes(promise(shop())) == ""
+    assert "stack st is no longer backed up" in notes(None)
+    assert "st_uploads is no longer backed up" in notes(promise(shop(UPLOADS, "[]")))
+    assert "cannot be restored without `load`" in notes(promise(shop("    x-skep", "    x-other")))
+
+
+def test_an_install_holds_the_stack_until_its_repository_opens() -> None:
+    assert (held_back([shop()], {"offsite": ""}), held_back([shop()], {"other": ""})) == ({"st"}, set())
