@@ -163,13 +163,16 @@ class Pins:
         return [one for one in workloads if one.mounts and one.cluster in ("", cluster)]
 
     async def set_policies(self, cluster: str) -> dict[str, tuple[str, StackPolicy]]:
-        """The stack and the policy of each declared volume that belongs to a set."""
+        """The stack and the policy of each declared volume that belongs to a set.
+
+        `while_` is that for a copy of the volume's files, which a database with a dump must not write meanwhile.
+        """
         stacks = {
             stack.key.name: policy for stack in await self._catalog.list(Kind.STACK) if (policy := policy_of(stack))
         }
         specs, pins = (await self.declared(cluster), await self.stored(cluster)) if stacks else ([], {})
         return {
-            member.volume: (stack, policy)
+            member.volume: (stack, replace(policy, while_="stopped" if member.dumped_by else member.while_))
             for stack, policy in stacks.items()
             for member in members_of(stack, policy, specs, pins).members
         }

@@ -102,9 +102,9 @@ def test_a_health_check_may_come_from_the_image() -> None:
 
 
 def test_the_plan_names_the_set_the_dump_and_the_data_outside() -> None:
-    policy, drills, *rest = set_notes("st", promise(shop(UPLOADS, "[uploads:/uploads, /srv:/srv]")), {}, 0)
+    policy, releases, drills, *rest = set_notes("st", promise(shop(UPLOADS, "[uploads:/uploads, /srv:/srv]")), {}, 0)
     assert "to offsite as one set (st_data, st_uploads), next at 1970-01-01" in policy
-    assert "before each deploy that changes an image" in policy
+    assert "before each deploy that changes an image" in releases
     assert "1970-01-04" in drills
     assert rest == [
         "no service stops for a backup of the stack",

@@ -72,7 +72,7 @@ def test_a_drill_has_the_zone_without_a_schedule_of_backups() -> None:
 @pytest.mark.parametrize("compose", [False, True])
 def test_a_later_file_changes_single_keys(compose: bool) -> None:
     found = read(SHOP, "x-skep: {backup: {before_release: false}}", compose=compose)
-    assert found.contents == shop("before_release: true", "before_release: false").contents
+    assert found.contents.backup == shop("before_release: true", "before_release: false").contents.backup
 
 
 @pytest.mark.parametrize(

@@ -193,10 +193,11 @@ class VolumeChecks:
         stack, pins = request.key.name, ClusterFacts(after, cluster.engines, cluster.sites).pins
         old, new = promise_of(stack, request.earlier, before, pins), promise_of(stack, request.contents, after, pins)
         members = [member.volume for member in new.data.members] if new else []
+        sizes = {volume: self.pins.transfers.of(cluster.name, volume).size_bytes for volume in members}
         return (
             *policy_notes(volumes, before, after, now_s, members),
             *(leaving_notes(stack, old, new, after) if old else ()),
-            *(set_notes(stack, new, (), now_s) if new and new != old else ()),
+            *(set_notes(stack, new, sizes, now_s) if new and new != old else ()),
         )
 
     async def _access_notes(self, request: DataRequest, cluster: _Cluster) -> tuple[str, ...]:

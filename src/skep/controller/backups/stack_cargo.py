@@ -92,7 +92,7 @@ class StackCargo:
             sizes = {volume: space.size_bytes for volume, space in spaces.items() if isinstance(space, Space)}
             cargo = tuple(replace(item, size_bytes=sizes.get(item.volume)) for item in stored.cargo)
             stored = replace(stored, cargo=cargo)
-        return [*stack_cargo.stop_notes(stored, services, last_s)]
+        return [*stack_cargo.stop_notes(stored.cargo, stored.stop_s, services, last_s)]
 
     async def _measure(self, cluster: str, cargo: Sequence[Cargo]) -> dict[str, Space | Failure]:
         async def measure(item: Cargo) -> tuple[str, Space | Failure]:

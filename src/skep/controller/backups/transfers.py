@@ -11,6 +11,7 @@ from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.model import restic
+from skep.model.backup_policy import BackupPolicy
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.model.restic import Cause, Failure, Listing, Order, SnapshotKind, Space
 from skep.model.spec import Mount
@@ -28,7 +29,7 @@ from skep.model.transfers import (
     TransferState,
     VolumeHistoryView,
 )
-from skep.model.volumes import backup_policy, is_local
+from skep.model.volumes import is_local
 from skep.planner.backups import plans, steps
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.records import with_transfer
@@ -80,7 +81,7 @@ class Transfers:
         self, request: TransferRequest, cluster: str, *, probe: bool = True
     ) -> tuple[StoredTransfer, TransferPlanView]:
         route = await self._places.route(request, cluster)
-        policy = backup_policy(await self._places.specs(cluster), request.volume)
+        policy = await self._policy(cluster, request.volume)
         repository = plans.repository_for(request, policy, self._jobs.repositories)
         records = {one.volume: self.records.of(cluster, one.volume) for one in route.cargo}
         bare = plans.bare_transfer(request, cluster, repository, self._clock.wall_s())
@@ -124,8 +125,11 @@ class Transfers:
             raise RefusedError(self._jobs.pause.refusal("To replace the data without saving it first, add --no-save"))
         return stored, [*unread, *notes, *more]
 
+    async def _policy(self, cluster: str, volume: str) -> BackupPolicy | None:
+        return (await self._places.pins.policies(cluster, await self._places.specs(cluster))).get(volume)
+
     async def _listings(self, transfer: Transfer, request: TransferRequest, volume: str) -> _Listings:
-        cluster, policy = transfer.cluster, backup_policy(await self._places.specs(transfer.cluster), volume)
+        cluster, policy = transfer.cluster, await self._policy(transfer.cluster, volume)
         more = plans.repositories_with(request, policy, self.records.of(cluster, volume), self._jobs.repositories)
         names = dict.fromkeys((transfer.repository, *more))
         found = await asyncio.gather(*(self._snapshots(cluster, one, volume, transfer.target_id) for one in names))
@@ -196,7 +200,7 @@ class Transfers:
 
     async def _record(self, request: TransferRequest, cluster: str, state: TransferState, why: str) -> Transfer:
         """Store a due time that gets no steps."""
-        policy, now_s = backup_policy(await self._places.specs(cluster), request.volume), self._clock.wall_s()
+        policy, now_s = await self._policy(cluster, request.volume), self._clock.wall_s()
         bare = plans.bare_transfer(request, cluster, request.repository or (policy.to if policy else ""), now_s)
         ended = replace(bare, state=state, step=Step.DONE, ended_s=now_s)
         is_failed = state is TransferState.FAILED
@@ -282,7 +286,7 @@ class Transfers:
             plans.repository_for(
                 TransferRequest(TransferKind.RESTORE, volume, "", repository=repository), None, self._jobs.repositories
             )
-        policy = backup_policy(await self._places.specs(record.cluster), volume)
+        policy = await self._policy(record.cluster, volume)
         view = replace(view, policy=policy_text(policy, self._clock.wall_s()))
         copied = (one for one in (*view.transfers, record.last_good) if one and _has_snapshots(one))
         used = {one.repository for one in copied} | ({policy.to} if policy else set())

@@ -6,7 +6,7 @@ between finds the same transfer again.
 
 import hashlib
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from skep.controller.backups.policies import Policies
 from skep.controller.loop.reconciler import AUTHOR
@@ -33,10 +33,12 @@ class ReleaseBackups:
     policies: Policies
     transfers: StackTransfers
     volumes: TransferRecords
+    _passed: dict[str, str] = field(default_factory=dict)
+    """By stack, the last deploy that needed no set. A later gate may hold it, and registries limit their lookups."""
 
     async def gate(self, document: SpecDocument, cluster: str) -> Gated:
         deploy, policy = current_deploy(document), policy_of(document)
-        if deploy.set_id:
+        if deploy.set_id or self._passed.get(document.key.name) == _transfer_id(document):
             return OPEN
         if deploy.backup_due:
             return await self._back_up(document)
@@ -47,6 +49,7 @@ class ReleaseBackups:
                 await self._store(document, replace(deploy, backup_due=True))
                 return Gated(_BACKING_UP)
         await self._cancel_outdated(document)
+        self._passed[document.key.name] = _transfer_id(document)
         return OPEN
 
     async def _store(self, document: SpecDocument, deploy: Deploy) -> None:

@@ -236,9 +236,9 @@ def last_outage_s(stored: StoredTransfer, earlier: Iterable[StoredTransfer]) -> 
     return max(((transfer.created_s, transfer.outage_s) for transfer in outages), default=(0.0, 0.0))[1]
 
 
-def stop_notes(stored: StoredTransfer, services: int, last_s: float) -> Iterator[str]:
+def stop_notes(cargo: Sequence[Cargo], stop_s: float, services: int, last_s: float) -> Iterator[str]:
     """Estimate the stop of a backup. Nodes read their volumes at the same time."""
-    stopped = [item for item in stored.cargo if not item.is_running]
+    stopped = [item for item in cargo if not item.is_running]
     if not last_s and (unknown := [item.volume for item in stopped if item.size_bytes is None]):
         yield f"skep cannot estimate the stop, because it could not measure {listing(unknown)}"
         return
@@ -246,9 +246,9 @@ def stop_notes(stored: StoredTransfer, services: int, last_s: float) -> Iterator
     estimate_s = last_s or services * RESTART_S + most / READ_BYTES_PER_S
     basis = "as the last one did" if last_s else f"judging by {size_text(_size(stopped))} of data"
     yield f"the stop takes about {duration_text(max(1, round(estimate_s)))}, {basis}"
-    if estimate_s >= stored.stop_s:
+    if estimate_s >= stop_s:
         yield (
-            f"the stop would pass its deadline of {duration_text(stored.stop_s)}, which fails the backup. Raise "
+            f"the stop would pass its deadline of {duration_text(stop_s)}, which fails the backup. Raise "
             "`stop_deadline`, give the database a `dump`, or give large volumes `while: running`"
         )
 

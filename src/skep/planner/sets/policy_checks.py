@@ -7,10 +7,13 @@ from skep.model.app_jobs import SCRATCH_PREFIX
 from skep.model.backup_policy import StackPolicy
 from skep.model.durations import duration_text
 from skep.model.errors import Fault
-from skep.model.spec import WorkloadSpec
+from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import StackContents
+from skep.model.transfers import Cargo
 from skep.model.volumes import Pin, backup_policies
 from skep.planner.backups.policy_checks import ClusterFacts, due_text, kept_text, repository_fault
+from skep.planner.backups.stack_cargo import stop_notes
+from skep.planner.backups.turns import dependants_of, graph_of
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.stack_service import origin_of
 from skep.planner.sets.members import Membership, members_of, services_of
@@ -91,10 +94,6 @@ class SetPromise:
     stops: tuple[str, ...]
     unchecked: tuple[str, ...]
 
-    @property
-    def stopped_volumes(self) -> list[str]:
-        return [member.volume for member in self.data.members if member.while_ == "stopped"]
-
 
 def promise_of(
     stack: str, contents: StackContents, specs: Sequence[WorkloadSpec], pins: Mapping[str, Pin]
@@ -105,23 +104,25 @@ def promise_of(
     data = members_of(stack, contents.backup, specs, pins)
     stopped = {member.volume for member in data.members if member.while_ == "stopped"}
     stops = {writer.name for writer in map(writer_of, specs) if writer.sources & stopped and not writer.once}
+    dependants = {dependant.name for dependant in dependants_of(stops, graph_of([StackSpec(stack, contents)]))}
+    stops |= {spec.name for spec in specs if spec.name in dependants and not (spec.restart.once or spec.schedule)}
     commanded = (spec for spec in services_of(stack, specs).values() if origin_of(spec).options.commands)
     unchecked = tuple(spec.name for spec in commanded if not (spec.health_check and spec.health_check.test))
     return SetPromise(contents.backup, data, tuple(sorted(stops)), unchecked)
 
 
-def set_notes(stack: str, promise: SetPromise, estimate: Sequence[str], now_s: float) -> Iterator[str]:
-    """Describe the backups of a stack. `estimate` are the notes on the length of the stop."""
+def set_notes(stack: str, promise: SetPromise, sizes: Mapping[str, int | None], now_s: float) -> Iterator[str]:
+    """Describe the backups of a stack. `sizes` are those of its volumes, as far as they are known."""
     policy, members = promise.policy, promise.data.members
     if members:
         when = due_text(policy.schedule, policy.timezone, f"skep stack backup {stack}", now_s)
-        when += ", and before each deploy that changes an image" * policy.before_release
         volumes = ", ".join(member.volume for member in members)
         yield f"stack {stack} is backed up to {policy.to} as one set ({volumes}), {when}. {kept_text(policy.keep)}"
+        yield from ["a set is also taken before each deploy that changes an image"] * policy.before_release
         yield f"drills restore the set {due_text(policy.drill, policy.timezone, f'skep stack drill {stack}', now_s)}"
-        limit = duration_text(policy.stop_deadline_s)
-        yield f"each backup stops {listing(list(promise.stops))}, for at most {limit}" if promise.stops else _NO_STOP
-        yield from estimate if promise.stops else ()
+        yield from (
+            _stop_notes(stack, promise, sizes) if promise.stops else ["no service stops for a backup of the stack"]
+        )
     else:
         yield f"warning: the backup policy of stack {stack} covers no volume"
     for member in members:
@@ -134,7 +135,15 @@ def set_notes(stack: str, promise: SetPromise, estimate: Sequence[str], now_s: f
         yield f"warning: restores and drills wait for the health check of {name}. If its image has none, add one"
 
 
-_NO_STOP = "no service stops for a backup of the stack"
+def _stop_notes(stack: str, promise: SetPromise, sizes: Mapping[str, int | None]) -> Iterator[str]:
+    """A deploy's plan starts no job to measure a volume. Its estimate assumes that one node reads them all."""
+    stop_s, stopped = promise.policy.stop_deadline_s, (m.volume for m in promise.data.members if m.while_ == "stopped")
+    cargo = [Cargo(volume, size_bytes=sizes.get(volume)) for volume in stopped]
+    stops = f"each backup stops {listing(list(promise.stops))}, for at most {duration_text(stop_s)}"
+    if any(item.size_bytes is None for item in cargo):
+        yield f"{stops}. `skep stack backup {stack} --dry-run` estimates the stop"
+    else:
+        yield from (stops, *stop_notes(cargo, stop_s, len(promise.stops), 0.0))
 
 
 def leaving_notes(stack: str, old: SetPromise, new: SetPromise | None, specs: Sequence[WorkloadSpec]) -> Iterator[str]:

@@ -63,7 +63,7 @@ def data_note(stack: str, policy: StackPolicy | None, history: Sequence[Revision
             return (
                 f"the data has not gone back. To return to the set from before generation {revision.generation}, and "
                 f"lose all changes since {time_text(deploy.set_s)}, run "
-                f"`skep stack restore {stack} --set {deploy.set_id}{source}`"
+                f"`skep stack restore {stack} --at {deploy.set_id}{source}`"
             )
     return unsaved_note(stack) if any(revision.deploy and revision.deploy.no_backup for revision in undone) else ""
 
