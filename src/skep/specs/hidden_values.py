@@ -75,6 +75,9 @@ _NUMBER = re.compile(r"(?!.*\d{8})[\d.:/,+-]+[a-zA-Z%]{0,3}")
 PUBLIC_FIELDS = frozenset({"Name", "Driver", "Internal", "Attachable", "DeployedAs"})
 """The fields of a stack's networks, configs and secrets that viewers see."""
 
+_PROGRAM = re.compile(r"(?:^|[;&|)] )([a-z][a-z_-]*+) -", re.MULTILINE)
+"""A word between the start of a shell command and its first option."""
+
 Span = tuple[int, int]
 
 
@@ -155,10 +158,8 @@ def _of_workload(spec: WorkloadSpec) -> Iterator[tuple[str, str]]:
     yield from chain(*(one.options for one in spec.attachments))
     labels = chain(spec.labels, spec.service_labels, spec.container_labels, *(one.labels for one in spec.mounts))
     yield from (label for label in labels if looks_secret(*label))
-    commands = spec.stack.options.commands if spec.stack else {}
-    yield from commands.items()
-    check = spec.health_check.test[1:] if spec.health_check else ()
-    for words in ((*spec.command, *spec.args), check, *map(str.split, commands.values())):
+    yield from spec.stack.options.commands.items() if spec.stack else ()
+    for words in ((*spec.command, *spec.args), spec.health_check.test[1:] if spec.health_check else ()):
         if looks_secret("", " ".join(words)):
             yield from ((before if before.startswith("-") else "", word) for before, word in pairwise(("", *words)))
 
@@ -172,8 +173,8 @@ def _public_of_workload(spec: WorkloadSpec) -> Iterator[str]:
 
 
 def _programs(commands: Mapping[str, str]) -> Iterator[str]:
-    """The program at the start of each command. An error such as `pg_dump: not found` is useless without it."""
-    return (found[0] for command in commands.values() if (found := re.match(r"[a-z_/-]+(?= )", command)))
+    """The programs that the commands call. An error such as `pg_dump: not found` is useless without the name."""
+    return (name for command in commands.values() for name in _PROGRAM.findall(command))
 
 
 def _of_stack(spec: StackSpec) -> SpecValues:

@@ -118,7 +118,7 @@ def test_the_plan_names_and_estimates_the_stop() -> None:
     worker = "  worker: {image: web, depends_on: [web]}\n"
     stopping = promise(shop(f"volumes:\n  data:\n  uploads: {RUNNING}", f"{worker}volumes: {{data: , uploads: }}"))
     unknown, small, large = ("\n".join(set_notes("st", stopping, {"st_uploads": n}, 0)) for n in (None, 1, 2**40))
-    assert "each backup stops st_web and st_worker, for at most 10m" in unknown
+    assert "each backup stops st_web, st_worker, for at most 10m" in unknown
     assert ("takes about" in unknown, "takes about" in small) == (False, True)
     assert ("pass its deadline" in small, "pass its deadline" in large) == (False, True)
 

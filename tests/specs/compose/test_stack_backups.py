@@ -135,8 +135,13 @@ def test_a_pipe_gets_a_warning(command: str, warns: bool) -> None:
     assert [warning.path for warning in warnings] == ["services.db.x-skep.dump"] * warns
 
 
+def test_a_no_break_space_from_a_web_page_gets_a_warning() -> None:
+    [warning] = read(SHOP.replace("pg_dump -h", "pg_dump\N{NO-BREAK SPACE}-h")).warnings
+    assert "no-break space" in warning.message
+
+
 def test_commands_are_hidden_like_variables() -> None:
-    spec = shop(DUMP, "pg_dump --key hunter-22")
+    spec = shop(DUMP, "A=$$(cat a) pg_dump --key hunter-22")
     db = workloads_of(spec, "")[0]
     assert "hunter" not in repr(spec) + repr(db)
     assert changes(to_json(shop()), to_json(spec)) == ("db.Dump changed",)

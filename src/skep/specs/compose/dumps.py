@@ -23,6 +23,8 @@ _PIPEFAIL = re.compile(r"^[^#\n]*\s-[a-zA-Z]*o\s+pipefail\b", re.MULTILINE)
 def _filled(node: Node, place: Place, context: Context) -> str:
     if not (written := text(node, place, context)).strip():
         raise ValueError("must not be empty")
+    if "\N{NO-BREAK SPACE}" in written:
+        context.report.warn(place, "has a no-break space, at which a shell does not split words")
     return written
 
 

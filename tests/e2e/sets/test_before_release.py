@@ -1,0 +1,40 @@
+"""A release whose migration drops a column of a real PostgreSQL."""
+
+import re
+
+import pytest
+
+from tests.e2e.machine import docker
+from tests.e2e.sets.conftest import POSTGRES, Swarm
+from tests.e2e.stacks.test_stacks import WAIT, service
+
+pytestmark = pytest.mark.docker
+
+MIGRATE = "PGPASSWORD=$$(cat /run/secrets/db-password) psql -h db -U postgres shop -c 'alter table orders drop note'"
+
+
+def test_the_set_from_before_a_release_undoes_its_migration(swarm: Swarm) -> None:
+    stack, skep = swarm.recipe("shop"), swarm.skep
+    stack.objects["x-skep"]["backup"]["before_release"] = True
+    stack.deploy()
+    swarm.sql("shop", "create table orders as select 1 as id, 'fragile' as note")
+    for socket in swarm.sockets():
+        docker(socket, "tag", POSTGRES, "skep/migrate:2")
+    migration = service(MIGRATE, mode="replicated-job", restart_policy={"condition": "none"})
+    stack.services["migrate"] = migration | {"image": "skep/migrate:2", "secrets": ["db-password"]}
+
+    swarm.exec("shop_db", "psql", "-c", "alter database shop rename to away")
+    held = stack.deploy("--rollback-on-failure", code=1)
+    assert re.search("the deploy is held, because .*does not exist.*--no-backup", held), held
+    assert "shop_migrate" not in swarm.world.services()
+
+    swarm.exec("shop_db", "psql", "-c", "alter database away rename to shop")
+    skep.run("stack", "retry", "shop", *WAIT)
+    assert swarm.sql("shop", "select * from orders").strip() == "1"
+
+    told = skep.run("stack", "rollback", "shop", *WAIT)
+    [command] = re.findall("the data has not gone back.*`skep (.*?)`", told)
+    assert swarm.sql("shop", "select * from orders").strip() == "1"
+    print(held, told, skep.call("status").stdout, skep.run("stack", "ls"), skep.run("stack", "history", "shop"))
+    skep.run(*command.split(), "--yes", *WAIT)
+    assert swarm.sql("shop", "select * from orders").strip() == "1|fragile"
