@@ -48,7 +48,7 @@ class ControlPlane:
         alerts = AlertFeature(core)
         self._objects = objects = Objects(core, drains)
         releases = ReleaseBackups(objects.stacks, backups.policies, sets.transfers, core.pins.transfers)
-        objects.stack_gates.append(releases.gate)
+        objects.stack_gates.extend((releases.gate, sets.transfers.gate))
         objects.commands.on_applied.append(backups.restored_keeps.confirm)
         self._features: tuple[Feature, ...] = (core, alerts, backups, drains, checkups, maintenance, urls, sets)
         """They start in this order, on which the seeds of the simulation depend."""

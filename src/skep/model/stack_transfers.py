@@ -5,8 +5,9 @@ The docstrings of the views become OpenAPI descriptions, so they use the JSON fi
 
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Literal
 
-from skep.model.transfers import TransferState
+from skep.model.transfers import Cargo, CargoRequest, TransferState
 
 
 class StackTransferKind(StrEnum):
@@ -18,18 +19,32 @@ class StackTransferKind(StrEnum):
 
 
 class StackStep(StrEnum):
-    """The steps of all kinds of stack transfers. `planner/sets/steps.py` gives their order."""
+    """The steps of all kinds of stack transfers. `planner/sets/graphs.py` gives their order."""
 
     QUEUED = "queued"
     """Wait until it may begin."""
     DUMP = "dump"
-    """Write each dump to a scratch volume."""
+    """Write a dump to a scratch volume."""
+    FETCH = "fetch"
+    """Restore a part to a scratch volume."""
+    COPY = "copy"
+    """Start a copy of a service, and wait until it is healthy."""
     LOAD = "load"
-    """Fetch parts to scratch volumes, and load and verify them in copies of their services."""
+    VERIFY = "verify"
+    FINISH = "finish"
+    """Stop a loaded copy cleanly."""
     VOLUMES = "volumes"
     """Save or fill the stack's volumes, in one transfer."""
+    INIT = "init"
+    """Create the repository."""
+    SAVE = "save"
+    """Take a snapshot of a dump."""
     SEAL = "seal"
     """Make the set count."""
+    ABORT = "abort"
+    """After a failure, stop the jobs, and have the transfer of the volumes take its way back."""
+    DISCARD = "discard"
+    """Forget the parts of a set that does not count."""
     CLEAN = "clean"
     """Remove the jobs, copies and scratch volumes."""
     DONE = "done"
@@ -50,7 +65,7 @@ class StackTransferRequest:
     repository: by default that of the stack's policy, or else the only one.
     node: by name or ID. A restore puts the volumes there that have no working node. A drill runs there.
     at_s, set_id: take the newest set up to this wall time, or the one whose ID starts so.
-    force: a restore may replace data.
+    force: a restore may replace data, and a backup may risk a full disk.
     no_save: a restore takes no snapshot of that data, and so writes nothing to the repository.
     fill: a restore takes only these volumes, each to the node with this ID, where it must be missing or partial.
     images: by service, the image of its copy, in place of the one that it runs.
@@ -98,7 +113,7 @@ class StackTransfer:
     `setId` names the set that it takes or reads, whose data is of `setSeconds`. A backup's counts only if it succeeds.
     `services` were stopped for `outageSeconds`. `restoreSeconds` is how long a restore or drill took to have the data
     back, and `proof` says what it has shown. `release` is the generation whose deploy a backup precedes.
-    The other fields are those of a volume's transfer.
+    `undo` has the commands that take a restore back. The other fields are those of a volume's transfer.
     """
 
     id: str
@@ -128,6 +143,7 @@ class StackTransfer:
     error: str = ""
     failed_step: StackStep | None = None
     warning: str = ""
+    undo: tuple[str, ...] = ()
 
     @property
     def is_active(self) -> bool:
@@ -136,7 +152,7 @@ class StackTransfer:
 
 @dataclass(frozen=True, slots=True)
 class StackTransferPlanView:
-    """What a request would do. Without `parts`, there is nothing to do.
+    """What a request would do.
 
     `steps` has a sentence for each. `stops` are the services that it stops, for at most `stopSeconds`; that is 0
     for a restore, which has no such limit. `losses` are the consequences that need `force`, the worst first.
@@ -220,14 +236,82 @@ class StackTransferRecord:
 
 
 @dataclass(frozen=True, slots=True)
+class StoredStep:
+    """A step for one volume or service, or for all. Its job runs on the node with the ID `node`, or on any.
+
+    number: its place in the list of steps. It starts when the steps `after` are done, and not before `retry_s`.
+    mounts: the volumes that a copy gets.
+    state: it is `started` before anything is done for it, and `seen` once its job is known to exist.
+    tries: the number of its jobs that have failed.
+    """
+
+    number: int
+    kind: StackStep
+    after: tuple[int, ...] = ()
+    volume: str = ""
+    service: str = ""
+    node: str = ""
+    mounts: tuple[str, ...] = ()
+    state: Literal["waiting", "started", "seen", "done", "aborted", "skipped"] = "waiting"
+    tries: int = 0
+    retry_s: float = 0.0
+
+    @property
+    def is_running(self) -> bool:
+        return self.state in ("started", "seen")
+
+
+@dataclass(frozen=True, slots=True)
 class StoredStackTransfer:
-    """A stack transfer with the state of its steps."""
+    """A stack transfer with the state of its steps. Only `transfer` stays after the clean-up.
+
+    owner: names its jobs, its scratch volumes and the transfer of its `volumes`. Unlike its ID, it never comes again.
+    volumes: has a cargo for each of the transfer's parts, in their order.
+    volume_bytes: in a backup, the sizes of the volumes whose dumps it takes.
+    basis: identifies the state of the stack for which a backup was planned.
+    revision, images: those that ran at the wall time `begun_s`.
+    outcome: its state after the clean-up, if it has failed or was cancelled.
+    """
 
     transfer: StackTransfer
+    owner: str = ""
+    request: StackTransferRequest | None = None
+    volumes: CargoRequest | None = None
+    steps: tuple[StoredStep, ...] = ()
+    volume_bytes: tuple[tuple[str, int], ...] = ()
+    basis: str = ""
+    begun_s: float = 0.0
+    revision: int = 0
+    images: tuple[tuple[str, str], ...] = ()
+    outcome: TransferState | None = None
 
     @property
     def is_unfinished(self) -> bool:
-        return self.transfer.is_active
+        return bool(self.steps)
+
+    @property
+    def is_rebuild(self) -> bool:
+        return bool(self.request and self.request.fill)
+
+    @property
+    def running(self) -> list[StoredStep]:
+        return [step for step in self.steps if step.is_running]
+
+    @property
+    def cargo(self) -> dict[str, Cargo]:
+        """By volume."""
+        return {cargo.volume: cargo for cargo in self.volumes.cargo} if self.volumes else {}
+
+    def has_begun(self, *kinds: StackStep) -> bool:
+        """Whether something may have been done for a step of these kinds."""
+        return any(step.kind in kinds and (step.tries or step.state not in _UNTOUCHED) for step in self.steps)
+
+    def has_left(self, *kinds: StackStep) -> bool:
+        """Whether a step of these kinds waits or runs."""
+        return any(step.kind in kinds and (step.is_running or step.state == "waiting") for step in self.steps)
+
+
+_UNTOUCHED = ("waiting", "skipped")
 
 
 @dataclass(frozen=True, slots=True)

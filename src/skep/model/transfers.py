@@ -357,6 +357,7 @@ class Reservation:
     node_ids: tuple[str, ...]
     repository: str = ""
     volume: str = ""
+    creates_repository: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,18 +6,18 @@ Every turn starts from the store, so a new leader just continues. A transfer has
 import asyncio
 import math
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 
+from skep.controller.backups.job_work import JobWork
 from skep.controller.backups.places import Places
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.loop.keyed_tasks import KeyedTasks
-from skep.controller.loop.late_calls import LATE_S
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.transfers import Progress, TransferRecords
 from skep.model.errors import NotReadyError, RejectedError, UnavailableError
-from skep.model.restic import Cause, Failure, JobState
+from skep.model.restic import JobState
 from skep.model.spec import Key, Kind
 from skep.model.transfers import Step, StoredJob, StoredTransfer, Transfer
 from skep.planner.backups import steps
@@ -27,34 +27,15 @@ from skep.planner.backups.steps import Facts, Wait
 from skep.ports import Clock
 from skep.system.logs import log
 
-POLL_MIN_S, POLL_MAX_S = 0.05, 2.0
-"""A step is observed after a twentieth of its age, within these limits. No event reports the end of a task."""
-
 SIGHT_S = 2.0
 """While a job runs, its volume's users are observed this often."""
 
-CLEANUP_MAX_S = 30.0
-"""The longest pause between attempts to remove the jobs of a transfer that has ended."""
-
 
 @dataclass(slots=True)
-class _Work:
-    """This server's work on one transfer. Times are monotonic.
+class _Work(JobWork[StoredTransfer]):
+    """`sight_s` is the monotonic time at which the volume's users were last observed."""
 
-    stored: its state at the start of the present turn.
-    stage, done_bytes: how far the transfer had come at `stage_s` and `progress_s`. Only running jobs count bytes.
-    doubted: by job, when a request to create it may last have been sent without a response.
-    refused: the jobs that could not be created, with their outcomes.
-    """
-
-    stored: StoredTransfer
-    stage: object = None
-    stage_s: float = 0.0
-    done_bytes: int = 0
-    progress_s: float = 0.0
     sight_s: float = -math.inf
-    doubted: dict[str, float] = field(default_factory=dict)
-    refused: dict[str, JobState] = field(default_factory=dict)
 
 
 class Driver:
@@ -101,8 +82,9 @@ class Driver:
             key = _key(stored.transfer)
             if (work := self._tasks.get(key)) is None:
                 inherited = (*stored.jobs, *stored.spent) if self._is_shared else ()
-                doubted = {job.name: self._clock.monotonic_s() for job in inherited}
-                self._tasks.start(key, _Work(stored, doubted=doubted))
+                work = _Work(stored, self._clock)
+                work.doubt(*(job.name for job in inherited))
+                self._tasks.start(key, work)
             elif work.stored != stored:
                 self._tasks.wake(key)
 
@@ -113,25 +95,15 @@ class Driver:
         stored = self._records.document(transfer.cluster, transfer.volume).named(transfer.id)
         if stored is None or not (stored.transfer.is_active or stored.spent):
             return None
-        work.stored = stored
-        if (stage := (stored.transfer.step, stored.transfer.state, stored.serial, stored.jobs)) != work.stage:
-            work.stage, work.done_bytes = stage, 0
-            work.stage_s = work.progress_s = self._clock.monotonic_s()
+        work.begin_turn(stored, (stored.transfer.step, stored.transfer.state, stored.serial, stored.jobs))
         async with asyncio.timeout(steps.STALL_S):
             await self._turn(stored, work)
-        return self._pause_s(work, POLL_MIN_S)
+        return work.pause_s()
 
     async def _after_error(self, work: _Work, error: str) -> float:
         if work.stored.transfer.is_active:
             await self._decide(work.stored, work, Facts(0.0, error=error))
-        return self._pause_s(work, POLL_MAX_S / 4)
-
-    def _pause_s(self, work: _Work, least_s: float) -> float:
-        most_s = POLL_MAX_S if work.stored.transfer.is_active else CLEANUP_MAX_S
-        return min(most_s, max(least_s, self._since(work.stage_s) / 20))
-
-    def _since(self, then_s: float) -> float:
-        return self._clock.monotonic_s() - then_s
+        return work.pause_s(has_failed=True)
 
     async def _turn(self, stored: StoredTransfer, work: _Work) -> None:
         transfer = stored.transfer
@@ -171,18 +143,18 @@ class Driver:
             job.name: work.refused.get(job.name) or await self._jobs.watch(steps.order_of(stored, job))
             for job in stored.jobs
         }
-        if (done := sum(one.done_bytes for one in jobs.values() if one)) > work.done_bytes:
-            work.done_bytes, work.progress_s = done, self._clock.monotonic_s()
+        work.note_bytes(jobs.values())
         is_running = bool(jobs) and all(one and not one.outcome for one in jobs.values())
-        if not steps.needs_sight(stored) or (is_running and self._since(work.sight_s) < SIGHT_S):
+        if not steps.needs_sight(stored) or (is_running and work.since(work.sight_s) < SIGHT_S):
             return Facts(0.0, jobs=jobs)
         work.sight_s = self._clock.monotonic_s()
         return Facts(0.0, jobs=jobs, sight=await self._places.sight(stored))
 
     def _completed(self, stored: StoredTransfer, work: _Work, facts: Facts) -> Facts:
         others = [one for one in self._records.unfinished() if one.transfer != stored.transfer]
-        idle_s, term = self._since(work.progress_s), self._records.term
-        return replace(facts, now_s=self._clock.wall_s(), term=term, idle_s=idle_s, others=others)
+        idle_s, term = work.idle_s, self._records.term
+        new = [other.repository for other in self._records.reservations() if other.creates_repository]
+        return replace(facts, now_s=self._clock.wall_s(), term=term, idle_s=idle_s, others=others, being_created=new)
 
     async def _decide(self, stored: StoredTransfer, work: _Work, facts: Facts) -> bool:
         """Store the next state. Returns True if there is none yet, so that the present one is to be carried out."""
@@ -197,7 +169,7 @@ class Driver:
 
         after = await self._records.change_transfer(transfer, advanced)
         if waits and waits[0].limit_s == math.inf:
-            work.progress_s = self._clock.monotonic_s()
+            work.note_progress()
         self._records.show(transfer, _progress(stored, waits[0], facts.jobs) if waits else None)
         if after and not after.transfer.is_active:
             if not transfer.stack:
@@ -209,13 +181,8 @@ class Driver:
 
     async def _act(self, stored: StoredTransfer, work: _Work, facts: Facts) -> None:
         for job in (job for job in stored.jobs if facts.jobs[job.name] is None):
-            try:
+            with work.creating(job.name):
                 await self._jobs.create(steps.order_of(stored, job))
-            except RejectedError as error:
-                work.refused[job.name] = JobState(Failure(Cause.NOT_STARTED, str(error)))
-            except UnavailableError:
-                work.doubted[job.name] = self._clock.monotonic_s()
-                raise
         for user in facts.sight.users if facts.sight and stored.transfer.step is Step.STOP else ():
             if user.is_unsettled and user.name not in stored.queued:
                 self._wake(Key(Kind.WORKLOAD, user.name))
@@ -247,7 +214,7 @@ class Driver:
             return None
         is_overdue = not (writes or transfer.is_active) and self._clock.wall_s() - transfer.ended_s > steps.END_S
         try:
-            if self._since(work.doubted.get(job.name, -math.inf)) < LATE_S:
+            if work.is_doubted(job.name):
                 is_sealed = job.is_sealed or (await self._jobs.stop(order) and bool(await self._jobs.observe(order)))
                 return replace(job, is_sealed=is_sealed)
             if not (job.has_ended or is_overdue or await self._jobs.stop(order)):

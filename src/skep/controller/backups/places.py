@@ -109,7 +109,7 @@ class Places:
         if cluster in self.pins.shared:
             raise RefusedError(f"the volumes of cluster {cluster} are on no node: its settings say shared_volumes")
         node_id = await self.find_node(node, cluster) if node else ""
-        data = await self._read(cluster, None)
+        data = await self.read(cluster, None)
         if node_id and data.node(node_id) is None:
             raise NotFoundError(f"node {node} has just left the Swarm")
         specs = {spec.name: spec for spec in (*await self.specs(cluster), *more)}
@@ -134,7 +134,7 @@ class Places:
             return replace(found, error=str(error) or f"no response within {LOOK_S:g} s")
         return replace(found, volumes={one.name for one in volumes})
 
-    async def _read(self, cluster: str, volumes: Collection[str] | None, names: Collection[str] = ()) -> SwarmData:
+    async def read(self, cluster: str, volumes: Collection[str] | None, names: Collection[str] = ()) -> SwarmData:
         try:
             return await self.pins.read(cluster, await self.clusters.manager(cluster), volumes, names)
         except UnavailableError:
@@ -153,7 +153,7 @@ class Places:
     async def constrain(self, cluster: str, volumes: Sequence[str]) -> None:
         """Give their services the constraints of these volumes, which must have their labels."""
         async with self.pins.lock(cluster):
-            for service in _loose(await self._read(cluster, volumes), volumes):
+            for service in _loose(await self.read(cluster, volumes), volumes):
                 if is_settled(service):
                     await constrain(await self.clusters.manager(cluster), service, volumes)
 
@@ -224,7 +224,7 @@ class Places:
 
     async def _on_swarm(self, stored: StoredTransfer, declared: Mapping[str, _Declared]) -> Sight:
         transfer, nodes = stored.transfer, watched_nodes(stored)
-        volumes, data = transfer.volumes, await self._read(transfer.cluster, transfer.volumes, declared)
+        volumes, data = transfer.volumes, await self.read(transfer.cluster, transfer.volumes, declared)
         is_backup, guarded = transfer.kind is TransferKind.BACKUP, {*guarded_volumes(stored)}
         services = [one for one in data.services if guarded.intersection(local_volumes(one.spec, written=is_backup))]
         found = [pin for volume in volumes if (pin := site_of(data, volume).pin)]

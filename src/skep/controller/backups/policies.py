@@ -8,7 +8,7 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import policy_of
 from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.volume_pins import Pins
-from skep.model.backup_policy import BackupPolicy, CoveredVolume, full_name
+from skep.model.backup_policy import BackupPolicy, CoveredVolume, StackPolicy, full_name
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.volumes import backup_policies
 from skep.planner.backups.upkeep import Covered
@@ -58,17 +58,22 @@ class Policies:
         self._found = found
         return found
 
-    async def stacks(self, *, declared: bool = False) -> Mapping[str, CoveredStack]:
+    async def stacks(self, *, declared: bool = False, only: str = "") -> Mapping[str, CoveredStack]:
         """By name. Each has its newest policy, and its services as they run, including orphans.
 
         With `declared`, and before its first workload, it has the services of its newest file.
+        `only` selects one stack, even without a policy. It then gets the defaults, and no repository.
         """
-        documents = [document for document in await self._catalog.list() if not document.fault] if self._stacks else []
+        documents = (
+            [document for document in await self._catalog.list() if not document.fault] if self._stacks or only else []
+        )
         clusters = {place.key: place.cluster for place in self._topology.places(documents)}
         specs = [spec_of(document.spec) for document in documents if not document.removed]
         found = {}
         for document in documents:
-            if (policy := policy_of(document)) and (cluster := clusters.get(document.key)):
+            is_named = document.key.kind is Kind.STACK and document.key.name == only
+            policy = policy_of(document) or (StackPolicy("") if is_named else None)
+            if policy and (is_named or not only) and (cluster := clusters.get(document.key)):
                 name = document.key.name
                 here = {s.name: s for s in specs if isinstance(s, WorkloadSpec) and clusters.get(s.key) == cluster}
                 if declared or not services_of(name, here.values()):

@@ -3,6 +3,11 @@
 from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.sets.app_jobs import AppJobs
+from skep.controller.sets.driver import StackDriver
+from skep.controller.sets.plans import StackPlans
+from skep.controller.sets.scratch import Scratch
+from skep.controller.sets.sweeps import Sweeps
 from skep.controller.sets.transfers import StackTransfers
 
 
@@ -10,10 +15,21 @@ class SetFeature(Feature):
     """It leaves live volumes and their services to the transfers of `backups`."""
 
     def __init__(self, core: Core, backups: BackupFeature) -> None:
-        self.transfers = StackTransfers(core.stack_records)
+        records, clock, supervisor = core.stack_records, core.clock, core.supervisor
+        self._is_shared = core.options.host is not None
+        plans = StackPlans(records, backups.places, backups.policies, backups.stack_cargo, backups.jobs, core.world.rng)
+        apps = AppJobs(
+            core.jobs, core.catalog, core.client_logins, core.helper_image, clock, engine_of=core.node_engines.if_known
+        )
+        scratch = Scratch(core.jobs, core.node_engines.if_known, core.helper_image, clock)
+        self._driver = StackDriver(plans, apps, scratch, core.event_log, clock, supervisor)
+        self._sweeps = Sweeps(plans, scratch, clock, supervisor)
+        core.pins.transfers.reservations = records.reservations
+        self.transfers = StackTransfers(plans, core.event_log, clock)
 
     async def begin(self, *, is_restored: bool) -> None:
-        pass
+        await self._driver.begin(is_restored=is_restored, is_shared=self._is_shared)
 
     def start(self, supervisor: Supervisor) -> None:
-        pass
+        supervisor.start("stack transfers", self._driver.run)
+        supervisor.start("scratch volumes", self._sweeps.run)

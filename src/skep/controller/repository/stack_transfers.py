@@ -1,11 +1,14 @@
 """Stores the transfers of each stack in one document. The leader has them all in memory, so reads never wait."""
 
+import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.model.stack_transfers import StackTransfer, StackTransferRecord, StoredStackTransfer, StoredStackTransfers
+from skep.model.transfers import Reservation
+from skep.planner.sets.records import reservation_of, with_change
 from skep.store.documents import STACK_TRANSFERS_PATH
 
 
@@ -14,14 +17,27 @@ class StackTransferRecords:
 
     def __init__(self, store: LeaderStore) -> None:
         self._documents = Documents(store, STACK_TRANSFERS_PATH, StoredStackTransfers)
+        self._lock = asyncio.Lock()
         self._progress: dict[str, StackTransfer] = {}
         self.listeners, self.load = self._documents.listeners, self._documents.load
 
     async def change(
         self, stack: str, change: Callable[[StoredStackTransfers], StoredStackTransfers]
     ) -> StoredStackTransfers:
-        """Store a change, and return the document."""
-        return (await self._documents.update(stack, StoredStackTransfers(stack), change))[1]
+        """Store a change, and return the document. While `change` runs, no other document is about to change."""
+        async with self._lock:
+            return (await self._documents.update(stack, StoredStackTransfers(stack), change))[1]
+
+    async def change_transfer(
+        self, transfer: StackTransfer, change: Callable[[StoredStackTransfer], StoredStackTransfer]
+    ) -> StoredStackTransfer | None:
+        """Like `change`, for one transfer. None if it is no longer kept."""
+
+        def changed(document: StoredStackTransfers) -> StoredStackTransfers:
+            stored = document.named(transfer.id)
+            return with_change(document, change(stored)) if stored else document
+
+        return (await self.change(transfer.stack, changed)).named(transfer.id)
 
     def show(self, transfer: StackTransfer) -> None:
         """Keep the message and the bytes of an active transfer, without storing them."""
@@ -34,6 +50,9 @@ class StackTransferRecords:
         """The transfers that are active, or have something left to remove."""
         documents = self._documents.known.values()
         return [stored for document in documents for stored in document.transfers if stored.is_unfinished]
+
+    def reservations(self) -> list[Reservation]:
+        return [reservation_of(stored.transfer) for stored in self.unfinished() if stored.transfer.is_active]
 
     def of(self, stack: str) -> StackTransferRecord:
         document = self.document(stack)

@@ -18,6 +18,7 @@ from skep.model.runs import RUN_LABEL
 from skep.model.service_stop import without_stop
 from skep.model.sizes import size_text
 from skep.model.spec import WorkloadSpec
+from skep.model.stack_transfers import StackTransferRequest
 from skep.model.transfers import (
     Cargo,
     Reservation,
@@ -300,7 +301,7 @@ def _engine_for(request: TransferRequest, engines: Sequence[EngineVolumes]) -> E
 # --- The transfer
 
 
-def new_id(request: TransferRequest, taken: Collection[str], now_s: float) -> str:
+def new_id(request: TransferRequest | StackTransferRequest, taken: Collection[str], now_s: float) -> str:
     """`backup-20260102-030000`, in UTC."""
     stem = f"{request.kind}-{datetime.fromtimestamp(request.due_s or now_s, UTC):%Y%m%d-%H%M%S}"
     return request.id or next(id for n in count(1) if (id := stem if n == 1 else f"{stem}-{n}") not in taken)

@@ -10,7 +10,7 @@ Each state is stored before anything is done for it, and all that is done can be
 
 import hashlib
 import math
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model import restic
@@ -83,6 +83,7 @@ class Facts:
     others: the other transfers that are active, or have jobs left.
     error: why nothing could be observed.
     stop_check: None unless the stop has just been prepared.
+    being_created: the repositories that the backups of stacks are creating.
     """
 
     now_s: float
@@ -93,6 +94,7 @@ class Facts:
     others: Sequence[StoredTransfer] = ()
     error: str = ""
     stop_check: StopCheck | None = StopCheck()
+    being_created: Collection[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -310,7 +312,7 @@ def _halt(stored: StoredTransfer, facts: Facts) -> Turn:
     sight, kind = _seen(facts), stored.transfer.kind
     if kind is not TransferKind.RESTORE and (releasing := _names(one for one in sight.users if one.is_releasing)):
         return Wait(f"waiting until the release of {releasing} has succeeded or is rolled back", WAIT_S)
-    if rival := _rival(stored, facts.others):
+    if rival := _rival(stored, facts):
         return Wait(rival)
     services = (one.name for one in sight.users if one.is_wanted and (one.is_up or kind is not TransferKind.BACKUP))
     deadline_s = 0.0 if kind is TransferKind.RESTORE else facts.now_s + stored.stop_s
@@ -557,7 +559,7 @@ def _launch(stored: StoredTransfer, facts: Facts) -> Turn:
     written = pending if step is Step.UNDO else stored.cargo
     if (step in RESTORES or step is Step.SAVE) and (writer := _earlier_writer(stored, facts.others, written)):
         return writer
-    if (step in BACKUPS or step in EXCLUSIVE) and (rival := _rival(stored, facts.others)):
+    if (step in BACKUPS or step in EXCLUSIVE) and (rival := _rival(stored, facts)):
         return Wait(rival)
     pending = pending[:1] if step in EXCLUSIVE else pending
     jobs = tuple(_job(stored, one, stored.serial + number) for number, one in enumerate(pending, 1))
@@ -585,9 +587,11 @@ def _earlier_writer(stored: StoredTransfer, others: Sequence[StoredTransfer], ca
     return None
 
 
-def _rival(stored: StoredTransfer, others: Sequence[StoredTransfer]) -> str:
+def _rival(stored: StoredTransfer, facts: Facts) -> str:
     """Why the transfer must wait for its repository, or "". No job waits for restic's lock during an outage."""
-    repository = stored.transfer.repository
+    repository, others = stored.transfer.repository, facts.others
+    if repository in facts.being_created:
+        return f"waiting until repository {repository} is created"
     is_exclusive = stored.transfer.step in EXCLUSIVE or (stored.transfer.step is Step.WAIT and _will_keep(stored))
     for one in (one for one in others if one.transfer.repository == repository):
         step = one.transfer.step

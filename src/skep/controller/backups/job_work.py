@@ -1,0 +1,86 @@
+"""A server's memory of one transfer, of a volume or of a stack: its pace, and the jobs whose creation is in doubt."""
+
+import math
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Generic, TypeVar
+
+from skep.controller.loop.late_calls import LATE_S
+from skep.model.errors import RejectedError, UnavailableError
+from skep.model.restic import Cause, Failure, JobState
+from skep.model.stack_transfers import StoredStackTransfer
+from skep.model.transfers import StoredTransfer
+from skep.ports import Clock
+
+POLL_MIN_S, POLL_MAX_S = 0.05, 2.0
+"""A step is observed after a twentieth of its age, within these limits. No event reports the end of a task."""
+
+CLEANUP_MAX_S = 30.0
+"""The longest pause between attempts to remove the jobs of a transfer that has ended."""
+
+Stored = TypeVar("Stored", StoredTransfer, StoredStackTransfer)
+
+
+@dataclass(slots=True)
+class JobWork(Generic[Stored]):
+    """Times are monotonic.
+
+    stored: the transfer's state at the start of the present turn.
+    stage, done_bytes: how far it had come at `stage_s` and `progress_s`. Only running jobs count bytes.
+    doubted: by job, when a request to create it may last have been sent without a response.
+    refused: the jobs that could not be created, with their outcomes.
+    """
+
+    stored: Stored
+    clock: Clock
+    stage: object = None
+    stage_s: float = 0.0
+    done_bytes: int = 0
+    progress_s: float = 0.0
+    doubted: dict[str, float] = field(default_factory=dict)
+    refused: dict[str, JobState] = field(default_factory=dict)
+
+    def since(self, then_s: float) -> float:
+        return self.clock.monotonic_s() - then_s
+
+    @property
+    def idle_s(self) -> float:
+        return self.since(self.progress_s)
+
+    def begin_turn(self, stored: Stored, stage: object) -> None:
+        self.stored = stored
+        if stage != self.stage:
+            self.stage, self.done_bytes = stage, 0
+            self.stage_s = self.progress_s = self.clock.monotonic_s()
+
+    def note_progress(self) -> None:
+        self.progress_s = self.clock.monotonic_s()
+
+    def note_bytes(self, jobs: Iterable[JobState | None]) -> None:
+        if (done := sum(job.done_bytes for job in jobs if job)) > self.done_bytes:
+            self.done_bytes = done
+            self.note_progress()
+
+    def pause_s(self, *, has_failed: bool = False) -> float:
+        """The time until the next turn."""
+        most_s = POLL_MAX_S if self.stored.transfer.is_active else CLEANUP_MAX_S
+        return min(most_s, max(POLL_MAX_S / 4 if has_failed else POLL_MIN_S, self.since(self.stage_s) / 20))
+
+    def doubt(self, *jobs: str) -> None:
+        self.doubted |= dict.fromkeys(jobs, self.clock.monotonic_s())
+
+    def is_doubted(self, job: str) -> bool:
+        """Whether a late request may still create the job, unless its name is taken."""
+        return self.since(self.doubted.get(job, -math.inf)) < LATE_S
+
+    @contextmanager
+    def creating(self, job: str) -> Iterator[None]:
+        """Wrap the request that creates a job. A rejection becomes its outcome."""
+        try:
+            yield
+        except RejectedError as error:
+            self.refused[job] = JobState(Failure(Cause.NOT_STARTED, str(error)))
+        except UnavailableError:
+            self.doubt(job)
+            raise

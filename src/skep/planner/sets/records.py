@@ -1,0 +1,101 @@
+"""Keeps the document of a stack: its transfers, its last good set and its last proof."""
+
+from collections import Counter
+from dataclasses import replace
+
+from skep.model.backup_sets import BackupSet
+from skep.model.stack_transfers import (
+    SetView,
+    StackPartView,
+    StackStep,
+    StackTransfer,
+    StackTransferKind,
+    StackTransferRecord,
+    StackTransferRequest,
+    StoredStackTransfer,
+    StoredStackTransfers,
+)
+from skep.model.transfers import Reservation, TransferState
+
+KEPT = 5
+"""Ended transfers of each kind and state that a stack's history keeps. Each step rewrites them all."""
+
+
+def last_due_s(document: StoredStackTransfers, kind: StackTransferKind) -> float:
+    """The latest due time of this kind that was dealt with."""
+    return document.drill_due_s if kind is StackTransferKind.DRILL else document.backup_due_s
+
+
+def with_due(document: StoredStackTransfers, kind: StackTransferKind, due_s: float) -> StoredStackTransfers:
+    """Set `last_due_s`."""
+    is_drill = kind is StackTransferKind.DRILL
+    return replace(document, drill_due_s=due_s) if is_drill else replace(document, backup_due_s=due_s)
+
+
+def repeated(request: StackTransferRequest, document: StoredStackTransfers) -> StackTransfer | None:
+    """The transfer that the request has had already. For a due time that is no longer kept, the newest of its kind."""
+    transfers = [stored.transfer for stored in document.transfers if stored.transfer.kind is request.kind]
+    if transfers and 0 < request.due_s <= last_due_s(document, request.kind):
+        return next((transfer for transfer in transfers if transfer.due_s == request.due_s), transfers[0])
+    return next((transfer for transfer in transfers if transfer.id == request.id), None)
+
+
+def with_transfer(document: StoredStackTransfers, new: StoredStackTransfer) -> StoredStackTransfers:
+    """Add a transfer, and drop the oldest ones that have nothing left to remove."""
+    seen, kept, kind = Counter[object](), [], new.transfer.kind
+    for stored in (new, *document.transfers):
+        seen[sort := (stored.transfer.kind, stored.transfer.state)] += 1
+        if seen[sort] <= KEPT or stored.is_unfinished:
+            kept.append(stored)
+    return with_due(replace(document, transfers=tuple(kept)), kind, max(last_due_s(document, kind), new.transfer.due_s))
+
+
+def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) -> StoredStackTransfers:
+    """Replace a transfer. Its success is noted in the same write."""
+    transfer, before, good = changed.transfer, document.named(changed.transfer.id), document.last_good
+    document = replace(document, transfers=tuple(changed if old is before else old for old in document.transfers))
+    if not (before and before.transfer.is_active and transfer.state is TransferState.SUCCEEDED):
+        return document
+    if transfer.kind is StackTransferKind.DRILL:
+        return replace(document, last_proof=transfer)
+    is_news = transfer.kind is StackTransferKind.BACKUP or good is None or good.set_s < transfer.set_s
+    return replace(document, last_good=transfer, lost_with="") if is_news else document
+
+
+def reservation_of(transfer: StackTransfer) -> Reservation:
+    """A drill needs its nodes, and no volume."""
+    volumes = tuple(part.volume for part in transfer.parts if transfer.kind is not StackTransferKind.DRILL)
+    nodes = tuple(dict.fromkeys(part.node_id for part in transfer.parts))
+    reservation = Reservation(transfer.cluster, transfer.stack, transfer.kind, volumes, nodes, transfer.repository)
+    return replace(reservation, creates_repository=transfer.step is StackStep.INIT)
+
+
+# --- Views
+
+
+def listed_set(backup: BackupSet, repository: str) -> SetView:
+    """The view of a whole set."""
+    parts = tuple(
+        StackPartView(part.volume, part.node, part.dumped_by.removeprefix(f"{backup.stack}_"), part.size_bytes)
+        for part in backup.parts
+    )
+    return SetView(backup.id, backup.time_s, repository, parts, backup.size_bytes, backup.revision, backup.reason.value)
+
+
+def known_sets(record: StackTransferRecord) -> list[SetView]:
+    """Only the last set is certain to have outlived the retention."""
+    good = record.last_good
+    return [SetView(good.set_id, good.set_s, good.repository, good.parts, good.size_bytes)] if good else []
+
+
+def with_proof(view: SetView, record: StackTransferRecord) -> SetView:
+    """Add the result of the set's last drill. A failure takes an earlier proof back."""
+    own, verdicts = (StackTransferKind.DRILL, view.id, view.repository), (TransferState.SUCCEEDED, TransferState.FAILED)
+    for drill in record.transfers:
+        if (drill.kind, drill.set_id, drill.repository) == own and drill.state in verdicts:
+            return (
+                replace(view, proof=drill.proof, proven_s=drill.ended_s, restore_s=drill.restore_s)
+                if drill.proof
+                else view
+            )
+    return view

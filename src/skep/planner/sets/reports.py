@@ -1,0 +1,76 @@
+"""The words for a stack transfer: the sentences of its steps, and its events."""
+
+from skep.model.durations import duration_text, time_text
+from skep.model.sizes import size_text
+from skep.model.stack_transfers import StackStep, StackTransfer, StoredStackTransfer, StoredStep
+from skep.model.transfers import TransferState
+from skep.planner.backups.reports import ID_SHOWN
+from skep.planner.explain.object_problems import listing
+
+_STEPS = {
+    StackStep.QUEUED: ("about to start", ""),
+    StackStep.DUMP: ("dumping {service}", "dump {service} to a scratch volume on {node}, while it runs"),
+    StackStep.FETCH: ("fetching {part}", "fetch {part} from repository {repository} to a scratch volume on {node}"),
+    StackStep.COPY: (
+        "starting a copy of {service}",
+        "start a copy of {service} on scratch data, in a network of its own",
+    ),
+    StackStep.LOAD: ("loading {part}", "load the dump into the copy of {service}"),
+    StackStep.VERIFY: ("verifying the copy of {service}", "verify the copy of {service}"),
+    StackStep.FINISH: ("stopping the copy of {service}", "stop the copy of {service} cleanly"),
+    StackStep.VOLUMES: ("copying the volumes", ""),
+    StackStep.INIT: ("creating repository {repository}", ""),
+    StackStep.SAVE: ("copying {part} to {repository}", "copy {part} to repository {repository}"),
+    StackStep.SEAL: ("sealing the set", "seal the set, which makes it count"),
+    StackStep.ABORT: ("stopping its jobs", ""),
+    StackStep.DISCARD: ("discarding the parts", ""),
+    StackStep.CLEAN: ("cleaning up", "remove the jobs and scratch volumes"),
+}
+"""For progress, and for plans."""
+
+
+def describe_step(stored: StoredStackTransfer, step: StoredStep, *, in_plan: bool = False) -> str:
+    """`dumping shop_db`, or a plan's sentence. That is empty for a step that plans leave out."""
+    transfer = stored.transfer
+    service = f"{transfer.stack}_{step.service}"
+    return _STEPS[step.kind][in_plan].format(
+        service=service,
+        part=f"the dump of {service}" if step.service else f"volume {step.volume}",
+        node=next((part.node for part in transfer.parts if part.volume == step.volume), ""),
+        repository=transfer.repository,
+    )
+
+
+def subject_of(transfer: StackTransfer) -> str:
+    """`the drill of stack shop`."""
+    return f"the {transfer.kind} of stack {transfer.stack}"
+
+
+def busy_refusal(active: StackTransfer) -> str:
+    """The refusal of a second transfer."""
+    stack = active.stack
+    return f"{subject_of(active)} is running. Run `skep stack wait {stack}` or `skep stack cancel {stack}` first"
+
+
+def event_of(transfer: StackTransfer) -> tuple[str, str]:
+    """The reason and message for its start or its end."""
+    state, reason = transfer.state, f"Stack{transfer.kind.title()}"
+    if transfer.is_active:
+        why = f": {transfer.why}" if transfer.why else ""
+        return f"{reason}Started", f"{subject_of(transfer)} was started by {transfer.who}{why}"
+    facts = _results(transfer) if state is TransferState.SUCCEEDED else [transfer.error or transfer.message]
+    verb = f"has {state}" if state in (TransferState.SUCCEEDED, TransferState.FAILED) else f"was {state}"
+    return (
+        reason + state.title(),
+        f"{subject_of(transfer)} {verb}: {'; '.join(filter(None, (*facts, transfer.warning)))}",
+    )
+
+
+def _results(transfer: StackTransfer) -> list[str]:
+    outage = f"{listing(list(transfer.services))} stopped for {duration_text(round(transfer.outage_s, 1))}"
+    return [
+        f"set {transfer.set_id[:ID_SHOWN]} of {time_text(transfer.set_s)} in {transfer.repository}",
+        size_text(transfer.size_bytes or 0),
+        f"{transfer.proof} in {duration_text(round(transfer.restore_s, 1))}" if transfer.proof else "",
+        outage if transfer.outage_s else "",
+    ]

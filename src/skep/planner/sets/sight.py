@@ -1,0 +1,53 @@
+"""A stack and its Swarm, as they concern a backup, restore or drill."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from hashlib import sha256
+
+from skep.model.copy_marks import marks_on
+from skep.model.images import unaliased
+from skep.planner.render.service_spec import image_of
+from skep.planner.sets.members import CoveredStack, Member
+from skep.planner.volumes.sites import SwarmData
+
+
+@dataclass(frozen=True, slots=True)
+class StackSight:
+    """`data` has the tasks of the services that mount its members.
+
+    revision: the newest generation that has reached a workload. It `is_deploying` until it succeeds or fails.
+    stopped: the short names of the services that a user has stopped, or scaled to 0.
+    """
+
+    stack: CoveredStack
+    data: SwarmData
+    revision: int = 0
+    is_deploying: bool = False
+    stopped: Collection[str] = ()
+
+    @property
+    def saved(self) -> list[Member]:
+        """The members as a backup takes them now. A stopped database gives no dump, but its files are at rest."""
+        return [Member(member.volume) if member.dumped_by in self.stopped else member for member in self.stack.members]
+
+    @property
+    def basis(self) -> str:
+        """Changes whenever the plan of a backup may be outdated."""
+        return sha256(repr((self.revision, self.is_deploying, self.saved)).encode()).hexdigest()[:16]
+
+    @property
+    def images(self) -> Mapping[str, str]:
+        """Those of the services that exist, by their full names."""
+        live = {service.name: service.spec for service in self.data.services}
+        names = (spec.name for spec in self.stack.services.values())
+        return {name: unaliased(image_of(live[name])) for name in names if name in live}
+
+    def is_up(self, service: str) -> bool:
+        """A Swarm reports a task with a health check as running only once it is healthy."""
+        live = (live for live in self.data.services if live.name == self.stack.services[service].name)
+        return any(task.runs for found in live for task in self.data.tasks_of(found))
+
+    def has_marks_after(self, volumes: Collection[str], time_s: float) -> bool:
+        """Whether a transfer that was created after this wall time has written any of the volumes."""
+        marks = (mark for node in self.data.nodes for volume, mark in marks_on(node).items() if volume in volumes)
+        return any(mark.transfer_ms > round(time_s * 1000) for mark in marks)

@@ -1,0 +1,171 @@
+"""A stack with a dumped database on one worker and its uploads on the other, under a client that writes both.
+
+The checks look only at the simulated world, and not at what skep says about it.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from itertools import count
+from typing import Any
+
+from skep.model.app_jobs import SCRATCH_PREFIX
+from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferPlanView, StackTransferRequest
+from skep.planner.backups.restic_tags import SEAL_TAG
+from tests.fakes.instances import Machine
+from tests.fakes.restic import REPOSITORY, Content, writers
+from tests.sim.database import Database
+from tests.sim.loop import as_test
+
+BACKUP, RESTORE, DRILL = StackTransferKind.BACKUP, StackTransferKind.RESTORE, StackTransferKind.DRILL
+DATA, UPLOADS = "shop_data", "shop_uploads"
+COMMANDS = {"dump_of": "data", "dump": "dump-it", "load": "load-it", "verify": "verify-it"}
+
+
+class Application(Database):
+    """Tests edit `db`, `web` and `policy`, and then call `open`.
+
+    rows: the acknowledged ones. Each has an upload with its number.
+    late_row: one that no set has. Data is mixed if only one of the volumes has it.
+    """
+
+    def __init__(self, seed: int, *, overview: bool) -> None:
+        super().__init__(seed, overview=overview)
+        self.sim.repositories[REPOSITORY.name] = REPOSITORY
+        self.restic, self.databases = self.sim.world.restic, self.sim.world.databases
+        self.restic.pass_s, self.restic.last_pass_s = 2.0, 2.0
+        self.rows, self.late_row = list[int](), 0
+        self.policy: dict[str, Any] = {"to": REPOSITORY.name}
+        self.web = {"image": "web:1", "volumes": ["uploads:/up"], "depends_on": ["db"], "deploy": {**self.db["deploy"]}}
+        self.db |= {"healthcheck": {"test": "true", "interval": "1s"}, "x-skep": dict(COMMANDS)}
+        self.file = {
+            "x-skep": {"backup": self.policy},
+            "services": {"db": self.db, "web": self.web},
+            "volumes": {"data": {}, "uploads": {}},
+        }
+        self.sim.world.watch(lambda what, _: self._breach())
+
+    async def open(self) -> None:
+        await self.send()
+        await self.sim.converged(200)
+        await self.sim.clock.sleep(3)
+
+    # --- Requests
+
+    async def plan(self, kind: StackTransferKind, **fields: Any) -> StackTransferPlanView:
+        return await self.core.stack_transfers.plan(StackTransferRequest(kind, self.name, "ann", **fields))
+
+    async def start(self, kind: StackTransferKind, **fields: Any) -> StackTransfer:
+        return await self.core.stack_transfers.start(StackTransferRequest(kind, self.name, "ann", **fields))
+
+    async def result(self, within_s: float = 3600) -> StackTransfer:
+        transfer = await self.core.stack_transfers.get(self.name, wait_s=within_s)
+        assert not transfer.is_active, transfer
+        return transfer
+
+    async def do(self, kind: StackTransferKind, **fields: Any) -> StackTransfer:
+        """A transfer that must succeed without a warning."""
+        await self.start(kind, **fields)
+        transfer = await self.result()
+        assert (transfer.state, transfer.error, transfer.warning) == ("succeeded", "", ""), transfer
+        return transfer
+
+    async def back_up_and_go_on(self) -> StackTransfer:
+        backup = await self.do(BACKUP)
+        await self.sim.clock.sleep(2)
+        self.late_row = self.rows[-1]
+        return backup
+
+    async def reach(self, step: str) -> None:
+        """Return as soon as the step is stored. `volumes:pin` is one of the inner transfer."""
+        outer, inner, reached = self.core.stack_transfers.records, self.core.transfers.records, asyncio.Event()
+
+        def look(*_: str) -> None:
+            steps = [f"volumes:{stored.transfer.step}" for stored in inner.unfinished()]
+            if step in [*steps, *(running.kind for stored in outer.unfinished() for running in stored.running)]:
+                reached.set()
+
+        for records in (outer, inner):
+            records.listeners.append(look)
+        look()
+        async with asyncio.timeout(900):
+            await reached.wait()
+
+    # --- The world
+
+    def home(self, volume: str) -> Machine:
+        [name] = self.labelled(volume)
+        return self.sim.world.machines[name]
+
+    def content(self, volume: str) -> Content:
+        return self.restic.content(self.home(volume).host, volume) or Content()
+
+    def serving(self, volume: str) -> list[Machine]:
+        """The machines on which a service writes the volume. One that is cut off serves nobody."""
+        machines = self.sim.world.machines.values()
+        return [m for m in machines if m.host.running and m.host.alive and writers(m.host, volume)]
+
+    def leftovers(self) -> list[str]:
+        names = [*(service.name for service in self.swarm.services.listed()), *self.names("network")]
+        volumes = [name for machine in self.sim.world.machines.values() for name in machine.host.volumes]
+        return [name for name in names if name.startswith("skep-")] + [
+            v for v in volumes if v.startswith(SCRATCH_PREFIX)
+        ]
+
+    def sealed(self) -> list[dict[str, Content]]:
+        """By volume, the snapshots that each seal names."""
+        repository = self.restic.repository
+        return [
+            {part.path.rpartition("/")[2]: part.content for part in repository.snapshots if part.id in str(seal.tags)}
+            for seal in repository.tagged(SEAL_TAG)
+        ]
+
+    def lost_rows(self) -> set[int]:
+        """The rows and uploads that no intact volume has, and no snapshot of replaced data."""
+        lost = set[int]()
+        for volume in (DATA, UPLOADS):
+            copies = [self.restic.content(machine.host, volume) for machine in self.sim.world.machines.values()]
+            copies += (
+                saved.content for saved in self.restic.repository.tagged("skep.replaced") if volume in saved.path
+            )
+            lost |= set(self.rows).difference(*(copy.rows for copy in copies if copy and not copy.torn))
+        return lost
+
+    async def commit(self) -> None:
+        for row in count(1):
+            if (web := self.serving(UPLOADS)) and (db := self.serving(DATA)):
+                self.restic.write(web[0].host, UPLOADS, row)
+                self.restic.write(db[0].host, DATA, row)
+                self.rows.append(row)
+            await self.sim.clock.sleep(0.5)
+
+    def _breach(self) -> str | None:
+        used = {v: self.restic.content(m.host, v) or Content() for v in (DATA, UPLOADS) for m in self.serving(v)}
+        for volume, content in used.items():
+            if content.torn or (self.rows and not content.rows):
+                return f"a service runs on a torn or empty volume {volume}"
+        if len(used) == 2 and not set(used[DATA].rows) <= set(used[UPLOADS].rows):
+            return "rows lack their uploads"
+        return "the services run on mixed data" if len({self.late_row in c.rows for c in used.values()}) > 1 else None
+
+
+def with_application(
+    test: Callable[[Application], Awaitable[None]], seed: int = 1, *, overview: bool = False
+) -> Callable[[], None]:
+    """Run a test in virtual time. The Swarm is formed, and the stack is not deployed yet."""
+
+    async def main() -> None:
+        app = Application(seed, overview=overview)
+        client = asyncio.create_task(app.commit())
+        try:
+            await app.life.ready()
+            await app.form_swarm()
+            app.restic.add_secret(app.swarm)
+            await test(app)
+            assert not client.done()
+            assert not app.sim.world.violations, app.sim.world.violations[:3]
+            assert not app.lost_rows(), "rows are lost"
+        finally:
+            client.cancel()
+            await app.life.kill()
+
+    return as_test(main, 4 * 3600)
