@@ -42,7 +42,6 @@ _SOCKETS = re.compile(r"/(var(/lib)?)?|/(run|tmp|dev|proc|sys|var/run|var/lib/do
 
 COMMAND_SCRIPT = f"""
 role=$1 folder=$2; shift 2
-trap 'exit 143' TERM INT
 size() {{ set -- $(ls -ln "$folder/dump"); echo "$5"; }}
 fail() {{ [ "$(stat -f -c %a "$folder" 2>/dev/null)" -lt 256 ] 2>/dev/null && exit {FULL_CODE}; exit $1; }}
 hide() {{
@@ -73,6 +72,7 @@ while sleep 2 >/dev/null && kill -0 $$; do
     if [ $role = dump ]; then size; else read -r _ position </proc/$$/fdinfo/3; echo "$position"; fi
 done 2>/dev/null &
 progress=$!
+trap 'exit 143' TERM INT
 (
     code=$({{
         {{ sh -c 'eval "$SKEP_COMMAND"' <&3 2>&1 >&4 3<&- 4>&- 5>&-; echo $? >&5; }} |
