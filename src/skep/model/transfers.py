@@ -339,7 +339,7 @@ class CargoRequest:
 
 @dataclass(frozen=True, slots=True)
 class CargoPlan:
-    """The plan of a `CargoRequest`, and its cargo with their nodes. `free_bytes` has the measured targets, by ID."""
+    """The plan of a `CargoRequest`, and its cargo with their nodes. `free_bytes` stay free on the targets, by ID."""
 
     view: TransferPlanView
     cargo: tuple[Cargo, ...]

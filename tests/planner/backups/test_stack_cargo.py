@@ -72,7 +72,7 @@ def test_the_volumes_of_one_node_must_fit_together() -> None:
     spaces = dict.fromkeys(("data", "log"), Space(exists=True, is_empty=True, size_bytes=0, free_bytes=50 * GB))
     data, log = replace(DATA, target_id="A", target="a"), replace(LOG, target_id="B", target="b")
     stored, free, _ = stack_cargo.with_space(transfer("restore", data, log), spaces)
-    assert (free, [cargo.must_save for cargo in stored.cargo]) == ({"A": 50 * GB, "B": 50 * GB}, [True, True])
+    assert (free, [cargo.must_save for cargo in stored.cargo]) == ({"A": 10 * GB, "B": 20 * GB}, [True, True])
     with pytest.raises(RefusedError, match=r"a has .* free"):
         stack_cargo.with_space(transfer("restore", data, replace(log, target_id="A", target="a")), spaces)
 

@@ -130,7 +130,7 @@ def _target_refusals(request: CargoRequest, survey: Survey, group: Sequence[str]
 def with_space(
     stored: StoredTransfer, spaces: Mapping[str, Space | Failure]
 ) -> tuple[StoredTransfer, dict[str, int], list[str]]:
-    """Add the measures of a restore's volumes. Also returns the free bytes by node, and notes.
+    """Add the measures of a restore's volumes. Also returns the bytes that stay free, by node, and notes.
 
     A new volume needs no measure if another one shows its node's disk. Raises RefusedError if the data cannot fit.
     """
@@ -150,6 +150,7 @@ def with_space(
         free[id] = min(space.free_bytes for space in found)
         if (needed := _size(here) - sum(space.size_bytes for space in found)) > free[id]:
             refusals.append(f"{name} has {size_text(free[id])} free, and the data needs {size_text(needed)}")
+        free[id] -= max(0, needed)
     if refusals:
         raise RefusedError("\n".join(refusals))
     return replace(stored, cargo=tuple(cargo.values())), free, notes
