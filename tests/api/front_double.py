@@ -17,6 +17,7 @@ from skep.model.doctor import Checkup
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.images import ImageName
+from skep.model.installed import PausedSchedule, PauseView
 from skep.model.leadership import LeaderView
 from skep.model.lifecycle import Verb
 from skep.model.logs import LogOptions
@@ -168,6 +169,18 @@ class _Clusters:
         return RecoveryView(cluster, manager or "10.20.0.11", 3, f"group/{cluster}", confirmed)
 
 
+class PauseDouble:
+    is_paused = True
+
+    async def view(self) -> PauseView:
+        schedule = PausedSchedule("job schedules", "shop_report", "@daily")
+        return PauseView(self.is_paused, (schedule,), ("alive",), ("offsite",))
+
+    async def resume(self, who: str) -> PauseView:
+        self.is_paused = False
+        return await self.view()
+
+
 class FrontDouble:
     """Files are JSON documents with `Name` and `Count`. Each reading of the views takes the next of `script`;
     the last one stays. An error in `error` is raised by every call."""
@@ -199,7 +212,8 @@ class FrontDouble:
         self.doctor, self.checkup = SimpleNamespace(examine=self.examine), Checkup("managers", 0.0, True, ())
         self.disks, self.cleaned = SimpleNamespace(clean=self.clean), tuple[NodeCleaningView, ...]()
         self.maintenance = MaintenanceDouble()
-        self.installed = self.installation = self.site_pause = None
+        self.installed = self.installation = None
+        self.site_pause = PauseDouble()
         self.alerts = SimpleNamespace(test=self.test_receiver)
         self.node_lists = deque([NodeListView((NODE,))])
         self.drain_effects: tuple[DrainEffectView, ...] = ()

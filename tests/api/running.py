@@ -115,7 +115,7 @@ class _SharedApi:
     """
 
     front: ControlPlane
-    installed = installation = site_pause = None
+    installed = installation = None
 
     def __getattr__(self, part: str) -> _Forward:
         return _Forward(lambda: getattr(self.front, part))

@@ -3,14 +3,17 @@
 import asyncio
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
 from skep.model.alerts import Receiver, ReceiverKind, Topic
-from skep.model.installed import Installed
+from skep.model.errors import UnavailableError
+from skep.model.installed import Installed, PauseRecord
 from skep.model.leadership import LeaderView
 from skep.server.store_alerts import OUTBOXES_FILE, StoreAlerts
 from skep.settings import load
+from skep.store.documents import PAUSES_PATH, encode
 from skep.store.memory import MemoryStore
 from tests.fakes.senders import FakeSenders
 from tests.sim.loop import SimClock, run
@@ -89,3 +92,24 @@ def test_a_damaged_or_unwritable_outbox_stops_no_alert(tmp_path: Path) -> None:
 
 def test_an_installed_server_advises_the_recovery_from_the_folder(tmp_path: Path) -> None:
     assert told(tmp_path, "lost:66", installed=Installed("prod", "", "")) == ["new"]
+
+
+def test_a_rehearsal_stays_marked_after_a_restart_without_the_store(tmp_path: Path) -> None:
+    settings = replace(load({"state_dir": str(tmp_path), "store": "etcd://db"}, {}), notify=(OPS,))
+    senders, paused, lost = (
+        FakeSenders(),
+        MemoryStore(),
+        AsyncMock(**{"get.side_effect": UnavailableError("no quorum")}),
+    )
+
+    async def main() -> None:
+        await paused.put(f"{PAUSES_PATH}site", encode(PauseRecord("ann", 1.0)))
+        for store in (paused, lost):
+            alerts = StoreAlerts(
+                settings, store, lambda: VIEW, AsyncMock(return_value=store is paused), senders, SimClock()
+            )
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(alerts.run(), 70)
+
+    run(main)
+    assert [message.rehearsal for message in senders.accepted("ops")] == [True]
