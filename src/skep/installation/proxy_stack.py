@@ -61,6 +61,10 @@ networks:
 
 volumes:
   certificates:
+
+# Once skep.toml has a repository, back the certificates up. A rebuilt site then serves HTTPS before its DNS names move.
+# x-skep:
+#   backup: {{to: offsite, schedule: "30 3 * * *", keep: {{daily: 7}}, while: running}}
 """
 
 
