@@ -23,9 +23,9 @@ ROUNDS, HOSTS, IDLE_S = 3, 3, 60
 RATIO_MAX, MEMORY_MAX_MB = 0.25, 150
 
 
-def memory_mb(host: SshHost) -> float:
-    """The resident set of the host's server."""
-    line = host.run("grep VmRSS /proc/$(systemctl show skep --value --property=MainPID)/status")
+def memory_mb(host: SshHost, figure: str = "VmRSS") -> float:
+    """The resident set of the host's server, or another figure of its status in /proc."""
+    line = host.run(f"grep {figure} /proc/$(systemctl show skep --value --property=MainPID)/status")
     return int(line.split()[1]) * 1024 / 1e6
 
 
