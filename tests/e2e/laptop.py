@@ -5,6 +5,7 @@ import shlex
 import subprocess
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -30,6 +31,7 @@ class Laptop:
     """For every command."""
     screen: str = ""
     """All that `call` has printed."""
+    folder_name: str = NAME
 
     @property
     def hosts(self) -> list[SshHost]:
@@ -37,7 +39,7 @@ class Laptop:
 
     @property
     def folder(self) -> Path:
-        return self.network.home / NAME
+        return self.network.home / self.folder_name
 
     def boot(self, count: int, system: System = WITH_SYSTEMD) -> list[SshHost]:
         """More hosts, whose keys the laptop trusts. They return after a reboot."""
@@ -45,6 +47,14 @@ class Laptop:
         for host in hosts:
             host.return_after_reboots()
         return hosts
+
+    def wipe_hosts(self) -> None:
+        """All lose power at once, and return with empty disks. They keep their addresses and host keys."""
+        with ThreadPoolExecutor(len(self.hosts)) as threads:
+            list(threads.map(SshHost.stop, self.hosts))
+            for disk in self.network.folder.glob("disk-*"):  # they take memory
+                subprocess.run(["find", disk, "-xdev", "-type", "f", "-delete"], check=True, timeout=WITHIN_S)
+            list(threads.map(lambda host: host.rebuild(WITH_SYSTEMD), self.hosts))
 
     def init(self, *options: str) -> str:
         """Write the folder for all hosts."""
@@ -95,15 +105,27 @@ class Laptop:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(own)}
         return inherited | {"PATH": f"{SKEP.parent}{os.pathsep}{os.environ['PATH']}"} | self.variables
 
+    @contextmanager
+    def explaining_failures(self) -> Iterator[None]:
+        """Print skep's and Docker's view of the hosts if the block fails."""
+        try:
+            yield
+        except Exception:
+            self.call("skep", "status")
+            for host in self.hosts:
+                script = "docker volume ls; docker ps -a; docker ps -aq | xargs -trn1 docker logs --tail=10"
+                print(host.name, host.call(f"exec 2>&1; {script}").stdout, sep="\n")
+            raise
+
     def server_logs(self) -> str:
         """Of all hosts that are on."""
         return "".join(host.call("journalctl --unit=skep --quiet").stdout for host in self.hosts)
 
 
 @contextmanager
-def laptop(engine: HostEngine) -> Iterator[Laptop]:
+def laptop(engine: HostEngine, disk_size: str = "4g") -> Iterator[Laptop]:
     """A laptop in a network without hosts yet. The servers' logs are printed at the end."""
-    with ssh_hosts(engine, disk_size="4g") as network:
+    with ssh_hosts(engine, disk_size) as network:
         computer = Laptop(network, {"SKEP_WHEELS": str(wheels())})
         try:
             yield computer

@@ -4,6 +4,7 @@ import base64
 import json
 import re
 import shlex
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -17,40 +18,65 @@ from tests.engines.host import program_entries
 from tests.engines.host_systems import BARE_SYSTEMD
 
 PAGE = (Path(__file__).parents[3] / "docs" / "tutorial.md").read_text()
-BLOCKS = re.findall(r"^```\w+ ?(\S*)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
+BLOCK = re.compile(r"^```\w+ ?(\S*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+SETUP, BACKUP, REHEARSAL = map(BLOCK.findall, re.split(r"## 7\. |## Rehearse ", PAGE))
 """The path and text of each file. Commands have no path."""
 DAILY_WORK = re.findall(r"\| `(skep .*)` \|$", PAGE, re.MULTILINE)
 IN_TERMINAL = ("env", "TERM=dumb", "script", "--quiet", "--return", "--log-out=/dev/null", "--command")
 DOMAIN, PASSWORD = "feeds.example.test", f"{SECRET_PREFIX}login"
+LOGIN = "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
 
 
 def test_the_tutorial_needs_only_skep_and_ten_commands() -> None:
-    commands = [part for path, text in BLOCKS if not path for part in re.split(r"[\n;|&]+", text.strip())]
+    commands = [part for path, text in SETUP + BACKUP if not path for part in re.split(r"[\n;|&]+", text.strip())]
     assert len(commands) == 10
     assert {command.split()[0] for command in commands} == {"skep", "cd"}
+
+
+@pytest.fixture
+def outside(laptop: Laptop) -> Iterator[Internet]:
+    with internet(laptop.network) as outside:
+        publish_miniflux(outside)
+        (authority := laptop.network.folder / "authority.pem").write_text(outside.root)
+        laptop.variables |= {"CURL_CA_BUNDLE": str(authority), "no_proxy": DOMAIN}
+        for host in laptop.boot(4, BARE_SYSTEMD):
+            host.run(f"mkdir -p /usr/lib/ssl; echo {shlex.quote(outside.root)} >/usr/lib/ssl/cert.pem")
+        yield outside
 
 
 @pytest.mark.docker
 @pytest.mark.alone
 @pytest.mark.timeout(1800)
-def test_the_tutorial_leads_to_a_site_with_alerts_and_backups(laptop: Laptop) -> None:
-    with internet(laptop.network) as outside:
-        publish_miniflux(outside)
-        for host in laptop.boot(3, BARE_SYSTEMD):
-            host.run(f"mkdir -p /usr/lib/ssl; echo {shlex.quote(outside.root)} >/usr/lib/ssl/cert.pem")
+def test_the_tutorial_leads_to_a_site_and_its_rehearsal(laptop: Laptop, outside: Internet) -> None:
+    with laptop.explaining_failures():
         with phase("tutorial"):
-            follow_page(laptop, outside)
-
-        eventually(lambda: log_in(outside), "admin")
-        assert len(outside.backups("feeds_data")) == 1
+            follow(SETUP, laptop, outside)
+            eventually(lambda: categories(outside), {"All"})
+            assert outside.ask(DOMAIN, "POST", "/v1/categories", b'{"title": "Bees"}', Authorization=LOGIN)[0] == 201
+            follow(BACKUP, laptop, outside)
         assert f"https://{DOMAIN}/healthcheck" in laptop.skep("status")
         assert DAILY_WORK
         for command in DAILY_WORK:
             run(command, laptop, outside)
         eventually(lambda: [e["reason"] for e in outside.told("events") if e["key"] == "stack/feeds"], ["Deployed"])
-        assert outside.told("problems") == []
-        committed = b"".join(file.read_bytes() for file in laptop.folder.rglob("*") if file.is_file())
-        assert SECRET_PREFIX not in laptop.screen + laptop.server_logs() + committed.decode(errors="replace")
+        with phase("tutorial: the rehearsal"):
+            rehearse(laptop, outside)
+    told = {(m["rehearsal"], problem["reason"]) for m in outside.alerts.accepted() for problem in m["problems"]}
+    assert told == {(True, "SitePaused")}
+    committed = b"".join(file.read_bytes() for file in laptop.folder.rglob("*") if file.is_file())
+    assert SECRET_PREFIX not in laptop.screen + laptop.server_logs() + committed.decode(errors="replace")
+
+
+def rehearse(laptop: Laptop, outside: Internet) -> None:
+    """The spare host gets the data, and the real site stays as it is."""
+    follow(REHEARSAL, laptop, outside)
+    assert categories(outside) == {"All", "Bees"}
+    outside.addresses[DOMAIN] = laptop.hosts[-1].address
+    assert categories(outside) == {"All", "Bees"}
+    eventually(outside.open_problems, {("skep", "SitePaused")})
+    run("cd ../prod", laptop, outside)
+    assert "No changes" in laptop.install()
+    assert "not paused" in laptop.skep("resume", "--dry-run")
 
 
 def publish_miniflux(outside: Internet) -> None:
@@ -60,8 +86,8 @@ def publish_miniflux(outside: Internet) -> None:
     outside.publish(outside.network.engine.import_image("miniflux/miniflux:2.2.6", entries, *settings))
 
 
-def follow_page(laptop: Laptop, outside: Internet) -> None:
-    for path, example in BLOCKS:
+def follow(blocks: list[tuple[str, str]], laptop: Laptop, outside: Internet) -> None:
+    for path, example in blocks:
         text = with_own_values(example, laptop)
         if path.startswith("~/"):
             (laptop.network.home / path[2:]).write_text(text)
@@ -74,6 +100,7 @@ def follow_page(laptop: Laptop, outside: Internet) -> None:
 
 def with_own_values(text: str, laptop: Laptop) -> str:
     values = {
+        "192.0.2.21": laptop.hosts[-1].address,
         "192.0.2": laptop.network.subnet,
         "https://s3.example.org": S3_URL,
         "example.org": "example.test",
@@ -89,10 +116,11 @@ def with_own_values(text: str, laptop: Laptop) -> str:
 
 def run(command: str, laptop: Laptop, outside: Internet) -> None:
     """Type the command, answer its question, and set the DNS record once the address is shown."""
-    if command == f"cd {laptop.folder.name}":
-        return  # the laptop does that by itself
+    if command.startswith("cd "):
+        laptop.folder_name = Path(command.split()[1]).name
+        return
     answers = {"skep secret set alerts": outside.alerts.url, "skep secret set backup-password": restic.PASSWORD}
-    if command == "skep install":
+    if command in ("skep install", "skep install --restore"):
         done = laptop.call(*IN_TERMINAL, command, text="yes\n")
     else:
         done = laptop.call("sh", "-c", command, text=answers.get(command, ""))
@@ -101,8 +129,7 @@ def run(command: str, laptop: Laptop, outside: Internet) -> None:
         outside.point(DOMAIN, host_in(done.stdout, laptop.hosts).address)
 
 
-def log_in(outside: Internet) -> str:
-    """The user's name as Miniflux has it in its database, or the error."""
-    login = base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
-    status, text = outside.ask(DOMAIN, "GET", "/v1/me", Authorization=f"Basic {login}")
-    return json.loads(text)["username"] if status == 200 else text
+def categories(outside: Internet) -> set[str]:
+    """Their titles as Miniflux has them in its database, or the error."""
+    status, text = outside.ask(DOMAIN, "GET", "/v1/categories", Authorization=LOGIN)
+    return {category["title"] for category in json.loads(text)} if status == 200 else {text}
