@@ -57,7 +57,10 @@ def upload(id: int) -> bytes:
 
 @dataclass
 class Customers:
+    """With `uploads_first`, each order waits until the upload with its ID has ended."""
+
     site: Site
+    uploads_first: bool = False
     sent: list[Future[Request]] = field(default_factory=list)
     outages: list[Outage] = field(default_factory=list)
     ended: threading.Event = field(default_factory=threading.Event)
@@ -107,9 +110,15 @@ class Customers:
         """At a steady rate, however long the answers take."""
         with ThreadPoolExecutor(int(len(NEEDS) * ANSWER_S / PAUSE_S)) as threads:
             for id in range(REQUESTS_MAX):
-                self.sent += [threads.submit(self._send, kind, id) for kind in NEEDS]
+                uploading = threads.submit(self._send, "uploads", id)
+                self.sent += [uploading, threads.submit(self._order, id, uploading)]
                 if self.ended.wait(PAUSE_S):
                     return
+
+    def _order(self, id: int, uploading: Future[Request]) -> Request:
+        if self.uploads_first:
+            uploading.result()
+        return self._send("orders", id)
 
     def _send(self, kind: str, id: int) -> Request:
         began_s = time.monotonic()
@@ -132,8 +141,8 @@ class Customers:
 
 
 @contextmanager
-def visiting(site: Site) -> Iterator[Customers]:
-    customers = Customers(site)
+def visiting(site: Site, *, uploads_first: bool = False) -> Iterator[Customers]:
+    customers = Customers(site, uploads_first)
     with ThreadPoolExecutor(1 + len(PORTS)) as threads:
         loops = [threads.submit(customers.keep_sending), *(threads.submit(customers.keep_probing, s) for s in PORTS)]
         try:

@@ -108,7 +108,7 @@ def host_in(output: str, hosts: list[SshHost]) -> SshHost:
 def _shop_images(engine: HostEngine) -> Iterator[str]:
     entries = [
         *postgres.client_entries(),
-        *(Entry(f"usr/bin/{name}", FILES / "app" / name) for name in ("serve", "sql", "report")),
+        *(Entry(f"usr/bin/{name}", FILES / "app" / name) for name in ("serve", "sql", "report", "witness")),
         *(Entry(f"www/cgi-bin/{name}", FILES / "app" / name) for name in ("orders", "uploads")),
     ]
     for release in (1, 2):

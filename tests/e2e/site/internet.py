@@ -73,6 +73,10 @@ class Internet:
         latest = {problem["id"]: problem for problem in self.told("problems")}
         return {(problem["name"], problem["reason"]) for problem in latest.values() if problem["state"] != "resolved"}
 
+    def bucket_state(self) -> dict[Path, int]:
+        """The time of each file's and folder's last change. A lock that came and went shows in its folder's."""
+        return {path: path.stat().st_mtime_ns for path in (self.bucket, *self.bucket.rglob("*"))}
+
     def backups(self, volume: str) -> list[dict[str, Any]]:
         """The volume's snapshots, as plain restic finds them in the bucket's files."""
         if not any(self.bucket.glob("snapshots/*")):
