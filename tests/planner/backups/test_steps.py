@@ -9,7 +9,7 @@ import pytest
 from skep.model import restic
 from skep.model.restic import Cause, Done, Failure, JobState, Snapshot, SnapshotKind, Space
 from skep.model.transfers import Cargo, Step, StoredJob, StoredTransfer, Transfer, TransferKind, TransferState
-from skep.planner.backups import steps
+from skep.planner.backups import orders, steps
 from skep.planner.backups.sight import Sight, User
 from skep.planner.backups.steps import Facts, Wait, advance
 
@@ -83,7 +83,7 @@ def states(stored: StoredTransfer) -> Iterator[StoredTransfer]:
     for second in range(50):
         step = stored.transfer.step
         outcome: restic.Outcome = Space(True, False, 1, 100) if step is Step.MEASURE else Done()
-        outcome = snapshot(step) if step in (*steps.BACKUPS, Step.KEEP, Step.CONFIRM) else outcome
+        outcome = snapshot(step) if step in (*orders.BACKUPS, Step.KEEP, Step.CONFIRM) else outcome
         jobs = {job.name: JobState(outcome, may_run=False) for job in stored.jobs}
         facts = seen(STOPPED if stored.is_halted else UP, jobs=jobs, labels=labels)
         facts = replace(facts, now_s=NOW_S + second, sight=facts.sight if steps.needs_sight(stored) else None)
@@ -157,7 +157,7 @@ SUCCESSES = {
 @pytest.mark.parametrize(("stored", "jobs", "result"), SUCCESSES.values(), ids=SUCCESSES)
 def test_jobs_run_in_order_on_their_nodes(stored, jobs, result) -> None:
     history = list(states(stored))
-    orders = [(state.is_halted, steps.order_of(state, job)) for state in history for job in state.jobs]
+    orders = [(state.is_halted, orders.order_of(state, job)) for state in history for job in state.jobs]
     assert [("stopped" if is_halted else "running", order.node, order.action) for is_halted, order in orders] == jobs
     assert len({order.name for _, order in orders}) == len(jobs)
     check(history[-1], {"state": "succeeded", "warning": "", **result})
@@ -175,7 +175,7 @@ def test_jobs_run_in_order_on_their_nodes(stored, jobs, result) -> None:
 )
 def test_only_the_restore_reads_another_volume_and_repository(step, repository, action) -> None:
     cargo = Cargo("copy", labels=(("team", "blue"),), repository="nearby")
-    order = steps.order_of(
+    order = orders.order_of(
         at("restore", step, as_name="copy", cargo=(cargo,)), StoredJob("job", step, "copy", "A", "s1")
     )
     assert order == restic.Order("job", "prod", "A", repository, action, lane="copy")
@@ -193,7 +193,7 @@ def test_only_the_restore_reads_another_volume_and_repository(step, repository, 
 def test_a_transfer_of_an_earlier_release_reads_before_its_first_write(stored, read) -> None:
     stored = replace(stored, steps=tuple(step for step in stored.steps if step not in (Step.READ, Step.READ_BACK)))
     history = list(states(stored))
-    actions = [steps.order_of(state, job).action for state in history for job in state.jobs if not state.cargo[0].fill]
+    actions = [orders.order_of(state, job).action for state in history for job in state.jobs if not state.cargo[0].fill]
     assert [action.snapshot for action in actions if isinstance(action, restic.Read)] == read
     assert history[-1].transfer.state is TransferState.SUCCEEDED
 

@@ -6,8 +6,9 @@ import pytest
 
 from skep.model.restic import Backup, Order
 from skep.model.transfers import Step, TransferKind
-from skep.planner.backups import steps
-from skep.planner.backups.steps import order_of, steps_of
+from skep.planner.backups import orders, steps
+from skep.planner.backups.orders import order_of
+from skep.planner.backups.steps import steps_of
 from tests.fakes.instances import Machine
 from tests.sim.data.transfer_run import BACKUP, FAULTS, MOVE, RESTORE, Shop, check_end, recover, suffer, with_shop
 
@@ -91,6 +92,6 @@ def test_the_checks_notice_a_broken_move(monkeypatch: pytest.MonkeyPatch, name: 
         await shop.start(MOVE, node=target.id)
         await shop.result()
 
-    monkeypatch.setattr(steps, name, mutant)
+    monkeypatch.setattr(orders if name == "order_of" else steps, name, mutant)
     with pytest.raises(AssertionError, match=r"rows are lost|torn copy"):
         with_shop(test)()

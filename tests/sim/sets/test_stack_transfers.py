@@ -1,6 +1,6 @@
 """Backups, restores and drills of a stack: their plans, refusals and results."""
 
-from tests.sim.sets.application import BACKUP, DATA, DRILL, RESTORE, UPLOADS, Application, with_application
+from tests.sim.sets.application import DATA, DRILL, RESTORE, UPLOADS, Application, with_application
 
 
 @with_application

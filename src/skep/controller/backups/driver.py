@@ -20,7 +20,7 @@ from skep.model.errors import NotReadyError, RejectedError, UnavailableError
 from skep.model.restic import JobState
 from skep.model.spec import Key, Kind
 from skep.model.transfers import Step, StoredJob, StoredTransfer, Transfer
-from skep.planner.backups import steps
+from skep.planner.backups import orders, steps
 from skep.planner.backups.records import noted
 from skep.planner.backups.reports import end_event
 from skep.planner.backups.steps import Facts, Wait
@@ -140,7 +140,7 @@ class Driver:
 
     async def _observe(self, stored: StoredTransfer, work: _Work) -> Facts:
         jobs = {
-            job.name: work.refused.get(job.name) or await self._jobs.watch(steps.order_of(stored, job))
+            job.name: work.refused.get(job.name) or await self._jobs.watch(orders.order_of(stored, job))
             for job in stored.jobs
         }
         work.note_bytes(jobs.values())
@@ -182,7 +182,7 @@ class Driver:
     async def _act(self, stored: StoredTransfer, work: _Work, facts: Facts) -> None:
         for job in (job for job in stored.jobs if facts.jobs[job.name] is None):
             with work.creating(job.name):
-                await self._jobs.create(steps.order_of(stored, job))
+                await self._jobs.create(orders.order_of(stored, job))
         for user in facts.sight.users if facts.sight and stored.transfer.step is Step.STOP else ():
             if user.is_unsettled and user.name not in stored.queued:
                 self._wake(Key(Kind.WORKLOAD, user.name))
@@ -209,7 +209,7 @@ class Driver:
 
         It stays until no late request can create it again. One that writes to a volume stays until its end is certain.
         """
-        transfer, order, writes = stored.transfer, steps.order_of(stored, job), job.step in steps.RESTORES
+        transfer, order, writes = stored.transfer, orders.order_of(stored, job), job.step in orders.RESTORES
         if not await self._has_cluster(transfer):
             return None
         is_overdue = not (writes or transfer.is_active) and self._clock.wall_s() - transfer.ended_s > steps.END_S

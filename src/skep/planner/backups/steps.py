@@ -8,18 +8,16 @@ Each state is stored before anything is done for it, and all that is done can be
 - A copy is marked as partial before the first write. No service starts on it while it has that mark.
 """
 
-import hashlib
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model import restic
-from skep.model.backup_policy import utc_day
-from skep.model.backup_sets import SetName
 from skep.model.durations import duration_text
-from skep.model.restic import Cause, Failure, JobState, Order, Snapshot, SnapshotKind, Space
+from skep.model.restic import Cause, Failure, JobState, Snapshot, Space
 from skep.model.transfers import SAVING, Cargo, Step, StoredJob, StoredTransfer, TransferKind, TransferState
 from skep.planner.backups import turns
+from skep.planner.backups.orders import BACKUPS, EXCLUSIVE, RESTORES, new_job, set_of
 from skep.planner.backups.reports import EMPTY_SNAPSHOT, describe_step, subject_of, way_past
 from skep.planner.backups.sight import Sight, User, guarded_volumes, watched_nodes
 from skep.planner.explain.object_problems import listing
@@ -43,11 +41,6 @@ RETRY_S = 10.0
 
 UP_S = 3.0
 """The services must run this long on a new copy."""
-
-BACKUPS = frozenset({Step.SAVE, Step.FIRST_BACKUP, Step.BACKUP})
-RESTORES = frozenset({Step.FIRST_RESTORE, Step.RESTORE, Step.UNDO})
-EXCLUSIVE = frozenset({Step.INIT, Step.LOCK, Step.KEEP, Step.CONFIRM, Step.TIDY})
-"""The steps that need the repository for themselves, and no volume."""
 
 _ORDERS = {
     TransferKind.BACKUP: "first-backup wait stop backup start confirm tidy",
@@ -562,10 +555,10 @@ def _launch(stored: StoredTransfer, facts: Facts) -> Turn:
     if (step in BACKUPS or step in EXCLUSIVE) and (rival := _rival(stored, facts)):
         return Wait(rival)
     pending = pending[:1] if step in EXCLUSIVE else pending
-    jobs = tuple(_job(stored, one, stored.serial + number) for number, one in enumerate(pending, 1))
+    jobs = tuple(new_job(stored, one, stored.serial + number) for number, one in enumerate(pending, 1))
     for one in pending if step in RESTORES else ():
         stored = _with_cargo(stored, one.volume, fill="partial")
-    has_drafts = stored.has_drafts or (step in BACKUPS and not _set_of(stored))
+    has_drafts = stored.has_drafts or (step in BACKUPS and not set_of(stored))
     return replace(stored, jobs=jobs, serial=stored.serial + len(jobs), has_drafts=has_drafts)
 
 
@@ -605,54 +598,6 @@ def _rival(stored: StoredTransfer, facts: Facts) -> str:
 def _will_keep(stored: StoredTransfer) -> bool:
     """Whether it has yet to confirm a snapshot of the data that it overwrites."""
     return Step.KEEP in (stored.transfer.step, *stored.steps) and any(one.must_save for one in stored.cargo)
-
-
-def _job(stored: StoredTransfer, cargo: Cargo, serial: int) -> StoredJob:
-    transfer, step = stored.transfer, stored.transfer.step
-    is_on_target = step in (*RESTORES, *SAVING, Step.MEASURE) or transfer.kind is TransferKind.RESTORE
-    node = stored.target_of(cargo)[0] if is_on_target else transfer.source_id or cargo.home_id
-    digest = hashlib.sha256(repr((transfer.cluster, transfer.volume, transfer.id, transfer.created_s)).encode())
-    return StoredJob(
-        f"skep-{transfer.kind}-{digest.hexdigest()[:10]}-{serial}",
-        step,
-        cargo.volume,
-        "" if stored.is_anywhere and step in EXCLUSIVE else node,
-        cargo.saved if step in (Step.READ_BACK, Step.KEEP, Step.UNDO) else cargo.snapshot,
-    )
-
-
-def _set_of(stored: StoredTransfer) -> SetName | None:
-    """The set to which the transfer's snapshots belong. Its seal confirms them, or they are discarded with it."""
-    transfer = stored.transfer
-    return SetName(transfer.stack, stored.set_id) if transfer.stack and transfer.kind is TransferKind.BACKUP else None
-
-
-def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
-    """The order of one of the transfer's jobs. It never changes."""
-    transfer, volume, step = stored.transfer, job.volume, job.step
-    cargo = next(one for one in stored.cargo if one.volume == volume)
-    labels = dict(cargo.labels)
-    repository = (cargo.repository if step in (Step.READ, Step.RESTORE) else "") or transfer.repository
-    source = transfer.volume if transfer.as_name and step is Step.RESTORE else volume
-    action: restic.Action
-    if step in BACKUPS:
-        action = restic.Backup(volume, read_all=step is not Step.FIRST_BACKUP, part_of=_set_of(stored))
-    elif step is Step.RESTORE and cargo.scratch:
-        action, repository = restic.CopyVolume(volume, cargo.scratch, labels), ""
-    elif step in RESTORES:
-        action = restic.Restore(volume, job.snapshot, source, read_all=step is not Step.FIRST_RESTORE, labels=labels)
-    elif step in (Step.READ, Step.READ_BACK):
-        action = restic.Read(job.snapshot)
-    elif step is Step.KEEP:
-        action = restic.Confirm(volume, job.snapshot, SnapshotKind.REPLACED)
-    elif step is Step.CONFIRM:
-        is_manual = transfer.kind is TransferKind.BACKUP and not transfer.due_s
-        action = restic.Confirm(volume, job.snapshot, manual_on=utc_day(transfer.created_s) if is_manual else "")
-    elif step is Step.INIT:
-        action = restic.Init()
-    else:
-        action = restic.Measure(volume) if step is Step.MEASURE else restic.Discard(volume)
-    return Order(job.name, transfer.cluster, job.node, repository, action, lane=volume)
 
 
 def _after_success(stored: StoredTransfer, job: StoredJob, outcome: restic.Outcome) -> StoredTransfer:
