@@ -77,10 +77,18 @@ class Admin(Laptop):
         contents = {volume: self.restic.content(host, volume) for host, volume in used}
         return {volume: content.rows if content and not content.torn else () for volume, content in contents.items()}
 
+    def in_world(self, act: Callable[..., object], *arguments: object) -> None:
+        """The fakes' clock needs a running loop."""
+
+        async def call() -> None:
+            act(*arguments)
+
+        self.run(call())
+
     def add_row(self, row: str) -> None:
         for host in self.engines:
             for volume in (volume for volume in VOLUMES if writers(host, volume)):
-                self.restic.write(host, volume, row)
+                self.in_world(self.restic.write, host, volume, row)
 
     async def back_up(self) -> None:
         sets, singles = self.site.core.stack_transfers, self.site.core.transfers
@@ -167,7 +175,7 @@ def name_old_host(admin: Admin) -> None:
 
 
 def lose_host(admin: Admin) -> None:
-    admin.engines[2].stop()
+    admin.in_world(admin.engines[2].halt)
     admin.run(asyncio.sleep(60))
 
 
@@ -191,7 +199,7 @@ def test_a_fault_ends_the_rebuild_before_any_stack(admin: Admin, fault: Callable
 
 
 def test_existing_volumes_stay_and_named_ones_start_empty(admin: Admin, capsys) -> None:
-    admin.restic.write(admin.engines[2], "shop_uploads", "newer")
+    admin.in_world(admin.restic.write, admin.engines[2], "shop_uploads", "newer")
     admin.rebuild("wiki_pages")
     assert admin.rows() == BACK | {"shop_uploads": ("newer",), "wiki_pages": ()}
     assert "does not fill shop_uploads" in capsys.readouterr().out
@@ -225,7 +233,7 @@ def test_an_older_set_can_be_restored_by_hand(admin: Admin) -> None:
     admin.started_empty.remove("wiki_pages")
 
 
-@pytest.mark.parametrize("polls", range(0, 12, 2))
+@pytest.mark.parametrize("polls", range(6))
 def test_a_rebuild_outlasts_a_kill_of_laptop_and_server(admin: Admin, polls: int) -> None:
     def kill() -> None:
         if next(counter) == polls:
@@ -242,7 +250,7 @@ def test_a_rebuild_outlasts_a_kill_of_laptop_and_server(admin: Admin, polls: int
 
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_a_moved_tag_gets_the_recorded_digest_if_that_exists(admin: Admin, is_lost: bool, capsys) -> None:
-    registry = admin.site.sim.world.net.registry
+    registry = admin.site.sim.world.registry
     recorded, registry["web:1"] = f"web:1@{registry['web:1']}", f"sha256:{'7' * 64}"
     registry.update({recorded: ""} if is_lost else {})
     admin.rebuild()

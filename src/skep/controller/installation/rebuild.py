@@ -31,6 +31,7 @@ from skep.planner.render.constraints import is_open
 from skep.planner.render.stack_service import origin_of
 from skep.planner.sets.gaps import Holdings, gaps
 from skep.planner.volumes.pins import linked
+from skep.planner.volumes.sites import pin_to
 from skep.ports import Clock
 
 
@@ -72,6 +73,7 @@ class Rebuilds:
             fills = plans.choose_fills(findings)
             images = await self._images(fills, [spec for spec in workloads if origin_of(spec).stack in only])
             await self._give_up({cover.volume for cover in due}.intersection(empty) - findings.holders.keys())
+            await self._pin_found(findings)
             later = {stack.name for stack in stacks}.difference(only)
             others = (fill for fill in before.fills if fill.stack in later)
             await self.documents.put(self.cluster, Rebuild((*others, *fills), {**before.images, **images.pinned}))
@@ -93,6 +95,15 @@ class Rebuilds:
         search = BackupSearch((await self.clusters.state(self.cluster)).id)
         for volume in sorted(volumes):
             await self.pins.transfers.change(self.cluster, volume, lambda document: replace(document, search=search))
+
+    async def _pin_found(self, findings: Findings) -> None:
+        """A new volume of the same service could otherwise be pinned first, to another node."""
+        cluster, pins = self.cluster, self.pins
+        async with pins.lock(cluster):
+            manager, pinned = await self.clusters.manager(cluster), await pins.stored(cluster)
+            for volume, node in plans.found_nodes(findings):
+                if volume not in pinned and not (await pins.look_for(cluster, volume, [node])).remote:
+                    await pins.change(cluster, manager, volume, pin_to(volume, node, labelled=True))
 
     # --- Nodes and repositories
 

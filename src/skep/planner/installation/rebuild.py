@@ -13,15 +13,15 @@ from skep.model.restic import Listing, Repository, Snapshot, SnapshotKind
 from skep.model.sizes import size_text
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.volumes import backup_policies, volumes_on
-from skep.planner.backups.plans import ID_SHOWN
 from skep.planner.backups.records import mounted
+from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.render.constraints import constraint_parts, explain_unmet, holds, is_open
 from skep.planner.sets.choice import newest_set, passed_over, sets_of
 from skep.planner.sets.gaps import host_of
 from skep.planner.sets.members import members_of, services_of
 from skep.planner.stacks.delivery import needs_of
 from skep.planner.stacks.objects import declared
-from skep.planner.volumes.pins import linked, unmet
+from skep.planner.volumes.pins import linked, pinned_by, unmet
 
 # --- The folder alone
 
@@ -122,7 +122,8 @@ def choose_fills(findings: Findings) -> list[Fill]:
 def _source(findings: Findings, volume: str) -> Fill | None:
     """A policy may have changed its kind since the last backup. A member prefers its set, which matches the rest."""
     covers = [cover for cover in findings.missing if cover.volume == volume]
-    if begun := [fill for fill in findings.begun if volume in fill.nodes and _exists(findings, fill)]:
+    earlier = (fill for fill in findings.begun if any(cover.stack == fill.stack for cover in covers))
+    if begun := [fill for fill in earlier if volume in fill.nodes and _exists(findings, fill)]:
         return begun[0]
     sets, singles = [], list[Fill]()
     for cover in covers:
@@ -178,7 +179,8 @@ def _places(findings: Findings, sources: Mapping[str, Fill]) -> tuple[dict[str, 
 
 def _best(findings: Findings, sources: Mapping[str, Fill], nodes: Sequence[Node], given: Counter[str]) -> Node:
     """Continue a copy. Or return to the host of the same name, at which DNS may point. Or spread the volumes."""
-    begun = {id for volume, fill in sources.items() for id in findings.partial.get(volume) or [fill.nodes.get(volume)]}
+    partial = {id for volume in sources for id in findings.partial.get(volume, ())}
+    begun = partial or {fill.nodes[volume] for volume, fill in sources.items() if volume in fill.nodes}
     parts = (part for fill in sources.values() if fill.backup for part in fill.backup.parts)
     former = {part.node for part in parts if part.volume in sources}
 
@@ -187,6 +189,15 @@ def _best(findings: Findings, sources: Mapping[str, Fill], nodes: Sequence[Node]
         return node.id not in begun, node.name not in former, load, node.role == "manager", node.name
 
     return min(nodes, key=rank)
+
+
+def found_nodes(findings: Findings) -> Iterator[tuple[str, Node]]:
+    """The existing volumes that their deploys would pin, each with its only node."""
+    for volume, ids in findings.holders.items():
+        users, nodes = linked(volume, findings.workloads)[1], [node for node in findings.nodes if node.id in ids]
+        is_single = len(nodes) == 1 and any(volume in pinned_by(user) for user in users)
+        if is_single and not any(unmet(user, nodes[0]) for user in users):
+            yield volume, nodes[0]
 
 
 def recorded_images(fills: Sequence[Fill], workloads: Sequence[WorkloadSpec]) -> dict[str, str]:
