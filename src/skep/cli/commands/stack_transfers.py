@@ -151,13 +151,8 @@ class _Requests(TransferRequests):
         return f"Stack {stack} has passed the drill of {source}: {proof_text(ended)}."
 
     def next_steps(self, ended: View) -> Iterator[str]:
-        def restoring(target: View, id: str) -> str:
-            return self.command("restore", target, "--at", short_id(id), "--from", ended["repository"])
-
         if ended["kind"] == "backup":
-            yield f"To restore it, run: {restoring(ended, ended['setId'])}"
-        if saved := [part for part in ended["parts"] if part["savedSnapshot"]]:
-            yield "The replaced data is saved. To get it back, run:"
-            yield from [self.command("stop", ended, "--wait")] * (len(saved) > 1)
-            yield from (f"{restoring(part, part['savedSnapshot'])} --yes --wait" for part in saved)
-            yield from [self.command("start", ended, "--wait")] * (len(saved) > 1)
+            source = ("--at", short_id(ended["setId"]), "--from", ended["repository"])
+            yield f"To restore it, run: {self.command('restore', ended, *source)}"
+        if ended["undo"]:
+            yield from ("To get the replaced data back, run:", *ended["undo"])

@@ -1,5 +1,6 @@
 """Builds the parts that back up, restore and drill whole stacks."""
 
+from skep.controller.automation.stack_schedules import StackSchedules
 from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
@@ -26,6 +27,9 @@ class SetFeature(Feature):
         self._sweeps = Sweeps(plans, scratch, clock, supervisor)
         core.pins.transfers.reservations = records.reservations
         self.transfers = StackTransfers(plans, core.event_log, clock)
+        self._scheduler = core.scheduler(
+            StackSchedules(backups.policies, self.transfers, core.maintenance_holds, clock)
+        )
 
     async def begin(self, *, is_restored: bool) -> None:
         await self._driver.begin(is_restored=is_restored, is_shared=self._is_shared)
@@ -33,3 +37,4 @@ class SetFeature(Feature):
     def start(self, supervisor: Supervisor) -> None:
         supervisor.start("stack transfers", self._driver.run)
         supervisor.start("scratch volumes", self._sweeps.run)
+        self._scheduler.start()

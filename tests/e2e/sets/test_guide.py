@@ -1,0 +1,70 @@
+"""The commands of docs/stack-backups.md on a Swarm of two nodes. A deploy stands in for `skep install`."""
+
+import shlex
+
+import pytest
+import yaml
+
+from tests.e2e.data.test_backup_guide import ROOT, commands, snippet
+from tests.e2e.machine import docker
+from tests.e2e.sets.conftest import Swarm
+from tests.e2e.stacks.test_stacks import IMAGE, service
+from tests.e2e.waiting import eventually
+
+pytestmark = [pytest.mark.docker, pytest.mark.slow]
+
+GUIDE = (ROOT / "docs" / "stack-backups.md").read_text()
+
+
+def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: Swarm) -> None:
+    shop, skep = swarm.recipe("shop"), swarm.skep
+    [worker] = (socket for socket in swarm.sockets() if socket != swarm.world.manager())
+
+    def run(line: str) -> str:
+        program, *words = shlex.split(line.replace("busybox cp", f"--entrypoint=cp {IMAGE}"), comments=True)
+        if program == "docker":
+            return docker(worker, *words)
+        return shop.deploy() if words[0] == "install" else skep.run(*words)
+
+    def follow(heading: str) -> str:
+        output = "".join(map(run, "".join(commands(heading, GUIDE)).splitlines()))
+        print(output)
+        return output
+
+    def gaps() -> set[str]:
+        return {gap["name"] for gap in yaml.safe_load(skep.call("doctor", "managers", "-o", "json").stdout)["gaps"]}
+
+    def data() -> tuple[str, str]:
+        return swarm.sql("shop", "SELECT count(*) FROM orders"), swarm.exec("shop_web", "ls", "-A", "/uploads")
+
+    docker(worker, "run", "--rm", "-v", "/srv/uploads:/up", "--entrypoint=sh", IMAGE, "-c", ">/up/.a; chown 33 /up/.a")
+    web = service(placement={"constraints": ["node.role==worker"]})
+    shop.services["web"] = web | {"volumes": ["/srv/uploads:/uploads"]}
+    shop.objects["x-skep"] = policy = yaml.safe_load(snippet("Back up", "yaml", GUIDE))["x-skep"]
+    policy["backup"] |= {"schedule": "0 3 29 2 *", "drill": "0 5 29 2 *"}
+    assert "Last proven: never" in follow("Back up")
+    swarm.sql("shop", "CREATE TABLE orders AS SELECT 1 AS id")
+    images = {IMAGE, shop.services["db"]["image"]}
+    assert gaps() == {"/srv/uploads", *images}
+
+    shop.services["web"], shop.objects["volumes"]["uploads"] = service() | {"volumes": ["uploads:/uploads"]}, {}
+    follow("Turn a bind mount into a volume")
+    assert (gaps(), swarm.exec("shop_web", "stat", "-c%u", "/uploads/.a")) == (images, "33")
+
+    assert "verified, restored in" in follow("Drills")
+    for command in ("skep volume ls", "skep stack describe shop", "skep stack backups shop"):
+        print(output := run(command))
+        assert "verified, restored in" in output
+
+    swarm.sql("shop", "INSERT INTO orders VALUES (2)")
+    swarm.exec("shop_web", "mv", "/uploads/.a", "/uploads/b")
+    undo = follow("Restore").partition("data back, run:\n")[2]
+    assert data() == ("1", ".a")
+    for line in (*undo.splitlines(), "skep wait stack/shop"):
+        run(line)
+    assert data() == ("2", "b")
+
+    shop.services["db"]["x-skep"]["verify"], policy["backup"]["drill"] = "exit 3", "@every 20s"
+    shop.deploy()
+    eventually(lambda: "last drill failed" in skep.call("status").stdout, True)
+    print(skep.call("status").stdout)

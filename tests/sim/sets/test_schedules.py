@@ -1,0 +1,149 @@
+"""The schedules of a stack's backups and drills, their alerts, and what lists and checkups show."""
+
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from skep.model.alerts import AlertState
+from skep.model.stack_transfers import Proof, StackTransfer, StackTransferKind
+from tests.fakes.restic import REPOSITORY
+from tests.sim.sets.application import BACKUP, DATA, DRILL, UPLOADS, Application, with_application
+from tests.sim.site.installation import OPS
+
+pytestmark = pytest.mark.slow
+
+
+def with_alerts(test: Callable[[Application], Awaitable[None]]) -> Callable[[], None]:
+    async def main(app: Application) -> None:
+        app.sim.receivers = (OPS,)
+        await app.restart()
+        await test(app)
+
+    return with_application(main, overview=True)
+
+
+def told(app: Application) -> list[tuple[str, bool]]:
+    """The ID of each alert so far, and whether it was resolved."""
+    messages = (attempt.message for attempt in app.sim.senders.attempts if attempt.message)
+    return [*dict.fromkeys((alert.id, alert.state is AlertState.RESOLVED) for sent in messages for alert in sent.alerts)]
+
+
+def history(app: Application) -> list[StackTransfer]:
+    """Oldest first."""
+    return [*app.core.stack_transfers.records.of("shop").transfers[::-1]]
+
+
+async def sleep_past(app: Application, every_s: int, by_s: float) -> None:
+    await app.sim.clock.sleep(every_s - app.sim.clock.wall_s() % every_s + by_s)
+
+
+@with_alerts
+async def test_a_backup_and_a_drill_that_are_due_together_take_turns(app: Application) -> None:
+    app.policy |= {"schedule": "*/5 * * * *", "drill": "*/5 * * * *"}
+    await app.open()
+    await sleep_past(app, 300, 150)
+    await sleep_past(app, 300, 150)
+    assert [(due.kind, due.state) for due in history(app)] == [(BACKUP, "succeeded"), (DRILL, "succeeded")] * 2
+    assert told(app) == []
+    backup, drill = history(app)[2:]
+    volumes = (await app.core.volumes.list()).volumes
+    assert [(view.name, view.backup_s) for view in volumes] == [(DATA, backup.set_s), (UPLOADS, backup.set_s)]
+    [shown] = {view.stack_backups for view in volumes if view.stack_backups}
+    assert (shown.set_id, shown.proof, shown.restore_s) == (drill.set_id, Proof.VERIFIED, drill.restore_s)
+    assert "drills run on the schedule" in (await app.core.stack_transfers.backups("shop", stored=True)).policy
+
+
+@pytest.mark.parametrize(("first", "key", "role"), [(BACKUP, "drill", "dump"), (DRILL, "schedule", "load")])
+def test_a_due_time_waits_through_a_restart(first: StackTransferKind, key: str, role: str) -> None:
+    async def test(app: Application) -> None:
+        app.policy[key] = "*/10 * * * *"
+        await app.open()
+        await app.do(BACKUP)
+        await sleep_past(app, 600, -20)
+        app.databases.times_s[role] = 100
+        await app.start(first)
+        await app.sim.clock.sleep(50)
+        await app.restart()
+        await app.sim.clock.sleep(200)
+        _, long, due = history(app)
+        assert (long.state, due.state) == ("succeeded", "succeeded")
+        assert long.created_s < due.due_s < long.ended_s <= due.created_s
+
+    with_application(test)()
+
+
+@with_alerts
+async def test_drills_begin_with_the_first_set(app: Application) -> None:
+    app.policy["drill"] = "*/2 * * * *"
+    await app.open()
+    await app.sim.clock.sleep(500)
+    assert history(app) == []
+    await app.do(BACKUP)
+    await sleep_past(app, 120, 90)
+    assert ({due.state for due in history(app) if due.kind is DRILL}, told(app)) == ({"succeeded"}, [])
+
+
+@with_alerts
+async def test_a_failure_is_one_alert_until_the_next_success(app: Application) -> None:
+    del app.db["x-skep"]
+    await app.open()
+    await app.do(BACKUP)
+    await app.sim.clock.sleep(60)
+    for kind in (DRILL, BACKUP):
+        await app.start(kind)
+        app.restic.repository.wrong_password = True
+        assert (await app.result()).state == "failed"
+        app.restic.repository.wrong_password = False
+        assert [*await app.problems(90)] == [f"{kind.capitalize()}Failed"]
+        await app.do(kind)
+        assert await app.problems(150) == {}
+    assert told(app) == [(f"stack/shop/{topic}", is_over) for topic in ("Drill", "Backup") for is_over in (False, True)]
+
+
+@with_alerts
+async def test_work_that_never_succeeds_is_overdue(app: Application) -> None:
+    app.policy |= {"schedule": "*/4 * * * *", "drill": "*/4 * * * *"}
+    await app.open()
+    await app.do(BACKUP)
+    for _ in range(2):
+        for step in ("dump", "fetch"):
+            await app.reach(step)
+            await app.core.stack_transfers.cancel("shop", "ann")
+    assert {*await app.problems(215)} == {"BackupOverdue", "DrillOverdue"}
+    assert await app.problems(150) == {}
+
+
+@with_alerts
+async def test_a_paused_site_lists_its_schedules_and_runs_none(app: Application) -> None:
+    app.policy |= {"schedule": "*/4 * * * *", "drill": "*/4 * * * *"}
+    await app.open()
+    await app.do(BACKUP)
+    await app.sim.clock.sleep(1)
+    assert {"shop/backup", "shop/drill"} <= {due.name for due in (await app.core.site_pause.pause("ann")).schedules}
+    assert ([*await app.problems(700)], len(history(app))) == (["SitePaused"], 1)
+    await app.core.site_pause.resume("ann")
+    await sleep_past(app, 240, 150)
+    assert [due.state for due in history(app)] == ["succeeded"] * 3
+    assert [id for id, _ in told(app) if id.startswith("stack/")] == []
+
+
+@with_alerts
+async def test_status_gives_the_restore_for_a_lost_node(app: Application) -> None:
+    await app.open()
+    await app.do(BACKUP)
+    app.set_node(app.node(), availability="drain")
+    advice = " ".join(problem.advice for problem in (await app.problems(120)).values())
+    assert "shop_data is 2m old. To restore it elsewhere: `skep stack restore shop --node NODE`" in advice
+
+
+@with_alerts
+async def test_a_checkup_lists_gaps_without_an_alert(app: Application) -> None:
+    async def gaps() -> list[str]:
+        checkup = await app.core.doctor.examine("managers")
+        assert checkup.passed
+        return [gap.name for gap in checkup.gaps if gap.kind == "volume"]
+
+    await app.open()
+    assert (await gaps(), await app.problems()) == ([DATA, UPLOADS], {})
+    await app.do(BACKUP)
+    assert (await gaps(), told(app)) == ([], [])
