@@ -70,14 +70,17 @@ def test_a_viewer_lists_volumes_and_cannot_change_them(tmp_path: Path) -> None:
     assert not (front.volumes.requests or front.transfers.started or front.transfers.cancels)
 
 
-def test_a_viewer_reads_the_history_of_a_volume_without_starting_a_job(tmp_path: Path) -> None:
+def test_a_viewer_reads_the_history_of_backups_without_starting_a_job(tmp_path: Path) -> None:
     front = FrontDouble()
     with tls_running(front, tmp_path) as server:
         for role in ("viewer", "admin"):
             pair = server.authority.issue(Subject(role, units=[f"skep:{role}"]))
             found = json.loads(server.ask(pair, "GET", "/v1/volumes/data/history").body)
             assert (found["errors"], bool(found["notes"])) == ([], role == "viewer")
-    assert front.transfers.read_only_the_store == [True, False]
+            assert bool(json.loads(server.ask(pair, "GET", "/v1/stacks/shop/backups").body)["notes"]) == (
+                role == "viewer"
+            )
+    assert front.transfers.read_only_the_store == front.stack_transfers.read_only_the_store == [True, False]
 
 
 def test_a_viewer_sees_neither_the_command_of_a_run_nor_its_output(tmp_path: Path) -> None:

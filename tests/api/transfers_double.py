@@ -87,6 +87,7 @@ class StackTransfersDouble:
     def __init__(self) -> None:
         self.planned, self.known = STACK_PLAN, StackBackupsView("shop", "managers")
         self.states = deque([RESTORE])
+        self.read_only_the_store: list[bool] = []
         self.started: list[StackTransferRequest] = []
         self.cancels: list[tuple[str, str]] = []
 
@@ -105,4 +106,5 @@ class StackTransfersDouble:
         return await self.get(stack)
 
     async def backups(self, stack: str, repository: str, *, stored: bool) -> StackBackupsView:
+        self.read_only_the_store.append(stored)
         return self.known

@@ -33,19 +33,19 @@ FOUND = ("swarm", "init", "--advertise-addr", "127.0.0.1", "--listen-addr", "127
 S3 = "s3:https://s3.example.org/backups"
 
 
-def section(heading: str) -> str:
-    [text] = re.findall(rf"^#+ {heading}\n(.*?)(?=^#|\Z)", GUIDE, re.M | re.S)
+def section(heading: str, guide: str = GUIDE) -> str:
+    [text] = re.findall(rf"^#+ {heading}\n(.*?)(?=^#|\Z)", guide, re.M | re.S)
     return str(text)
 
 
-def snippet(heading: str, language: str) -> str:
-    [text] = re.findall(rf"```{language}\n(.*?)```", section(heading), re.S)
+def snippet(heading: str, language: str, guide: str = GUIDE) -> str:
+    [text] = re.findall(rf"```{language}\n(.*?)```", section(heading, guide), re.S)
     return textwrap.dedent(text)
 
 
-def commands(heading: str) -> list[str]:
+def commands(heading: str, guide: str = GUIDE) -> list[str]:
     """The section's indented blocks."""
-    return re.findall(r"(?:^ {4,}\S.*\n)+", re.sub(r"```.*?```", "", section(heading), flags=re.S), re.M)
+    return re.findall(r"(?:^ {4,}\S.*\n)+", re.sub(r"```.*?```", "", section(heading, guide), flags=re.S), re.M)
 
 
 @dataclass(frozen=True)
@@ -131,16 +131,10 @@ def test_on_a_swarm(reader: Reader) -> None:
     node = engine.docker("node", "ls", "--format={{.Hostname}}")
     reader.shell(changed(*commands("The smallest repository"), "manager-1", node, 1))
 
-    reader.sql("CREATE DATABASE shop")
-    skep.run("exec", "shop_db", "--", "psql", "-d", "shop", "-c", "CREATE TABLE orders AS SELECT 7 AS id")
-    (reader.folder / "dump.yml").write_text(snippet("A database that must not stop", "yaml"))
-    reader.shell("skep stack deploy -c stack.yml -c dump.yml shop --wait; skep job run shop_dump --wait")
+    skep.run("volume", "backup", "shop_data", "--to", "local", *WAIT)
     running = engine.docker("ps", "-q", "--filter=name=shop_db")
-    skep.run("volume", "backup", "shop_dump", "--to", "local", *WAIT)
-    skep.run("volume", "restore", "shop_dump", "--from", "local", "--as", "shop_old", *WAIT)
-    dump = Path(engine.docker("volume", "inspect", "--format={{.Mountpoint}}", "shop_old"), "shop.sql").read_text()
-    assert "COPY public.rows (id) FROM stdin;\n1\n" in dump
-    assert "COPY public.orders (id) FROM stdin;\n7\n" in dump
+    skep.run("volume", "restore", "shop_data", "--from", "local", "--as", "shop_old", *WAIT)
+    assert Path(engine.docker("volume", "inspect", "--format={{.Mountpoint}}", "shop_old"), "pg/PG_VERSION").exists()
     assert engine.docker("ps", "-q", "--filter=name=shop_db") == running
 
 

@@ -6,7 +6,6 @@ import pytest
 
 from skep.model.alerts import AlertState
 from skep.model.stack_transfers import Proof, StackTransfer, StackTransferKind
-from tests.fakes.restic import REPOSITORY
 from tests.sim.sets.application import BACKUP, DATA, DRILL, UPLOADS, Application, with_application
 from tests.sim.site.installation import OPS
 
@@ -24,8 +23,10 @@ def with_alerts(test: Callable[[Application], Awaitable[None]]) -> Callable[[], 
 
 def told(app: Application) -> list[tuple[str, bool]]:
     """The ID of each alert so far, and whether it was resolved."""
-    messages = (attempt.message for attempt in app.sim.senders.attempts if attempt.message)
-    return [*dict.fromkeys((alert.id, alert.state is AlertState.RESOLVED) for sent in messages for alert in sent.alerts)]
+    messages = app.sim.senders.accepted(OPS.name)
+    return [
+        *dict.fromkeys((alert.id, alert.state is AlertState.RESOLVED) for sent in messages for alert in sent.problems)
+    ]
 
 
 def history(app: Application) -> list[StackTransfer]:
@@ -118,7 +119,7 @@ async def test_a_paused_site_lists_its_schedules_and_runs_none(app: Application)
     app.policy |= {"schedule": "*/4 * * * *", "drill": "*/4 * * * *"}
     await app.open()
     await app.do(BACKUP)
-    await app.sim.clock.sleep(1)
+    await app.sim.clock.sleep(60)
     assert {"shop/backup", "shop/drill"} <= {due.name for due in (await app.core.site_pause.pause("ann")).schedules}
     assert ([*await app.problems(700)], len(history(app))) == (["SitePaused"], 1)
     await app.core.site_pause.resume("ann")
@@ -131,18 +132,20 @@ async def test_a_paused_site_lists_its_schedules_and_runs_none(app: Application)
 async def test_status_gives_the_restore_for_a_lost_node(app: Application) -> None:
     await app.open()
     await app.do(BACKUP)
-    app.set_node(app.node(), availability="drain")
+    app.sim.world.vanish(app.home(DATA))
+    app.rows.clear()
     advice = " ".join(problem.advice for problem in (await app.problems(120)).values())
-    assert "shop_data is 2m old. To restore it elsewhere: `skep stack restore shop --node NODE`" in advice
+    assert "shop_data is 2 min old. To restore it elsewhere: `skep stack restore shop --node NODE`" in advice
 
 
 @with_alerts
 async def test_a_checkup_lists_gaps_without_an_alert(app: Application) -> None:
     async def gaps() -> list[str]:
         checkup = await app.core.doctor.examine("managers")
-        assert checkup.passed
+        assert checkup.passed, [finding for finding in checkup.findings if finding.result.fails]
         return [gap.name for gap in checkup.gaps if gap.kind == "volume"]
 
+    app.file["networks"] = {"default": {"ipam": {"config": [{"subnet": "10.1.0.0/24"}]}}}
     await app.open()
     assert (await gaps(), await app.problems()) == ([DATA, UPLOADS], {})
     await app.do(BACKUP)

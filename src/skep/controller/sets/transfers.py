@@ -27,6 +27,7 @@ from skep.model.stack_transfers import (
 )
 from skep.model.transfers import StoredTransfer, TransferState
 from skep.planner.backups.plans import new_id
+from skep.planner.backups.policy_checks import policy_text
 from skep.planner.sets import plans, records, steps
 from skep.planner.sets.choice import sets_of
 from skep.planner.sets.reports import busy_refusal, event_of, subject_of
@@ -222,8 +223,9 @@ class StackTransfers:
         known = [view for view in records.known_sets(record) if view.repository in names]
         sets, errors = (known, []) if stored else await self._listed(await self._plans.sight(covered), names, known)
         views = (records.with_proof(view, record) for view in sorted(sets, key=lambda view: -view.time_s))
+        policy = policy_text(covered.policy if covered.policy.to else None, self._clock.wall_s())
         return StackBackupsView(
-            stack, covered.cluster, tuple(views), record.transfers, record.last_proof, tuple(errors)
+            stack, covered.cluster, tuple(views), record.transfers, record.last_proof, tuple(errors), policy=policy
         )
 
     async def _listed(
