@@ -4,6 +4,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from skep.model.overview import ProblemView
+from skep.model.spec import Key
+from skep.model.views import Caller
 from skep.model.volumes import pins_of, volumes_on
 from tests.fakes.engine import FakeEngine
 from tests.fakes.swarm import SimNode
@@ -26,6 +28,10 @@ class Database(Project):
     async def form_swarm(self) -> None:
         await self.sim.apply(managers(), workers(2))
         await self.sim.converged(300)
+
+    async def let_machines_stay_dead(self) -> None:
+        self.sim.node_endpoints["managers"] = "sim://{hostname}"
+        await self.core.commands.free(Key.parse("group/workers"), Caller("ann"))
 
     @property
     def workers(self) -> list[SimNode]:

@@ -10,9 +10,7 @@ from typing import Any
 
 from skep.model import leadership
 from skep.model.restic import HELPER_LABEL
-from skep.model.spec import Key
 from skep.model.transfers import Step, Transfer, TransferKind, TransferRequest
-from skep.model.views import Caller
 from skep.model.volumes import Pin
 from skep.planner.backups.reports import EMPTY_SNAPSHOT
 from skep.store.documents import decode, pin_path
@@ -21,6 +19,7 @@ from tests.fakes.instances import Machine
 from tests.fakes.restic import REPOSITORY, Content, writers
 from tests.sim.database import VOLUME, Database
 from tests.sim.loop import as_test
+from tests.sim.sets.application import Application
 
 BACKUP, RESTORE, MOVE = TransferKind.BACKUP, TransferKind.RESTORE, TransferKind.MOVE
 
@@ -42,10 +41,6 @@ class Shop(Database):
         await self.sim.clock.sleep(3)
         source, target = sorted(self.sim.world.group("workers"), key=lambda one: one.host is not self.node().host)
         return source, target
-
-    async def let_machines_stay_dead(self) -> None:
-        self.sim.node_endpoints["managers"] = "sim://{hostname}"
-        await self.core.commands.free(Key.parse("group/workers"), Caller("ann"))
 
     async def start(self, kind: TransferKind, volume: str = VOLUME, **fields: Any) -> Transfer:
         self.is_restoring = self.is_restoring or (kind is RESTORE and "as_name" not in fields)
@@ -151,7 +146,7 @@ def with_shop(test: Callable[[Shop], Awaitable[None]], seed: int = 1, *, overvie
 FAULTS = ("kill", "leader", "source dies", "target dies", "target is cut off", "full", "password", "cut")
 
 
-async def suffer(shop: Shop, fault: str, source: Machine, target: Machine) -> None:
+async def suffer(shop: Shop | Application, fault: str, source: Machine, target: Machine) -> None:
     """A fault of the world lasts until the transfer has ended."""
     world, repository = shop.sim.world, shop.restic.repository
     if fault == "kill":
@@ -178,7 +173,7 @@ async def suffer(shop: Shop, fault: str, source: Machine, target: Machine) -> No
     await shop.result(within_s=3600)
 
 
-async def recover(shop: Shop) -> None:
+async def recover(shop: Shop | Application) -> None:
     repository = shop.restic.repository
     repository.full = repository.wrong_password = repository.cut = False
     shop.restic.free_bytes.clear()

@@ -5,6 +5,8 @@ The checks look only at the simulated world, and not at what skep says about it.
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from copy import deepcopy
+from functools import cache
 from itertools import count
 from typing import Any
 
@@ -12,7 +14,7 @@ from skep.model.app_jobs import SCRATCH_PREFIX
 from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferPlanView, StackTransferRequest
 from skep.planner.backups.restic_tags import SEAL_TAG
 from tests.fakes.instances import Machine
-from tests.fakes.restic import REPOSITORY, Content, writers
+from tests.fakes.restic import REPOSITORY, Content, SimRepository, writers
 from tests.sim.database import Database
 from tests.sim.loop import as_test
 
@@ -48,6 +50,13 @@ class Application(Database):
         await self.send()
         await self.sim.converged(200)
         await self.sim.clock.sleep(3)
+
+    async def inherit(self, repository: SimRepository) -> None:
+        """Deploy the stack after the loss of the Swarm that wrote this repository. Its services wait for their data."""
+        self.restic.repositories[REPOSITORY.url], self.restic.numbers = deepcopy(repository), count(10**6)
+        self.rows = [*self.sealed()[-1][DATA].rows]
+        await self.send()
+        await self.sim.clock.sleep(5)
 
     # --- Requests
 
@@ -131,8 +140,9 @@ class Application(Database):
         return lost
 
     async def commit(self) -> None:
-        for row in count(1):
+        while True:
             if (web := self.serving(UPLOADS)) and (db := self.serving(DATA)):
+                row = len(self.rows) + 1
                 self.restic.write(web[0].host, UPLOADS, row)
                 self.restic.write(db[0].host, DATA, row)
                 self.rows.append(row)
@@ -169,3 +179,18 @@ def with_application(
             await app.life.kill()
 
     return as_test(main, 4 * 3600)
+
+
+@cache
+def repository_of_a_lost_swarm() -> SimRepository:
+    """It has one set. Call this outside a simulation."""
+    found = []
+
+    async def back_up(app: Application) -> None:
+        await app.open()
+        await app.do(BACKUP)
+        found.append(app.restic.repository)
+
+    with_application(back_up, seed=7)()
+    found[0].locks.clear()
+    return found[0]
