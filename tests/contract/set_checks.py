@@ -13,7 +13,6 @@ from skep.model.restic import (
     Cause,
     CopyVolume,
     Discard,
-    DiscardSet,
     Done,
     Forget,
     Listing,
@@ -69,10 +68,6 @@ async def a_set_counts_only_while_it_is_sealed_and_whole(bed: Bed) -> None:
     assert await bed.run(Forget((backup.parts[1].snapshot,))) == Done()
     assert cause(await bed.run(Seal(backup))) is Cause.NO_SNAPSHOT
     assert [found.missing for found in await sets(bed, ListSnapshots())] == [(volume,)]
-
-    other = saved(await bed.run(Backup(volume, part_of=replace(NAME, id="other"))))
-    assert await bed.run(DiscardSet(NAME)) == Done()
-    assert await bed.run(ListSets("shop")) == Listing((other,), other.origin)
 
 
 async def a_set_is_read_without_a_write_and_no_dump_as_files(bed: Bed) -> None:

@@ -132,13 +132,6 @@ class Seal:
 
 
 @dataclass(frozen=True, slots=True)
-class DiscardSet:
-    """Forget all that this cluster has saved of a set, even its seal. Exclusive. Ends with `Done`."""
-
-    name: SetName
-
-
-@dataclass(frozen=True, slots=True)
 class Confirm:
     """Turn a draft into a snapshot of `kind`. Exclusive. Ends with that `Snapshot`, which has a new ID.
 
@@ -247,7 +240,7 @@ class Measure:
     volume: str
 
 
-_OfSets = Seal | DiscardSet | ListSets | Forget | CopyVolume
+_OfSets = Seal | ListSets | Forget | CopyVolume
 Action = Init | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Retain | Prune | Check | Measure | _OfSets
 
 ReadOnly = Restore | Read | ListSnapshots | Measure | ListSets | CopyVolume

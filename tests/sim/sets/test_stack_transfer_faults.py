@@ -140,7 +140,7 @@ def test_a_crash_beside_any_act_only_delays_a_transfer(case: str, acts: int) -> 
 @pytest.mark.parametrize(("case", "step"), [p for p in PLACES if p[1].endswith((*WITH_WORK, "seal", "pin"))])
 def test_a_cancelled_transfer_takes_its_way_back(case: str, step: str) -> None:
     async def test(trial: Trial) -> None:
-        app, is_late = trial.app, step == "volumes:pin"
+        app, is_late = trial.app, step in ("volumes:pin", "seal")
         await trial.reach(step)
         if is_late:
             with pytest.raises(RefusedError, match="too late"):
@@ -148,14 +148,20 @@ def test_a_cancelled_transfer_takes_its_way_back(case: str, step: str) -> None:
         else:
             await app.core.stack_transfers.cancel("shop", "bob")
         assert (await trial.check_end()).state == ("succeeded" if is_late else "cancelled")
-        assert case != "backup" or not app.restic.repository.snapshots
+        assert case != "backup" or len(app.sealed()) == is_late
 
     run_trial(case, test)
 
 
 @pytest.mark.parametrize(
     ("case", "step", "is_told"),
-    [("backup", "dump", True), ("restore", "load", True), ("restore", "fetch", False), ("rebuild", "copy", False)],
+    [
+        ("backup", "dump", True),
+        ("restore", "load", True),
+        ("restore", "fetch", False),
+        ("rebuild", "copy", False),
+        ("restore", "verify", False),
+    ],
 )
 def test_a_store_that_has_gone_back_repeats_no_transfer(case: str, step: str, is_told: bool) -> None:
     async def test(trial: Trial) -> None:

@@ -11,6 +11,7 @@ from skep.model.transfers import TransferKind, TransferRequest
 from skep.model.views import Caller
 from tests.fakes.restic import REPOSITORY, SimLock
 from tests.sim.sets.application import (
+    BACKUP,
     DATA,
     DRILL,
     RESTORE,
@@ -121,7 +122,31 @@ async def test_a_deploy_waits_for_the_dump_and_a_backup_for_the_deploy(app: Appl
     app.web["volumes"].append("more:/more")
     await app.send()
     await app.sim.clock.sleep(0.1)
-    assert [part.volume for part in (await app.do(BACKUP)).parts] == [DATA, "shop_more", UPLOADS]
+    assert len((await app.start(BACKUP)).parts) == 2
+    assert ((await app.result()).state, {*app.sealed()[-1]}) == ("succeeded", {DATA, "shop_more", UPLOADS})
+
+
+@with_application
+async def test_the_parts_of_a_cancelled_backup_go_after_the_next_one(app: Application) -> None:
+    await app.open()
+    first = await app.start(BACKUP)
+    await app.reach("save")
+    await app.core.stack_transfers.cancel("shop", "bob")
+    await app.result()
+    assert (first.set_id in str(app.restic.repository.snapshots), app.sealed()) == (True, [])
+    await app.do(BACKUP)
+    await app.sim.clock.sleep(60)
+    assert (first.set_id in str(app.restic.repository.snapshots), len(app.sealed())) == (False, 1)
+
+
+@with_application
+async def test_a_database_that_cannot_start_fails_the_backup(app: Application) -> None:
+    await app.open()
+    app.db["image"] = "no-such-image:1"
+    app.sim.world.not_to_be_had.add(app.db["image"])
+    await app.send()
+    await app.sim.clock.sleep(10)
+    assert "shop_db, which does not run or is not healthy" in await failure(app, BACKUP)
 
 
 @with_application
@@ -168,6 +193,7 @@ async def test_a_restore_needs_force_and_names_each_difference(app: Application)
     app.file["volumes"] |= {"old": {}, "new": {}}
     app.web["volumes"].append("old:/more")
     await app.open()
+    app.restic.write(app.home(UPLOADS).host, "shop_old", "a file")
     await app.do(BACKUP)
     app.web |= {"image": "web:2", "volumes": ["uploads:/up", "new:/more"]}
     await app.open()
@@ -207,6 +233,7 @@ async def test_a_set_is_chosen_by_time_id_and_repository(app: Application) -> No
 async def test_a_bad_load_touches_neither_services_nor_data(app: Application) -> None:
     await app.open()
     await app.back_up_and_go_on()
+    await app.settle()
     tasks = app.tasks()
     for role in ("copy", "load", "verify", ""):
         app.databases.failures, app.databases.stop_code = {role: (1, "broken")}, 0 if role else 137

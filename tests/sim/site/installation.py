@@ -3,13 +3,16 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from itertools import count
 from typing import Any
 
 from skep.model.alerts import Alert, AlertState, Receiver, ReceiverKind
 from skep.model.errors import UnavailableError
+from skep.model.spec import StackSpec
 from skep.model.stack import ServiceOptions
+from skep.model.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.model.transfers import Transfer, TransferKind, TransferRequest
+from skep.specs.compose.host import Host
+from skep.specs.compose.reader import read_stack
 from skep.store.memory import MemoryStore
 from tests.fakes.restic import REPOSITORY, Content, writers
 from tests.sim.loop import run
@@ -31,6 +34,24 @@ URL = "https://shop.test/health"
 SHOP = shop(replace(service("front", replicas=2, Healthcheck=WEB["HealthCheck"]), options=ServiceOptions(url=URL)))
 NETWORK = {**SHOP.contents.networks[0], "IPAM": {"Config": [{"Subnet": "10.90.0.0/24"}]}}
 SHOP = replace(SHOP, contents=replace(SHOP.contents, networks=(NETWORK,)))
+
+WIKI_FILE = f"""
+x-skep:
+  backup: {{to: offsite, schedule: "@every {BACKUP_S}s", keep: {{last: 2}}, drill: "@every {BACKUP_S}s"}}
+services:
+  db:
+    image: web:1
+    volumes: [data:/data, files:/files]
+    healthcheck: {{test: "true", interval: 1s}}
+    deploy: {{placement: {{constraints: [node.role==worker]}}}}
+    x-skep: {{dump_of: data, dump: dump-it, load: load-it, verify: verify-it}}
+networks:
+  default: {{ipam: {{config: [subnet: 10.91.0.0/24]}}}}
+volumes:
+  data:
+  files: {{x-skep: {{backup: {{while: running}}}}}}
+"""
+DATABASES = {"db": VOLUME, "wiki_db": "wiki_data"}
 
 
 class Disk(MemoryStore):
@@ -70,25 +91,36 @@ class Installation(Fleet):
         await self.site.apply(WEB, SAVED_DB, JOB)
         await self.sim.converged(300)
 
+    async def deploy_wiki(self, image: str = "web:1") -> None:
+        """A stack with a dump, whose backups and drills are due with those of `db`."""
+        files = {"/wiki.yml": WIKI_FILE.replace("web:1", image).encode(), "/.env": b""}
+        contents = read_stack(["/wiki.yml"], "wiki", Host(files.__getitem__, {}, "/")).contents
+        await self.core.commands.apply(request(StackSpec("wiki", contents)), ANN)
+
+    async def transfer_wiki(self, kind: StackTransferKind) -> None:
+        await self.core.stack_transfers.start(StackTransferRequest(kind, "wiki", "ann", force=True))
+
     async def commit(self) -> None:
-        for row in count(1):
+        while True:
             hosts = [host.engine for host in self.site.hosts.values() if host.engine.alive]
-            serving = [host for host in hosts if "db" in writers(host, VOLUME)]
-            assert len(serving) <= 1, "two databases run"
-            for host in serving:
-                assert not self.copy_on(host.name).torn, f"the database runs on a torn copy on {host.name}"
-                self.restic.write(host, VOLUME, row)
-                self.rows.append(row)
+            for name, volume in DATABASES.items():
+                serving = [host for host in hosts if name in writers(host, volume)]
+                assert len(serving) <= 1, "two databases run"
+                for host in serving:
+                    assert not self.copy_on(host.name, volume).torn, f"{name} runs on a torn copy on {host.name}"
+                    self.rows.append(len(self.rows) + 1)
+                    self.restic.write(host, volume, self.rows[-1])
             await self.clock.sleep(2)
 
-    def copy_on(self, host: str) -> Content:
-        return self.restic.content(self.site.hosts[host].engine, VOLUME) or Content()
+    def copy_on(self, host: str, volume: str = VOLUME) -> Content:
+        return self.restic.content(self.site.hosts[host].engine, volume) or Content()
 
     def lost_rows(self) -> set[int]:
         """The rows that no intact volume and no readable snapshot has."""
         repository = self.restic.repository
         saved = (snapshot.content for snapshot in repository.snapshots if repository.can_read(snapshot))
-        return set(self.rows).difference(*(copy.rows for copy in (*saved, *map(self.copy_on, HOSTS)) if not copy.torn))
+        copies = (self.copy_on(host, volume) for host in HOSTS for volume in DATABASES.values())
+        return set(self.rows).difference(*(copy.rows for copy in (*saved, *copies) if not copy.torn))
 
     async def transfer(self, kind: TransferKind, **fields: Any) -> Transfer:
         return await self.core.transfers.start(TransferRequest(kind, VOLUME, "ann", **fields))

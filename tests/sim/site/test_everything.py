@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from random import Random
 
 import pytest
@@ -11,6 +12,7 @@ from skep.model.errors import BugError, SkepError
 from skep.model.maintenance import RoundState
 from skep.model.runs import RunRequest, RunState
 from skep.model.spec import Key
+from skep.model.stack_transfers import StackTransferKind
 from skep.model.transfers import TransferKind
 from tests.fakes.host_control import Outcome
 from tests.fakes.kernel import Faults
@@ -34,6 +36,7 @@ def patched_workers() -> dict:
 def test_a_healthy_site_never_needs_anybody() -> None:
     async def body(site: Installation) -> None:
         await site.site.apply(WEB | {"Image": "web:2"}, patched_workers())
+        await site.deploy_wiki()
         await site.transfer(TransferKind.BACKUP)
         await site.clock.sleep(JOB_S)
         await site.restart(after_s=120)
@@ -63,6 +66,8 @@ class Mischief:
             "back up": lambda: site.transfer(TransferKind.BACKUP),
             "restore": lambda: site.transfer(TransferKind.RESTORE, force=True),
             "move": lambda: site.transfer(TransferKind.MOVE, node=choose([D, E])),
+            "release the wiki": lambda: site.deploy_wiki(choose(["web:1", "web:2"])),
+            **{f"wiki: {kind}": partial(site.transfer_wiki, kind) for kind in StackTransferKind},
             "drain": lambda: core.nodes.drain(choose(HOSTS), CLUSTER, ANN, move_data=True),
             "activate": self.activate,
             "patch": site.start,
@@ -119,8 +124,12 @@ class Mischief:
             await site.cancel(force=True)
         await self.activate()
         await site.site.apply(WEB, SAVED_DB, JOB)
-        if any(problem.reason == "VolumeDamaged" for problem in await site.needs_you()):
+        await site.deploy_wiki()
+        damaged = {problem.name for problem in await site.needs_you() if problem.reason == "VolumeDamaged"}
+        if VOLUME in damaged:
             await site.transfer(TransferKind.RESTORE, force=True)
+        if damaged - {VOLUME}:
+            await site.transfer_wiki(StackTransferKind.RESTORE)
 
     def mend(self) -> None:
         site, repository = self.site, self.site.restic.repository
@@ -139,7 +148,10 @@ async def undone(site: Installation) -> set[str]:
     now_s, round = site.clock.wall_s(), site.rounds.records.of(CLUSTER).last
     runs = [run.ended_s for run in (await site.core.runs.history("job")).runs if run.state is RunState.SUCCEEDED]
     backups = [snapshot.time_s for snapshot in site.restic.repository.tagged()]
+    sealed_s = max((seal.time_s for seal in site.restic.repository.tagged("skep.seal")), default=0)
+    proof = site.core.stack_transfers.records.of("wiki").last_proof
     has_happened = {
+        "wiki": proof and now_s - min(sealed_s, proof.ended_s) < 3 * BACKUP_S,
         "job": now_s - max(runs, default=0) < 3 * JOB_S,
         VOLUME: now_s - max(backups, default=0) < 3 * BACKUP_S,
         CLUSTER: round and round.round.state is RoundState.SUCCEEDED and now_s - round.round.created_s < 2 * ROUND_S,
@@ -153,6 +165,7 @@ def test_all_work_happens_or_is_told_and_no_row_is_lost(seed: int) -> None:
         random = Random(seed)
         mischief = Mischief(site, random)
         await site.site.apply(patched_workers())
+        await site.deploy_wiki()
         for turn in range(40):
             if turn % 9 == 0:
                 await mischief.save_the_store()

@@ -121,7 +121,8 @@ class StackDriver:
         """A stop or a removal is repeated until it shows its result, so these count as observations."""
         transfer = stored.transfer
         if transfer.step is StackStep.ABORT:
-            return Facts(has_stopped=await self._abort(stored))
+            await self._abort(stored)
+            return Facts()
         if transfer.step is StackStep.CLEAN:
             return Facts() if stored.is_rebuild else await self._clean(stored, work)
         jobs = {
@@ -214,14 +215,12 @@ class StackDriver:
 
     # --- The way back, and the clean-up
 
-    async def _abort(self, stored: StoredStackTransfer) -> bool:
-        """Whether all jobs that may write to the repository or to a real volume have ended."""
+    async def _abort(self, stored: StoredStackTransfer) -> None:
         transfer = stored.transfer
         with suppress(RefusedError):
             await self._cargo.cancel(transfer.cluster, transfer.stack, stored.owner, transfer.error)
-        aborted = (step for step in stored.steps if step.state == "aborted" and step.kind in RESTIC_STEPS)
-        have_ended = [await self._jobs.stop(self._order(stored, step)) for step in aborted]
-        return all([*have_ended, *[await self._apps.stop(app_order(stored, step)) for step in graphs.writers(stored)]])
+        for step in graphs.writers(stored):
+            await self._apps.stop(app_order(stored, step))
 
     async def _clean(self, stored: StoredStackTransfer, work: _Work) -> Facts:
         """A copy on a real volume stays until it has certainly ended, and no late request can create it again."""

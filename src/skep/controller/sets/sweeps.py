@@ -14,7 +14,8 @@ from skep.controller.sets.scratch import Scratch
 from skep.model.errors import NotReadyError, UnavailableError
 from skep.ports import Clock
 
-PAUSE_S = 30.0
+PAUSE_MIN_S, PAUSE_MAX_S = 30.0, 600.0
+"""The pause grows while a node stays down."""
 
 
 @dataclass(slots=True)
@@ -57,7 +58,7 @@ class Sweeps:
         with suppress(UnavailableError, NotReadyError):
             if await self._scratch.sweep(sweep.cluster, self._is_unfinished):
                 return max(1.0, sweep.until_s - began_s) if began_s < sweep.until_s else None
-        return PAUSE_S
+        return min(PAUSE_MAX_S, max(PAUSE_MIN_S, (began_s - sweep.until_s) / 10))
 
     def _is_unfinished(self, owner: str) -> bool:
         return any(stored.owner == owner for stored in self._records.unfinished())

@@ -257,8 +257,6 @@ def _arguments(helper: Helper) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0912
         case restic.Seal(backup):
             tags = [f"--tag={tag}" for tag in (*seal_tags(backup), origin)]
             return ["seal", f"{SEALS}/{backup.stack}", host, "--force", *tags]
-        case restic.DiscardSet(name):
-            return ["forget", host, f"--tag={','.join((*set_tags(name), origin))}", "--unsafe-allow-remove-all"]
         case restic.ListSets(stack):
             tags = [STACK_TAG + stack] if stack else [SEAL_TAG, *(KIND_TAGS[kind] for kind in PART_KINDS)]
             return ["snapshots", "--no-lock", *(f"--tag={tag}" for tag in tags)]

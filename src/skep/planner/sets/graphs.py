@@ -12,7 +12,7 @@ from skep.model.stack import ServiceOptions
 from skep.model.stack_transfers import StackPartView, StackStep, StackTransferKind, StoredStackTransfer, StoredStep
 from skep.planner.backups.records import mounted
 
-RESTIC_STEPS = (StackStep.FETCH, StackStep.INIT, StackStep.SAVE, StackStep.SEAL, StackStep.DISCARD)
+RESTIC_STEPS = (StackStep.FETCH, StackStep.INIT, StackStep.SAVE, StackStep.SEAL)
 APP_STEPS = (StackStep.DUMP, StackStep.COPY, StackStep.LOAD, StackStep.VERIFY)
 """The steps that create a job from the image of a service."""
 
@@ -170,7 +170,7 @@ def restic_order(stored: StoredStackTransfer, step: StoredStep, labels: Mapping[
     elif step.kind is StackStep.SEAL:
         action = restic.Seal(_manifest(stored))
     else:
-        action = restic.Init() if step.kind is StackStep.INIT else restic.DiscardSet(name)
+        action = restic.Init()
     job, lane = job_name(stored, step), "" if step.kind is StackStep.FETCH else volume
     return Order(job, transfer.cluster, step.node, transfer.repository, action, lane, owner=stored.owner)
 

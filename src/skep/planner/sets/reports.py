@@ -22,8 +22,7 @@ _STEPS = {
     StackStep.INIT: ("creating repository {repository}", ""),
     StackStep.SAVE: ("copying {part} to {repository}", "copy {part} to repository {repository}"),
     StackStep.SEAL: ("sealing the set", "seal the set, which makes it count"),
-    StackStep.ABORT: ("stopping its jobs", ""),
-    StackStep.DISCARD: ("discarding the parts", ""),
+    StackStep.ABORT: ("taking the way back", ""),
     StackStep.CLEAN: ("cleaning up", "remove the jobs and scratch volumes"),
 }
 """For progress, and for plans."""

@@ -18,7 +18,7 @@ from skep.model.transfers import Cargo, Step, StoredTransfer, TransferState
 from skep.planner.backups import steps as inner_steps
 from skep.planner.backups.marks import WENT_BACK
 from skep.planner.backups.reports import undo_commands
-from skep.planner.backups.steps import END_S, LOCKED_S, RETRY_S, STALL_S, STUCK_S, WAIT_S, Wait
+from skep.planner.backups.steps import END_S, LOCKED_S, RETRY_S, STALL_S, WAIT_S, Wait
 from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, Graph, is_in_place, job_name, writers
 from skep.planner.sets.reports import describe_step
 from skep.planner.sets.sight import StackSight
@@ -40,7 +40,6 @@ class Facts:
     jobs: those of the running steps, by their numbers. None stands for a job that does not exist.
     sight: only if `needs_sight`, and the stack is not removed.
     others, of_volumes: the other transfers that are active, or have something left to remove.
-    has_stopped: the aborted jobs have certainly ended.
     leftovers: None while the clean-up goes on, and then a warning or "".
     is_held: the clean-up must wait, because a copy might still write a real volume.
     error: why nothing could be observed.
@@ -54,7 +53,6 @@ class Facts:
     is_removed: bool = False
     others: Sequence[StoredStackTransfer] = ()
     of_volumes: Sequence[StoredTransfer] = ()
-    has_stopped: bool = False
     leftovers: str | None = None
     is_held: bool = False
     error: str = ""
@@ -62,7 +60,7 @@ class Facts:
 
 Turn = StoredStackTransfer | Wait
 
-REPLAN = Wait("planning again, because the stack has changed", WAIT_S + STALL_S)
+REPLAN = Wait("planning again, because the stack has changed", STALL_S)
 """Asks for new parts and steps."""
 
 
@@ -70,11 +68,14 @@ def needs_sight(stored: StoredStackTransfer, facts: Facts) -> bool:
     """Whether a running step depends on the stack and its cluster."""
     kinds = {step.kind for step in stored.running}
     is_sealed = StackStep.SEAL in kinds and any(job and job.outcome for job in facts.jobs.values())
-    return StackStep.QUEUED in kinds or is_sealed or (StackStep.VOLUMES in kinds and facts.inner is None)
+    is_gone = any(step.state == "seen" and facts.jobs.get(step.number) is None for step in stored.running)
+    return StackStep.QUEUED in kinds or is_sealed or is_gone or (StackStep.VOLUMES in kinds and facts.inner is None)
 
 
 def advance(stored: StoredStackTransfer, facts: Facts) -> Turn:
     """The next state of an active transfer."""
+    if _is_outdated(stored, facts):
+        return abandoned(stored, WENT_BACK, facts.now_s)
     if facts.is_removed and _needs_stack(stored, facts.inner):
         return failed(stored, f"stack {stored.transfer.stack} was removed", TransferState.CANCELLED)
     waits = []
@@ -90,6 +91,14 @@ def advance(stored: StoredStackTransfer, facts: Facts) -> Turn:
     return min(
         waits, key=lambda wait: wait.limit_s, default=Wait(f"waiting for repository {stored.transfer.repository}")
     )
+
+
+def _is_outdated(stored: StoredStackTransfer, facts: Facts) -> bool:
+    """Whether the marks show that a restore has gone on since this state. It would overwrite newer data."""
+    if facts.inner:
+        return facts.inner.transfer.error == WENT_BACK
+    sight = facts.sight if stored.transfer.kind is RESTORE else None
+    return sight is not None and sight.has_marks_after(stored.cargo, stored.transfer.created_s)
 
 
 def _needs_stack(stored: StoredStackTransfer, inner: StoredTransfer | None) -> bool:
@@ -140,7 +149,7 @@ def _launched(stored: StoredStackTransfer, facts: Facts) -> StoredStackTransfer:
 
 
 def _must_wait(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> bool:
-    """Two jobs that create a repository can damage it. An exclusive job would prolong another transfer's stop."""
+    """Two jobs that create a repository can damage it."""
     if step.kind is StackStep.COPY and is_in_place(stored, step):
         return not (facts.inner and facts.inner.may_load)
     repository = stored.transfer.repository
@@ -148,8 +157,6 @@ def _must_wait(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> b
     if step.kind is StackStep.INIT:
         creating = (other.transfer.repository for other in facts.others if other.transfer.step is StackStep.INIT)
         return repository in creating or any(other.transfer.is_active for other in rivals)
-    if step.kind is StackStep.DISCARD:
-        return any(other.is_halted for other in rivals)
     return 0 < step.retry_s - facts.now_s <= RETRY_S
 
 
@@ -157,9 +164,7 @@ def _with_result(stored: StoredStackTransfer, now_s: float) -> StoredStackTransf
     if stored.outcome:
         return stored
     if stored.transfer.kind is BACKUP:
-        size = sum(part.size_bytes or 0 for part in stored.transfer.parts)
-        empty = "the set is empty. Check that the volumes are mounted where the data is written"
-        return _warned(_with(stored, size_bytes=size), "" if size else empty)
+        return _with(stored, size_bytes=sum(part.size_bytes or 0 for part in stored.transfer.parts))
     return _with(stored, proof=proof_of(stored), restore_s=max(0.0, now_s - stored.begun_s))
 
 
@@ -174,12 +179,9 @@ def proof_of(stored: StoredStackTransfer) -> Proof:
 
 
 def failed(stored: StoredStackTransfer, error: str, state: TransferState = TransferState.FAILED) -> StoredStackTransfer:
-    """Give up the open steps, and add those of the way back."""
+    """Give up the open steps, and add those of the way back. Retention forgets the parts that no seal names."""
     graph = Graph([*map(_given_up, stored.steps)])
-    last = graph.add(StackStep.ABORT)
-    if stored.transfer.kind is BACKUP and stored.has_begun(StackStep.VOLUMES, StackStep.SAVE):
-        last = graph.add(StackStep.DISCARD, [last], stored.transfer.parts[0])
-    graph.add(StackStep.CLEAN, [last])
+    graph.add(StackStep.CLEAN, [graph.add(StackStep.ABORT)])
     stored = _with(stored, error=error, failed_step=stored.transfer.step)
     return _launched(replace(stored, outcome=state, steps=graph.steps), Facts())
 
@@ -189,18 +191,16 @@ def _given_up(step: StoredStep) -> StoredStep:
 
 
 def _step_failed(stored: StoredStackTransfer, step: StoredStep, error: str, facts: Facts) -> StoredStackTransfer:
-    """A step that only cleans up fails nothing. Retention also forgets the parts that no seal names."""
+    """A clean-up fails nothing."""
     if step.kind is StackStep.CLEAN:
         return _ended(_warned(stored, f"its jobs and scratch volumes are removed later: {error}"), facts.now_s)
-    return _done(stored, step) if stored.outcome else failed(_with(stored, step=step.kind), error)
+    return failed(_with(stored, step=step.kind), error)
 
 
 def _abort(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
     inner, is_restore = facts.inner, stored.transfer.kind is RESTORE
     if inner and inner.transfer.is_active:
         return Wait(inner.transfer.message)
-    if not facts.has_stopped and facts.idle_s < STUCK_S:
-        return Wait(describe_step(stored, step), STUCK_S)
     stored, error = _done(_with_inner(stored, inner) if inner else stored, step), stored.transfer.error
     if is_restore and inner and inner.transfer.state is TransferState.SUCCEEDED:
         stored = _warned(stored, f"it was too late to go back: {error}")
@@ -221,6 +221,8 @@ def why_not_cancellable(stored: StoredStackTransfer, inner: StoredTransfer | Non
     """Why it is too late to cancel an active transfer, or ""."""
     if stored.has_begun(StackStep.CLEAN):
         return "it only has to clean up"
+    if stored.has_begun(StackStep.SEAL):
+        return "its set is complete"
     is_restoring = inner and not inner.outcome and stored.transfer.kind is RESTORE
     return inner_steps.why_not_cancellable(inner) if inner and is_restoring else ""
 
@@ -228,7 +230,7 @@ def why_not_cancellable(stored: StoredStackTransfer, inner: StoredTransfer | Non
 def abandoned(stored: StoredStackTransfer, error: str, now_s: float) -> StoredStackTransfer:
     """End a transfer whose stored state cannot be trusted. Nothing more is done for it but to clean up.
 
-    Any of its steps may have run since. Its set may be whole, so that stays.
+    Any of its steps may have run since.
     """
     transfer, steps = stored.transfer, tuple(replace(step, state="aborted") for step in stored.steps)
     stored = _with(stored, error=transfer.error or error, failed_step=transfer.failed_step or transfer.step, proof=None)
@@ -251,16 +253,21 @@ def cleaned(stored: StoredStackTransfer, leftovers: str) -> StoredStackTransfer:
 def _begin(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
     sight, transfer = facts.sight, stored.transfer
     assert sight is not None
-    if wait := _before_backup(stored, sight) if transfer.kind is BACKUP else _earlier_writer(stored, facts.others):
+    if (
+        wait := _before_backup(stored, sight, facts.now_s)
+        if transfer.kind is BACKUP
+        else _earlier_writer(stored, facts.others)
+    ):
         return wait
     stored = replace(stored, begun_s=facts.now_s, revision=sight.revision, images=tuple(sight.images.items()))
     return _done(_with(stored, set_s=facts.now_s) if transfer.kind is BACKUP else stored, step)
 
 
-def _before_backup(stored: StoredStackTransfer, sight: StackSight) -> Wait | None:
+def _before_backup(stored: StoredStackTransfer, sight: StackSight, now_s: float) -> Wait | None:
+    """A deploy that never ends must not keep the stack from being backed up."""
     transfer = stored.transfer
-    if sight.is_deploying and not transfer.release:
-        return Wait(f"waiting until the deploy of stack {transfer.stack} has ended", WAIT_S)
+    if sight.is_deploying and not transfer.release and now_s - transfer.created_s < WAIT_S:
+        return Wait(f"waiting until the deploy of stack {transfer.stack} has ended")
     if stored.basis != sight.basis:
         return REPLAN
     if down := [part.service for part in transfer.parts if part.service and not sight.is_up(part.service)]:
@@ -285,8 +292,6 @@ def _hand_over(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> T
     assert sight is not None
     if refusal and isinstance(refusal.outcome, Failure):
         return _step_failed(stored, step, refusal.outcome.message, facts)
-    if transfer.kind is RESTORE and sight.has_marks_after(stored.cargo, transfer.created_s):
-        return abandoned(stored, WENT_BACK, facts.now_s)
     loaded = {f"{transfer.stack}_{part.service}" for part in transfer.parts if stored.cargo[part.volume].scratch}
     for name in (name for name, image in stored.images if name in loaded and sight.images.get(name, image) != image):
         return _step_failed(stored, step, f"{name} got another image while its dump was loaded", facts)
@@ -357,7 +362,7 @@ def _watch(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
         return _after_success(stored, step, job.outcome, facts)
     if step.state != "seen":
         return _with_step(stored, replace(step, state="seen"))
-    limit_s = STUCK_S if stored.outcome else STALL_S if step.kind in RESTIC_STEPS else math.inf
+    limit_s = STALL_S if step.kind in RESTIC_STEPS else math.inf
     return Wait(f"{message}: {job.detail}" if job.detail else message, limit_s)
 
 
@@ -378,7 +383,7 @@ def _after_failure(stored: StoredStackTransfer, step: StoredStep, failure: Failu
     if cause is Cause.NO_REPOSITORY and is_first_write:
         init = StoredStep(len(stored.steps), StackStep.INIT, node=step.node)
         return _with_step(replace(stored, steps=(*stored.steps, init)), replace(again, after=(init.number,)))
-    if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and step.kind in (StackStep.SEAL, StackStep.DISCARD) and step.node:
+    if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and step.kind is StackStep.SEAL and step.node:
         return _with_step(stored, replace(again, node=""))
     if cause is Cause.LOCKED and step.kind in (StackStep.SAVE, StackStep.SEAL) and step.tries < LOCKED_TRIES:
         return _with_step(stored, replace(again, retry_s=facts.now_s + RETRY_S))
