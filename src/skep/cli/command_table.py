@@ -499,6 +499,7 @@ COMMANDS = (
             switch("restore", "--restore", help="Found a Swarm, and bring the data back before the stacks start."),
             option("empty", "--start-empty", metavar="VOLUME", many=True, help="With --restore: do without its data."),
             switch("adopt", "--adopt", help="Take over a running Swarm, its stacks, and root's skep on a manager."),
+            NO_BACKUP,
         ],
         client=False,
     ),

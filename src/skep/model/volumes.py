@@ -116,11 +116,6 @@ def backup_policies(specs: Iterable[WorkloadSpec]) -> dict[str, BackupPolicy]:
     return {mount.source: mount.backup for spec in in_order for mount in spec.mounts if mount.backup}
 
 
-def backup_policy(specs: Iterable[WorkloadSpec], volume: str) -> BackupPolicy | None:
-    """The policy of one volume, if it has any."""
-    return backup_policies(specs).get(volume)
-
-
 def local_volumes(service: JsonObject, *, written: bool = False) -> tuple[str, ...]:
     """Like `kept_volumes`, for a service's spec. That does not say which ones are disposable."""
     mounts = map(mount_of, map(object_at, list_at(service, "TaskTemplate", "ContainerSpec", "Mounts")))

@@ -21,6 +21,7 @@ from skep.installation.stack_files import read_stacks
 from skep.model.views import Caller
 from skep.specs.compose.folder import FolderStack
 from skep.system.blocking_http import Request, Response
+from tests.fakes.restic import REPOSITORY
 from tests.installation.folders import make_folder
 from tests.sim.loop import InlineThreads
 from tests.sim.recovery.test_restored_backups import Copy, either_copy
@@ -322,3 +323,29 @@ def test_the_plan_predicts_no_failure_for_a_repository_that_the_install_adds(lap
     laptop.write("shop", top={"volumes": volumes}, db=WEB | {"volumes": ["data:/data"], "deploy": {"replicas": 2}})
     heading, fault = plan_stacks(laptop, laptop.read()).lines[1:]
     assert "would fail" in heading and "cannot back up" in fault
+
+
+def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) -> None:
+    def write(tag: int) -> None:
+        top = {"x-skep": {"backup": {"to": REPOSITORY.name, "before_release": True}}, "volumes": {"data": {}}}
+        laptop.write("shop", top=top, web={"image": f"web:{tag}", "volumes": ["data:/data"]})
+
+    sim = laptop.project.sim
+    sim.repositories[REPOSITORY.name] = REPOSITORY
+    write(1)
+    laptop.install()
+    write(2)
+    with pytest.raises(Failure, match=r"the deploy is held.*needs secret.*--no-backup"):
+        laptop.install()
+    assert "because of --no-backup" in "".join(plan_stacks(laptop, laptop.read(), no_backup=True).lines)
+    deliver_stacks(laptop, laptop.read(), timeout_s=60, no_backup=True)
+
+    sim.world.restic.add_secret(laptop.project.swarm)
+    sim.world.restic.pass_s = 90
+    for machine in sim.world.machines.values():
+        if "shop_data" in machine.host.volumes:
+            sim.world.restic.write(machine.host, "shop_data", "row")
+    write(1)
+    began_s = sim.clock.monotonic_s()
+    deliver_stacks(laptop, laptop.read(), timeout_s=60)
+    assert sim.clock.monotonic_s() - began_s > 90, "the backup outlasts the timeout"

@@ -29,7 +29,13 @@ from skep.specs.compose.folder import FolderStack
 
 
 def install(
-    path: str | None, dry_run: bool, confirmed: bool, wheels: str | None, empty: Sequence[str], **consent: bool
+    path: str | None,
+    dry_run: bool,
+    confirmed: bool,
+    wheels: str | None,
+    empty: Sequence[str],
+    no_backup: bool,
+    **consent: bool,
 ) -> None:
     """Bring the hosts in line with an installation's folder.
 
@@ -58,7 +64,7 @@ def install(
     before, wheels = folder.marker, wheels or os.environ.get("SKEP_WHEELS")
     program = Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
     machines = Machines(before.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
-    leader = ApiLeader(machines, settings, stacks, program.build, allowed.adopt, rebuilder=rebuilder)
+    leader = ApiLeader(machines, settings, stacks, program.build, allowed.adopt, no_backup, rebuilder=rebuilder)
     with closing(leader), interruptible():
         outside = Surroundings(connected, leader, terminal, program, lock_holder("install"))
         try:

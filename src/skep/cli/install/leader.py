@@ -30,6 +30,7 @@ class ApiLeader:
     stacks: Sequence[FolderStack]
     build: str
     adopt: bool
+    no_backup: bool = False
     _clients: dict[frozenset[SshTarget], Client] = field(default_factory=dict)
     _told: Sequence[str] = ()
     _unchecked: Collection[str] = ()
@@ -66,7 +67,7 @@ class ApiLeader:
             if is_final and not is_outage(error):
                 raise
         repositories = plan_repositories(client, self.settings, may_create=not self.rebuilder)
-        stacks = plan_stacks(client, self.stacks, adopt=self.adopt)
+        stacks = plan_stacks(client, self.stacks, adopt=self.adopt, no_backup=self.no_backup)
         self._told = stacks.lines
         sections = {"Groups": groups, "Repositories": repositories, "Stacks": stacks.lines, **self._rebuild_plan}
         return Preview(sections, bool(groups), bool(repositories) or stacks.has_work)
@@ -129,6 +130,7 @@ class ApiLeader:
                 self.stacks,
                 timeout_s=WAIT_S,
                 adopt=self.adopt,
+                no_backup=self.no_backup,
                 told=self._told,
                 skipped=skipped,
                 require_lock=require_lock,

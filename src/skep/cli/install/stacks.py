@@ -115,6 +115,11 @@ def files_of(stacks: Sequence[FolderStack]) -> list[dict[str, str]]:
     return [{"name": stack.file, "text": request_text(stack.spec)} for stack in stacks]
 
 
+def _options(adopt: bool, no_backup: bool) -> dict[str, bool]:
+    """The plan of an upgrade goes to an older server, which refuses fields that it does not know."""
+    return {"adopt": adopt, "noBackup": True} if no_backup else {"adopt": adopt}
+
+
 def _send(client: Client, route: str, stacks: Sequence[FolderStack], **body: Any) -> Any:
     try:
         return client.post(f"{route}?large=true", {"files": files_of(stacks), **body}, FILES_TIMEOUT_S)
@@ -127,7 +132,9 @@ def _send(client: Client, route: str, stacks: Sequence[FolderStack], **body: Any
 # --- The plan
 
 
-def plan_stacks(client: Client | None, stacks: Sequence[FolderStack], *, adopt: bool = False) -> StacksPlan:
+def plan_stacks(
+    client: Client | None, stacks: Sequence[FolderStack], *, adopt: bool = False, no_backup: bool = False
+) -> StacksPlan:
     """Describe the work of `deliver_stacks`. No error of the server ends it, since the install may mend that first."""
     if client is None:
         return _uncompared(stacks, adopt, "")
@@ -139,7 +146,7 @@ def plan_stacks(client: Client | None, stacks: Sequence[FolderStack], *, adopt: 
     for name in _in_order(needs):
         undone = f", which replaces a change by hand ({found.by_hand(name)})" if found.by_hand(name) else ""
         lines.append(f"stack/{name}: {_ACTIONS[found.verdicts[name]]}{undone}")
-        lines += _changes(client, name, [found.due[other] for other in sorted(needs[name])], adopt)
+        lines += _changes(client, name, [found.due[other] for other in sorted(needs[name])], _options(adopt, no_backup))
         lines += _warnings(found.due[name])
     return StacksPlan([*lines, *found.abandoned(), *found.notes()], bool(found.due))
 
@@ -160,10 +167,10 @@ def _in_order(needs: Mapping[str, set[str]]) -> list[str]:
     return [name for wave in waves(needs) for request in wave for name in request]
 
 
-def _changes(client: Client, name: str, needed: Sequence[FolderStack], adopt: bool) -> list[str]:
+def _changes(client: Client, name: str, needed: Sequence[FolderStack], options: Mapping[str, bool]) -> list[str]:
     """The request has the needed stacks too, because their networks may not exist yet."""
     try:
-        plans = _send(client, "/v1/plan", needed, adopt=adopt, cachedImages=True)
+        plans = _send(client, "/v1/plan", needed, **options, cachedImages=True)
     except Failure as error:
         return _obstacles(error)
     return _effects(next(plan for plan in plans if plan["key"] == f"stack/{name}"))
@@ -200,6 +207,7 @@ def deliver_stacks(
     *,
     timeout_s: float,
     adopt: bool = False,
+    no_backup: bool = False,
     told: Collection[str] = (),
     skipped: Collection[str] = (),
     require_lock: Callable[[], None] = lambda: None,
@@ -210,7 +218,7 @@ def deliver_stacks(
     A stack that fails holds back no other. Raises one Failure for all that were not seen to succeed. In a rebuild
     the server orders the stacks' starts, so all are sent at once and restore together.
     """
-    deploys = _Deploys(client, timeout_s, adopt, told)
+    deploys = _Deploys(client, timeout_s, _options(adopt, no_backup), told)
     found = deploys.patiently(lambda: _Comparison(client, stacks, skipped))
     first, started = set() if is_rebuild else awaited_first(found.specs), dict[str, Goal]()
     for wave in waves(needs_of(found.specs)):
@@ -231,8 +239,8 @@ def deliver_stacks(
 class _Deploys:
     """Starts deploys, which the server runs in parallel, and collects their failures."""
 
-    def __init__(self, client: Client, timeout_s: float, adopt: bool, told: Collection[str]) -> None:
-        self._client, self._timeout_s, self._adopt, self._told = client, timeout_s, adopt, set(told)
+    def __init__(self, client: Client, timeout_s: float, options: Mapping[str, bool], told: Collection[str]) -> None:
+        self._client, self._timeout_s, self._options, self._told = client, timeout_s, options, set(told)
         self.failures: list[str] = []
 
     def patiently(self, call: Callable[[], T]) -> T:
@@ -250,7 +258,7 @@ class _Deploys:
         """Send one request. Returns the goal of each stack, or nothing after a failure."""
         marks, changes = {stack.spec.name: stack.mark for stack in stacks}, []
         with self.noting_failure(f"could not deploy {', '.join(str(stack.spec.key) for stack in stacks)}: "):
-            body = {"adopt": self._adopt, "why": WHY, "marks": marks}
+            body = {**self._options, "why": WHY, "marks": marks}
             changes = self.patiently(lambda: _send(self._client, "/v1/apply", stacks, **body))
         for change in changes:
             effects = _effects(change)

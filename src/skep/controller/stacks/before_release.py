@@ -96,11 +96,9 @@ class ReleaseBackups:
         """Describe the wait for another transfer of the stack's data, if there is one."""
         if active := self.transfers.records.of(stack).active:
             return f"{_BACKING_UP}: waiting for the stack's running {active.kind}"
-        if covered := (await self.policies.stacks()).get(stack):
-            for member in covered.members:
-                if running := self.volumes.of(covered.cluster, member.volume).active:
-                    return f"{_BACKING_UP}: waiting for the {running.kind} of volume {member.volume}"
-        return ""
+        covered = (await self.policies.stacks()).get(stack)
+        holder = covered and self.volumes.holder(covered.cluster, [member.volume for member in covered.members], stack)
+        return f"{_BACKING_UP}: waiting for a running {holder.kind} of its volumes" if holder else ""
 
 
 def _transfer_id(document: SpecDocument) -> str:
