@@ -47,7 +47,7 @@ class ControlPlane:
         maintenance = MaintenanceFeature(core, drains, urls.urls)
         alerts = AlertFeature(core)
         self._objects = objects = Objects(core, drains)
-        releases = ReleaseBackups(objects.stacks, backups.policies, sets.transfers, core.pins.transfers)
+        releases = ReleaseBackups(objects.stacks, backups.policies, sets.transfers, core.pins.transfers, core.clock)
         objects.stack_gates.extend((releases.gate, sets.transfers.gate))
         objects.commands.on_applied.append(backups.restored_keeps.confirm)
         self._features: tuple[Feature, ...] = (core, alerts, backups, drains, checkups, maintenance, urls, sets)

@@ -1,7 +1,5 @@
 """The backup before a release, and the policy and data of a stack that is rolled back."""
 
-from itertools import count
-
 import pytest
 
 from skep.controller.repository.stack_history import spared_sets, stack_of
@@ -10,6 +8,7 @@ from skep.model.images import unaliased
 from skep.model.stack_transfers import StackTransfer
 from skep.model.transfers import TransferKind, TransferRequest
 from skep.model.views import ApplyOptions, Caller
+from skep.planner.stacks.before_release import FRESH_S
 from tests.sim.sets.application import BACKUP, COMMANDS, DATA, RESTORE, Application, with_application
 from tests.sim.stack_files import SHOP, request
 
@@ -178,15 +177,15 @@ async def test_the_backup_waits_for_a_rollout_that_had_no_set(app: Application) 
 async def test_a_crash_after_each_write_leaves_exactly_one_set(app: Application) -> None:
     await opened(app)
     await app.send()
-    for crashes in count():
-        stored = await app.core.catalog.require(SHOP), app.core.stack_transfers.records.document("shop")
-        if image(app) == "web:2":
-            break
+
+    async def state() -> object:
+        return image(app), await app.core.catalog.require(SHOP), app.core.stack_transfers.records.document("shop")
+
+    crashes = 0
+    while image(app) == "web:1":
+        before, crashes = await state(), crashes + 1
         await app.restart()
-        while image(app) == "web:1" and stored == (
-            await app.core.catalog.require(SHOP),
-            app.core.stack_transfers.records.document("shop"),
-        ):
+        while await state() == before:
             await app.sim.clock.sleep(0.01)
     await app.settle()
     assert crashes > 5
@@ -252,6 +251,18 @@ async def test_a_paused_stack_is_backed_up_when_it_is_resumed(app: Application) 
     await app.core.commands.resume(SHOP, ANN)
     await app.settle()
     assert (image(app), len(app.sealed())) == ("web:2", 1)
+
+
+@with_application
+async def test_a_set_that_has_aged_during_a_pause_does_not_count(app: Application) -> None:
+    await opened(app)
+    await app.send()
+    await app.reach("dump")
+    await app.core.commands.pause(SHOP, ANN)
+    await app.sim.clock.sleep(FRESH_S + 60)
+    await app.core.commands.resume(SHOP, ANN)
+    await app.settle()
+    assert spared_sets(await app.core.catalog.require(SHOP)) == {backups(app)[1].set_id}
 
 
 # --- The policy

@@ -1,10 +1,9 @@
 """Backs a stack up before a deploy that changes an image. `planner/stacks/before_release.py` has the rules.
 
-The deploy stores that a set is due, and then the set. The transfer's ID follows from the revision, so a crash in
+The deploy stores that a set is due, and then the set. The transfer's ID begins with the revision's, so a crash in
 between finds the same transfer again.
 """
 
-import hashlib
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
@@ -15,11 +14,12 @@ from skep.controller.repository.transfers import TransferRecords
 from skep.controller.sets.transfers import StackTransfers
 from skep.controller.stacks.requests import StackRequests
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRequest
+from skep.model.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.model.state import Deploy
 from skep.model.transfers import TransferState
-from skep.planner.stacks.before_release import WAY_PAST, with_set_of
+from skep.planner.stacks.before_release import WAY_PAST, backup_for, release_id, with_set_of
 from skep.planner.stacks.deploy import OPEN, Gated
+from skep.ports import Clock
 from skep.store.documents import SpecDocument
 
 _BACKING_UP = "backing up before the release"
@@ -33,12 +33,13 @@ class ReleaseBackups:
     policies: Policies
     transfers: StackTransfers
     volumes: TransferRecords
+    clock: Clock
     _passed: dict[str, str] = field(default_factory=dict)
     """By stack, the last deploy that needed no set. A later gate may hold it, and registries limit their lookups."""
 
     async def gate(self, document: SpecDocument, cluster: str) -> Gated:
         deploy, policy = current_deploy(document), policy_of(document)
-        if deploy.set_id or self._passed.get(document.key.name) == _transfer_id(document):
+        if deploy.set_id or self._passed.get(document.key.name) == release_id(document.history[0]):
             return OPEN
         if deploy.backup_due:
             return await self._back_up(document)
@@ -49,7 +50,7 @@ class ReleaseBackups:
                 await self._store(document, replace(deploy, backup_due=True))
                 return Gated(_BACKING_UP)
         await self._cancel_outdated(document)
-        self._passed[document.key.name] = _transfer_id(document)
+        self._passed[document.key.name] = release_id(document.history[0])
         return OPEN
 
     async def _store(self, document: SpecDocument, deploy: Deploy) -> None:
@@ -63,7 +64,8 @@ class ReleaseBackups:
                 await self.transfers.cancel(active.stack, AUTHOR, why, active.id)
 
     async def _back_up(self, document: SpecDocument) -> Gated:
-        if (transfer := self._transfer_for(document)) is None:
+        record, revision = self.transfers.records.of(document.key.name), document.history[0]
+        if (transfer := backup_for(revision, record, self.clock.wall_s())) is None:
             return await self._start(document)
         if transfer.is_active:
             return Gated(": ".join(filter(None, (_BACKING_UP, transfer.message))))
@@ -73,13 +75,6 @@ class ReleaseBackups:
         await self._store(document, with_set_of(current_deploy(document), taken))
         return OPEN
 
-    def _transfer_for(self, document: SpecDocument) -> StackTransfer | None:
-        """Its own backup, or the good one that was under way for the deploy that it has replaced."""
-        record = self.transfers.records.of(document.key.name)
-        last = record.last_good
-        is_fresh = last and 0 < last.release == document.generation - 1 and last.ended_s > document.history[0].when_s
-        return record.named(_transfer_id(document)) or (last if is_fresh else None)
-
     async def _start(self, document: SpecDocument) -> Gated:
         stack, generation = document.key.name, document.generation
         if rival := await self._rival(stack):
@@ -87,7 +82,9 @@ class ReleaseBackups:
         who, why = document.history[0].who, f"before generation {generation}"
         request = StackTransferRequest(StackTransferKind.BACKUP, stack, who, why, release=generation)
         try:
-            await self.transfers.start(replace(request, id=_transfer_id(document)))
+            await self.transfers.start(
+                replace(request, id=f"{release_id(document.history[0])}{int(self.clock.wall_s()):x}")
+            )
         except (NotFoundError, RefusedError) as error:
             return Gated(rival) if (rival := await self._rival(stack)) else _held(document, str(error))
         return Gated(_BACKING_UP)
@@ -99,13 +96,6 @@ class ReleaseBackups:
         covered = (await self.policies.stacks()).get(stack)
         holder = covered and self.volumes.holder(covered.cluster, [member.volume for member in covered.members], stack)
         return f"{_BACKING_UP}: waiting for a running {holder.kind} of its volumes" if holder else ""
-
-
-def _transfer_id(document: SpecDocument) -> str:
-    """After a restore of skep's state, a generation may come twice, but not at the same time."""
-    return hashlib.sha256(f"{document.uid}/{document.generation}/{document.history[0].when_s}".encode()).hexdigest()[
-        :12
-    ]
 
 
 def _held(document: SpecDocument, cause: str) -> Gated:

@@ -1,5 +1,6 @@
 """Decides whether a deploy backs its stack up first, and what a rollback says about the data."""
 
+import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import takewhile
@@ -7,12 +8,15 @@ from itertools import takewhile
 from skep.model.backup_policy import StackPolicy
 from skep.model.durations import time_text
 from skep.model.spec import WorkloadSpec
-from skep.model.stack_transfers import StackTransfer, StackTransferKind
+from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.state import Deploy, Revision
 from skep.model.transfers import TransferState
 from skep.model.views import ServicePlanView
 
 WAY_PAST = "To deploy without a backup, add --no-backup to `skep stack deploy` or `skep install`"
+
+FRESH_S = 900.0
+"""A deploy that was paused or interrupted for longer after its backup takes another."""
 
 
 def changed_images(
@@ -47,6 +51,26 @@ def failed_release(history: Sequence[Revision], reached: int, *, is_rolling: boo
     if unfinished and (unfinished[0].failed or (saved and is_rolling)):
         return saved or unfinished[0]
     return None
+
+
+def release_id(revision: Revision) -> str:
+    """The start of the IDs of its backups. A generation may come twice, as after a deletion, but not at one time."""
+    return hashlib.sha256(f"{revision.generation}/{revision.when_s}".encode()).hexdigest()[:8]
+
+
+def backup_for(revision: Revision, record: StackTransferRecord, now_s: float) -> StackTransfer | None:
+    """The deploy's own backup, or the good one that was under way for the deploy before. None if it needs a new one.
+
+    Only the newest set counts, because `keep` spares no other until the deploy has stored its ID.
+    """
+    own = next((transfer for transfer in record.transfers if transfer.id.startswith(release_id(revision))), None)
+    if own and own.state is not TransferState.SUCCEEDED:
+        return own
+    last = record.last_good
+    if last is None or now_s - last.ended_s > FRESH_S:
+        return None
+    is_inherited = 0 < last.release == revision.generation - 1 and last.ended_s > revision.when_s
+    return last if is_inherited or (own and own.id == last.id) else None
 
 
 def with_set_of(deploy: Deploy, earlier: Deploy) -> Deploy:
