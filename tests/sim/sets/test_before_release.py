@@ -15,7 +15,7 @@ from tests.sim.stack_files import SHOP, request
 pytestmark = pytest.mark.slow
 
 ANN = Caller("ann")
-MIGRATE = {"image": "job:1", "deploy": {"mode": "replicated-job"}}
+MIGRATE = {"image": "web:2", "command": ["exit 0"], "deploy": {"mode": "replicated-job"}}
 
 
 async def opened(app: Application) -> None:
@@ -111,7 +111,7 @@ def test_a_failed_backup_holds_the_deploy_until_a_retry() -> None:
 def test_a_long_backup_is_no_failure_of_the_deploy() -> None:
     async def body(app: Application) -> None:
         await opened(app)
-        app.restic.pass_s = 500
+        app.restic.pass_s = 750
         await app.send(rollback_on_failure=True)
         await app.sim.clock.sleep(700)
         assert "backing up" in await stated(app, "Preparing")
@@ -289,6 +289,7 @@ async def test_a_removed_policy_returns_in_its_newest_form(app: Application) -> 
     await app.open()
     app.policy["keep"] = {"daily": 30}
     await app.deploy()
+    assert (await app.core.status.history(SHOP))[0].changed == ("backup policy changed",)
     newest = app.spec()
     del app.file["x-skep"], app.db["x-skep"]
     assert "stack shop is no longer backed up" in "".join((await app.deploy()).notes)

@@ -204,6 +204,7 @@ class StackRequests:
                 displaced(survey, one, await self.services.observations.record(one.key)) for one in joining(survey)
             ]
             changes = tuple(summary(spec.name, plan.stack or StackPlanView()))
+            changes += ("backup policy changed",) * any(own.field.startswith("Backup.") for own in plan.fields)
             deploy = Deploy(changes=changes, displaced=tuple(filter(None, found)), no_backup=_skips_set(spec, options))
             mark = options.marks.get(spec.name)
             delivery = (

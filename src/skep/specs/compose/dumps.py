@@ -12,7 +12,7 @@ from skep.specs.compose.yaml_tree import Node
 
 _TOGETHER = ("dump_of", "dump", "load")
 
-_SHELL_TOKEN = re.compile(r"""\\.|'[^']*+'?|"(?:\\.|[^"\\])*+"?|(?<!\S)#[^\n]*|\|\||>\||\|""", re.DOTALL)
+_SHELL_TOKEN = re.compile(r"""\\.|'[^']*+'?|"(?>\\.|[^"\\])*+"?|(?<!\S)#[^\n]*|\|\||>\||\|""", re.DOTALL)
 """A pipe, and everything in which `|` is none."""
 
 _HOST_VARIABLE = re.compile(r"\$\{?SKEP_HOST\b")
