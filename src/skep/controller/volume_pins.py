@@ -41,9 +41,9 @@ from skep.model.volumes import (
     with_pins,
     with_volumes,
 )
+from skep.planner.backups.members import members_of
 from skep.planner.backups.records import old_copies_by_node
 from skep.planner.render.service_spec import FINGERPRINT_LABEL
-from skep.planner.sets.members import members_of
 from skep.planner.volumes.changes import require_settled
 from skep.planner.volumes.first_use import NewVolume, held_pins, known_search, unread_warning
 from skep.planner.volumes.pins import (

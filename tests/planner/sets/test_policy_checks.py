@@ -7,8 +7,8 @@ import pytest
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.spec import Mount, StackSpec, WorkloadSpec
 from skep.model.volumes import Pin
+from skep.planner.backups.members import Exclusion, Member, members_of
 from skep.planner.backups.policy_checks import ClusterFacts
-from skep.planner.sets.members import Exclusion, Member, members_of
 from skep.planner.sets.policy_checks import SetPromise, leaving_notes, promise_of, set_faults, set_notes
 from skep.planner.stacks.delivery import held_back
 from tests.specs.compose.test_stack_backups import shop

@@ -9,8 +9,8 @@ from skep.model.stack_transfers import Proof, StackPartView, StackTransfer, Stac
 from skep.model.transfers import TransferState
 from skep.model.volume_views import VolumeView
 from skep.model.volumes import VolumeState
+from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.sets.due_times import schedules_of
-from skep.planner.sets.members import CoveredStack, Member
 from skep.planner.sets.problems import stack_problems, with_stack
 
 DAY = 86_400

@@ -10,9 +10,9 @@ from skep.controller.maintenance.holds import Holds
 from skep.controller.sets.transfers import StackTransfers
 from skep.model.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.model.transfers import TransferState
+from skep.planner.backups.members import CoveredStack
 from skep.planner.schedules import PassOver, Rewind, Start, Step
 from skep.planner.sets.due_times import hold_of, schedule_name, schedules_of, turn_s
-from skep.planner.sets.members import CoveredStack
 from skep.ports import Clock
 from skep.store.documents import STACK_SCHEDULES_PATH
 

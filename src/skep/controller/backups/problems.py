@@ -17,6 +17,7 @@ from skep.model.overview import ProblemView
 from skep.model.schedules import ScheduleStart
 from skep.model.transfers import Transfer
 from skep.model.upkeep import UpkeepRecord
+from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.problems import (
     hold_problems,
     loss_problems,
@@ -27,7 +28,6 @@ from skep.planner.backups.problems import (
 )
 from skep.planner.backups.upkeep import Covered
 from skep.planner.sets.due_times import schedule_name, schedules_of
-from skep.planner.sets.members import CoveredStack
 from skep.planner.sets.problems import OVERDUE, stack_problems
 from skep.ports import Clock, Store
 from skep.store.documents import BACKUP_SCHEDULES_PATH, STACK_SCHEDULES_PATH, decode

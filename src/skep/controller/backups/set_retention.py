@@ -12,7 +12,7 @@ from skep.model.backup_policy import Keep
 from skep.model.restic import Cause, Done, Failure, Forget, Listing, Order, Outcome
 from skep.model.spec import Key, Kind
 from skep.model.stack_transfers import StackTransferRecord
-from skep.planner.sets.members import CoveredStack
+from skep.planner.backups.members import CoveredStack
 from skep.planner.sets.retention import Retention, needed_sets, surplus
 from skep.ports import Clock
 from skep.store.documents import SpecDocument, readable

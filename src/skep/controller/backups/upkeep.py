@@ -20,9 +20,9 @@ from skep.model.stack_transfers import StackTransferRecord
 from skep.model.transfers import TransferRecord
 from skep.model.upkeep import UpkeepRecord
 from skep.planner.backups import upkeep
+from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.problems import REPOSITORY, upkeep_event
 from skep.planner.backups.upkeep import Covered, Task, Use
-from skep.planner.sets.members import CoveredStack
 from skep.ports import Clock
 from skep.system.logs import log
 

@@ -18,9 +18,9 @@ from skep.model.errors import NotFoundError, RefusedError, UnavailableError, did
 from skep.model.restic import Action, Cause, Failure, Listing, ListSets, Measure, Order, Outcome, Space
 from skep.model.spec import Key, Kind
 from skep.model.stack_transfers import StackTransferPlanView, StackTransferRequest, StoredStackTransfer
+from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.plans import closed_why
 from skep.planner.sets import choice, plans
-from skep.planner.sets.members import CoveredStack
 from skep.planner.sets.sight import StackSight
 from skep.planner.sets.steps import BACKUP, DRILL
 from skep.planner.volumes.sites import site_of

@@ -36,11 +36,11 @@ from skep.model.views import (
     ServicePlanView,
     StackPlanView,
 )
+from skep.planner.backups.members import members_of
 from skep.planner.backups.rollbacks import KEEPS_POLICY, kept_policy_notes
 from skep.planner.explain.messages import explain_field
 from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import origin_of
-from skep.planner.sets.members import members_of
 from skep.planner.stacks import compose_projects
 from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.before_release import WAY_PAST, changed_images, failed_release, unsaved_note

@@ -11,8 +11,8 @@ from skep.model.restic import Repository
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.timetable import first_due_times_s, next_due_s
 from skep.model.volumes import Pin, VolumeSite, backup_policies
+from skep.planner.backups.members import unsuited
 from skep.planner.explain.object_problems import listing
-from skep.planner.sets.members import unsuited
 from skep.planner.volumes.checks import writer_of
 from skep.planner.volumes.pins import pinned_by
 

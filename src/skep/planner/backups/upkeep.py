@@ -13,8 +13,8 @@ from skep.model.stack_transfers import StackTransfer, StackTransferKind, StoredS
 from skep.model.timetable import next_due_s
 from skep.model.transfers import StoredTransfers, Transfer, TransferKind
 from skep.model.upkeep import Chore, DeclaredKeep, Setback, UpkeepRecord
+from skep.planner.backups.members import CoveredStack
 from skep.planner.schedules import CORRECTION_S
-from skep.planner.sets.members import CoveredStack
 
 DAY_S = 86_400.0
 

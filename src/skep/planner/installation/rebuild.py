@@ -13,12 +13,12 @@ from skep.model.restic import Listing, Repository, Snapshot, SnapshotKind
 from skep.model.sizes import size_text
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.volumes import backup_policies, volumes_on
+from skep.planner.backups.members import members_of, services_of
 from skep.planner.backups.records import mounted
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.render.constraints import constraint_parts, explain_unmet, holds, is_open
 from skep.planner.sets.choice import newest_set, passed_over, sets_of
 from skep.planner.sets.gaps import host_of
-from skep.planner.sets.members import members_of, services_of
 from skep.planner.stacks.delivery import needs_of
 from skep.planner.stacks.objects import declared
 from skep.planner.volumes.pins import linked, pinned_by, unmet

@@ -3,7 +3,7 @@
 from skep.model.schedules import ScheduleStart
 from skep.model.stack_transfers import StackTransferKind, StackTransferRecord
 from skep.model.transfers import TransferState
-from skep.planner.sets.members import CoveredStack
+from skep.planner.backups.members import CoveredStack
 
 
 def schedule_name(stack: str, kind: StackTransferKind) -> str:

@@ -21,12 +21,12 @@ from skep.model.stack_transfers import (
     StoredStackTransfer,
 )
 from skep.model.transfers import Cargo, CargoRequest, TransferKind, TransferPlanView
+from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.plans import closed_why
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.explain.object_problems import listing
 from skep.planner.sets.choice import sets_of
 from skep.planner.sets.graphs import is_in_place, options_of, with_steps
-from skep.planner.sets.members import CoveredStack
 from skep.planner.sets.reports import describe_step
 from skep.planner.sets.sight import StackSight
 from skep.planner.sets.steps import BACKUP, DRILL, proof_of

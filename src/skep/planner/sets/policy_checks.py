@@ -11,12 +11,12 @@ from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import StackContents
 from skep.model.transfers import Cargo
 from skep.model.volumes import Pin, backup_policies
+from skep.planner.backups.members import Membership, members_of, services_of
 from skep.planner.backups.policy_checks import ClusterFacts, due_text, kept_text, repository_fault
 from skep.planner.backups.stack_cargo import stop_notes
 from skep.planner.backups.turns import dependants_of, graph_of
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.stack_service import origin_of
-from skep.planner.sets.members import Membership, members_of, services_of
 from skep.planner.volumes.checks import writer_of
 
 _PATH = "x-skep.backup"

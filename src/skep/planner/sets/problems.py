@@ -11,12 +11,12 @@ from skep.model.spec import Kind
 from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.transfers import TransferState
 from skep.model.volume_views import StackBackupSummary, VolumeView
+from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.problems import SHOWN_S
 from skep.planner.overdue import Recurrence, overdue_s
 from skep.planner.schedules import LATE_MAX_S
 from skep.planner.sets.due_times import turn_s
-from skep.planner.sets.members import CoveredStack
 
 BACKUP, RESTORE, DRILL = StackTransferKind.BACKUP, StackTransferKind.RESTORE, StackTransferKind.DRILL
 

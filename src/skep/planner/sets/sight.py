@@ -6,8 +6,8 @@ from hashlib import sha256
 
 from skep.model.copy_marks import marks_on
 from skep.model.images import unaliased
+from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.render.service_spec import image_of
-from skep.planner.sets.members import CoveredStack, Member
 from skep.planner.volumes.sites import SwarmData
 
 
