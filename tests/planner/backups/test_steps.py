@@ -157,9 +157,9 @@ SUCCESSES = {
 @pytest.mark.parametrize(("stored", "jobs", "result"), SUCCESSES.values(), ids=SUCCESSES)
 def test_jobs_run_in_order_on_their_nodes(stored, jobs, result) -> None:
     history = list(states(stored))
-    orders = [(state.is_halted, orders.order_of(state, job)) for state in history for job in state.jobs]
-    assert [("stopped" if is_halted else "running", order.node, order.action) for is_halted, order in orders] == jobs
-    assert len({order.name for _, order in orders}) == len(jobs)
+    sent = [(state.is_halted, orders.order_of(state, job)) for state in history for job in state.jobs]
+    assert [("stopped" if is_halted else "running", order.node, order.action) for is_halted, order in sent] == jobs
+    assert len({order.name for _, order in sent}) == len(jobs)
     check(history[-1], {"state": "succeeded", "warning": "", **result})
 
 
