@@ -34,7 +34,7 @@ def transfer(kind: str, *cargo: Cargo) -> StoredTransfer:
     ],
 )
 def test_the_estimate_of_a_stop(log: Cargo, last_s: float, estimate: str, warns: bool) -> None:
-    first, *warnings = stack_cargo.stop_notes(transfer("backup", DATA, log), 2, last_s)
+    first, *warnings = stack_cargo.stop_notes((DATA, log), 600, 2, last_s)
     assert (estimate in first, bool(warnings)) == (True, warns), first
 
 

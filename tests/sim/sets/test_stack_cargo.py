@@ -224,6 +224,24 @@ async def test_a_restore_starts_nothing_until_all_volumes_are_back_and_can_be_un
 
 
 @with_app
+async def test_a_restore_names_a_dependant_that_has_ended_and_does_not_wait_for_it(app):
+    app.shop.file["services"]["worker"]["deploy"]["restart_policy"] = {"condition": "none"}
+    await app.shop.send()
+    await app.shop.settle()
+    parts = await app.parts()
+    app.shop.swarm.services.end("shop_worker", 1, 1)
+    await app.sleep(10)
+    await app.start(RESTORE, parts)
+    assert ("shop_worker had ended" in (await app.ended()).transfer.warning, app.changes) == (
+        True,
+        ONE_STOP[1:5],
+    )
+    await app.shop.send()
+    await app.sleep(20)
+    assert "worker" in app.running
+
+
+@with_app
 async def test_a_failure_undoes_a_volume_that_was_complete(app):
     data, uploads = await app.parts()
     await app.start(RESTORE, (data, uploads))

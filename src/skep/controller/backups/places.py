@@ -18,13 +18,14 @@ from skep.controller.runs.records import RunRecords
 from skep.controller.volume_pins import LOOK_S, Pins, constrain
 from skep.controller.workloads.swarm.group_readiness import is_newer
 from skep.controller.workloads.swarm.stack_services import is_taken_over
-from skep.controller.workloads.swarm.stops import unended
+from skep.controller.workloads.swarm.stops import needs_stop, unended
 from skep.model.engine import ClusterKind, Container, EngineState, Node, Service
 from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError
 from skep.model.plan import ActionKind
 from skep.model.restic import HELPER_LABEL
 from skep.model.runs import RUN_LABEL
 from skep.model.service_drain import is_settled
+from skep.model.service_stop import is_stopped
 from skep.model.service_update import has_completed
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import Dependency
@@ -339,6 +340,7 @@ def _service_user(
         user,
         is_active=bool(left),
         is_up=is_up,
+        has_given_up=not (is_stopped(service.spec) or needs_stop(service, tasks, has_completed=False)),
         is_starting=any((task.state, task.desired_state) == ("starting", "running") for task in tasks),
         is_wanted=user.is_wanted and not has_completed(service, tasks),
         is_busy=is_job and any(task.node_id for task in left),

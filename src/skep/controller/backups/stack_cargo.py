@@ -26,6 +26,7 @@ from skep.model.transfers import (
 from skep.planner.backups import plans, stack_cargo, steps
 from skep.planner.backups.records import with_transfer
 from skep.planner.backups.reports import subject_of
+from skep.planner.backups.sight import stopped_services
 from skep.ports import Clock
 
 
@@ -55,7 +56,7 @@ class StackCargo:
             raise RefusedError("\n".join(refusals))
         stored, of_mounts = await self._places.stops.plan(stored, sight)
         if request.kind is TransferKind.BACKUP:
-            notes += await self._estimate(stored, len(plans.stopped_services(stored, sight)))
+            notes += await self._estimate(stored, len(stopped_services(stored, sight)))
             return CargoPlan(stack_cargo.plan_view(stored, sight, [*notes, *of_mounts]), request.cargo, {})
         present = [item for item in stored.cargo if not item.is_new]
         of_disks = {item.target_id: item for item in (*stored.cargo, *present)}.values()

@@ -42,7 +42,7 @@ from skep.model.volumes import (
 from skep.planner.backups.policy_checks import why_unsuited
 from skep.planner.backups.records import mounted
 from skep.planner.backups.reports import ID_SHOWN, describe_step, subject_of
-from skep.planner.backups.sight import Sight
+from skep.planner.backups.sight import Sight, stopped_services
 from skep.planner.backups.steps import is_live, is_worth_saving, steps_of, unmanaged_refusal
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.scheduler import Scheduler
@@ -527,12 +527,6 @@ def _is_empty(space: Space) -> bool:
 
 
 # --- The plan
-
-
-def stopped_services(stored: StoredTransfer, sight: Sight) -> tuple[str, ...]:
-    """The services that a new transfer would stop."""
-    wanted = (user for user in sight.users if Step.STOP in stored.steps and user.is_wanted)
-    return tuple(sorted(user.name for user in wanted if user.is_up or stored.transfer.kind is not BACKUP))
 
 
 def plan_view(stored: StoredTransfer, sight: Sight, notes: Sequence[str]) -> TransferPlanView:

@@ -19,6 +19,7 @@ class User:
         tasks while its containers stop.
     is_bystander: it stops only because it depends on a user.
     is_starting: it has a container that is not healthy yet.
+    has_given_up: its tasks have ended for good. It gets no stop and no start, since it may be a job that has failed.
     """
 
     name: str
@@ -31,6 +32,7 @@ class User:
     is_unsettled: bool = False
     is_bystander: bool = False
     is_starting: bool = False
+    has_given_up: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +71,19 @@ def watched_nodes(stored: StoredTransfer) -> dict[str, str]:
 def will_start(stored: StoredTransfer) -> bool:
     """Whether the transfer will stop its services, or has yet to see them start again."""
     return Step.START in (stored.transfer.step, *stored.steps)
+
+
+def given_up(stored: StoredTransfer, sight: Sight) -> list[str]:
+    """The services that the restore of a stack leaves as they are, like a worker that has ended with its database."""
+    is_restore = stored.transfer.stack and stored.transfer.kind is TransferKind.RESTORE
+    return sorted(user.name for user in sight.users if is_restore and user.is_wanted and user.has_given_up)
+
+
+def stopped_services(stored: StoredTransfer, sight: Sight) -> tuple[str, ...]:
+    """The services that the transfer would stop now, and must then see running again."""
+    wanted = (user for user in sight.users if Step.STOP in stored.steps and user.is_wanted)
+    names = {user.name for user in wanted if user.is_up or stored.transfer.kind is not TransferKind.BACKUP}
+    return tuple(sorted(names.difference(given_up(stored, sight))))
 
 
 def guarded_volumes(stored: StoredTransfer) -> tuple[str, ...]:

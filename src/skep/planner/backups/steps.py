@@ -19,7 +19,7 @@ from skep.model.transfers import SAVING, Cargo, Step, StoredJob, StoredTransfer,
 from skep.planner.backups import turns
 from skep.planner.backups.orders import BACKUPS, EXCLUSIVE, RESTORES, new_job, set_of
 from skep.planner.backups.reports import EMPTY_SNAPSHOT, describe_step, subject_of, way_past
-from skep.planner.backups.sight import Sight, User, guarded_volumes, watched_nodes
+from skep.planner.backups.sight import Sight, User, given_up, guarded_volumes, stopped_services, watched_nodes
 from skep.planner.explain.object_problems import listing
 
 STALL_S = 600.0
@@ -307,10 +307,11 @@ def _halt(stored: StoredTransfer, facts: Facts) -> Turn:
         return Wait(f"waiting until the release of {releasing} has succeeded or is rolled back", WAIT_S)
     if rival := _rival(stored, facts):
         return Wait(rival)
-    services = (one.name for one in sight.users if one.is_wanted and (one.is_up or kind is not TransferKind.BACKUP))
     deadline_s = 0.0 if kind is TransferKind.RESTORE else facts.now_s + stored.stop_s
     halted = replace(stored, is_halted=True, halted_s=facts.now_s, deadline_s=deadline_s)
-    return _if_harmless(stored, facts, _next(_with(halted, services=tuple(sorted(services))), facts.now_s))
+    for name in given_up(stored, sight):
+        halted = _warned(halted, f"{name} had ended, and stays so. To run it, deploy its stack again")
+    return _if_harmless(stored, facts, _next(_with(halted, services=stopped_services(stored, sight)), facts.now_s))
 
 
 def _stop(stored: StoredTransfer, facts: Facts) -> Turn:
