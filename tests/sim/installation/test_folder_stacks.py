@@ -346,6 +346,6 @@ def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) ->
         if "shop_data" in machine.host.volumes:
             sim.world.restic.write(machine.host, "shop_data", "row")
     write(1)
-    began_s = sim.clock.monotonic_s()
     deliver_stacks(laptop, laptop.read(), timeout_s=60)
-    assert sim.clock.monotonic_s() - began_s > 90, "the backup outlasts the timeout"
+    [backup] = laptop.project.core.stack_transfers.records.of("shop").transfers
+    assert backup.ended_s - backup.created_s > 90, "the backup outlasts the timeout"

@@ -15,7 +15,7 @@ from tests.sim.stack_files import SHOP, request
 pytestmark = pytest.mark.slow
 
 ANN = Caller("ann")
-MIGRATE = {"image": "web:2", "command": ["exit 0"], "deploy": {"mode": "replicated-job"}}
+MIGRATE = {"image": "web:2", "deploy": {"mode": "replicated-job"}}
 
 
 async def opened(app: Application) -> None:
@@ -71,6 +71,8 @@ async def test_the_set_precedes_jobs_prunes_and_new_secrets(app: Application) ->
         seen |= {str(service.spec) for service in listed}
         assert {s.name for s in listed if s.name.startswith("shop")} == {"shop_db", "shop_web", "shop_old"}
         await app.sim.clock.sleep(0.2)
+    await app.sim.clock.sleep(20)
+    app.swarm.services.end("shop_migrate", 1, 0)
     await app.settle()
     told = "".join(seen)
     assert "dump-it" in told
@@ -210,6 +212,20 @@ async def test_the_set_from_before_a_failed_release_outlasts_its_mends(app: Appl
     assert f"`skep stack restore shop --at {backup.set_id}`" in await stated(app, "DataNotRolledBack")
     await app.do(BACKUP)
     assert not await stated(app, "DataNotRolledBack")
+
+
+@with_application
+async def test_keep_spares_the_set_of_each_kept_revision(app: Application) -> None:
+    app.policy["keep"] = {"last": 1}
+    await opened(app)
+    for tag in (2, 1):
+        app.web["image"] = f"web:{tag}"
+        await app.deploy()
+    for _ in range(2):
+        nightly = await app.do(BACKUP, due_s=app.sim.clock.wall_s())
+        await app.sim.clock.sleep(60)
+    kept = {backup.id for backup in (await app.core.stack_transfers.backups("shop")).sets}
+    assert kept == {transfer.set_id for transfer in (*backups(app), nightly)}
 
 
 def test_an_automatic_rollback_names_the_set_and_restores_nothing() -> None:
