@@ -340,11 +340,14 @@ def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) ->
     assert "because of --no-backup" in "".join(plan_stacks(laptop, laptop.read(), no_backup=True).lines)
     deliver_stacks(laptop, laptop.read(), timeout_s=60, no_backup=True)
 
-    sim.world.restic.add_secret(laptop.project.swarm)
-    sim.world.restic.pass_s = 90
-    for machine in sim.world.machines.values():
-        if "shop_data" in machine.host.volumes:
-            sim.world.restic.write(machine.host, "shop_data", "row")
+    async def open_slow_repository() -> None:
+        restic = sim.world.restic
+        restic.add_secret(laptop.project.swarm)
+        restic.pass_s = 90
+        [home] = [machine.host for machine in sim.world.machines.values() if "shop_data" in machine.host.volumes]
+        restic.write(home, "shop_data", "row")
+
+    laptop.run(open_slow_repository())
     write(1)
     deliver_stacks(laptop, laptop.read(), timeout_s=60)
     [backup] = laptop.project.core.stack_transfers.records.of("shop").transfers
