@@ -15,7 +15,7 @@ from tests.sim.stack_files import SHOP, request
 pytestmark = pytest.mark.slow
 
 ANN = Caller("ann")
-MIGRATE = {"image": "web:2", "deploy": {"mode": "replicated-job", "replicas": 1}}
+MIGRATE = {"image": "web:2", "deploy": {"restart_policy": {"condition": "none"}}}
 
 
 async def opened(app: Application) -> None:

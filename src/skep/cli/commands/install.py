@@ -64,7 +64,9 @@ def install(
     before, wheels = folder.marker, wheels or os.environ.get("SKEP_WHEELS")
     program = Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
     machines = Machines(before.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
-    leader = ApiLeader(machines, settings, stacks, program.build, allowed.adopt, no_backup, rebuilder=rebuilder)
+    leader = ApiLeader(
+        machines, settings, stacks, program.build, allowed.adopt, no_backup=no_backup, rebuilder=rebuilder
+    )
     with closing(leader), interruptible():
         outside = Surroundings(connected, leader, terminal, program, lock_holder("install"))
         try:

@@ -30,7 +30,7 @@ class ApiLeader:
     stacks: Sequence[FolderStack]
     build: str
     adopt: bool
-    no_backup: bool = False
+    no_backup: bool = field(default=False, kw_only=True)
     _clients: dict[frozenset[SshTarget], Client] = field(default_factory=dict)
     _told: Sequence[str] = ()
     _unchecked: Collection[str] = ()
