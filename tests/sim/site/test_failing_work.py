@@ -17,6 +17,7 @@ from skep.controller.node_facts.probes import Probes
 from skep.controller.operations.data_drains import DataDrains
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.runs.runner import Runner
+from skep.controller.sets.driver import StackDriver
 from skep.controller.status.overview.monitor import Monitor
 from skep.controller.status.overview.readers import ClusterReader
 from skep.model.leadership import Host
@@ -88,6 +89,7 @@ def test_each_leader_task_fails_in_turn() -> None:
         (DoctorSchedules, "take", "checkups", 1000),
         (Runner, "_watch", "runs", 400),
         (Driver, "_observe", "transfers", 700),
+        (StackDriver, "_observe", "stack transfers", 700),
         (Disks, "_check", "disks", 700),
         (Probes, "_remove_all", "the removal of probes", 400),
         (DrainQueue, "_drain", "drains", 300),
@@ -101,6 +103,8 @@ def test_a_step_that_keeps_failing_is_told_until_it_works(owner: type, step: str
     async def body(site: Installation) -> None:
         with patch.object(owner, step, side_effect=BUG), capture_logs():
             await check_healing(site)
+            if "stack" in task:
+                await site.deploy_wiki()
             if "drains" in task:
                 await site.core.nodes.drain(site.db_host, CLUSTER, ANN, move_data=True)
             await site.clock.sleep(within_s)
