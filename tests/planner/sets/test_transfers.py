@@ -57,6 +57,7 @@ def test_verified_needs_a_verification_of_each_dump(dumped: str, verified: str, 
 )
 def test_a_stall_fails_a_step_unless_its_job_has_its_own_limit(running, error: str, failed_step) -> None:
     stored, facts = at(DRILL, *running), Facts(jobs={0: JobState(), 1: JobState()}, error=error)
+    stored = advance(stored, facts)
     assert isinstance(advance(stored, replace(facts, idle_s=STALL_S - 1)), Wait)
     turn = advance(stored, replace(facts, idle_s=STALL_S))
     assert (None if isinstance(turn, Wait) else turn.transfer.failed_step) == failed_step

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import NotFoundError, RefusedError
+from skep.model.restic import Order, Prune
 from skep.model.spec import Key
 from skep.model.transfers import TransferKind, TransferRequest
 from skep.model.views import Caller
@@ -329,3 +330,18 @@ async def test_a_removed_load_is_not_run_again(app: Application) -> None:
     await app.sim.clock.sleep(1.5)
     app.swarm.services.remove(next(job.id for job in app.swarm.services.listed() if job.name.startswith("skep-load")))
     assert (await app.result()).error.endswith("was removed")
+
+
+@with_application
+async def test_a_drill_reads_nothing_during_a_prune(app: Application) -> None:
+    await app.open()
+    await app.do(BACKUP)
+    await app.settle()
+    app.restic.repository.locks.append(lock := SimLock("elsewhere", exclusive=False))
+    prune = asyncio.create_task(app.core.restic_jobs.run(Order("skep-prune", "managers", "", "offsite", Prune()), 300))
+    await app.start(DRILL)
+    await app.sim.clock.sleep(30)
+    assert "restore" not in [words[0] for _, words in app.restic.calls]
+    app.restic.repository.locks.remove(lock)
+    await prune
+    assert (await app.result()).state == "succeeded"

@@ -16,7 +16,6 @@ from skep.model.restic import (
     HELPER_LABEL,
     TARGET_LABEL,
     VOLUME_LABEL,
-    Action,
     Backup,
     Cause,
     CopyVolume,
@@ -26,6 +25,7 @@ from skep.model.restic import (
     Measure,
     Order,
     Outcome,
+    Prune,
     Read,
     ReadOnly,
     Repository,
@@ -73,14 +73,15 @@ class ResticJobs:
         self.pause = pause
         self._progress: dict[str, tuple[float, JobState]] = {}
         self._swept: set[tuple[str, str]] = set()
-        self._passing: dict[str, Action] = {}
+        self._passing: dict[str, Order] = {}
         self.listeners: list[Callable[[Repository, Order, JobState], Awaitable[None]]] = []
 
     async def create(self, order: Order) -> None:
         """RejectedError if the job cannot start. On a plain Engine this may have to pull the image."""
         if self.pause.is_on and not isinstance(order.action, ReadOnly):
             raise RejectedError(self.pause.refusal())
-        forgotten = (id for action in self._passing.values() if isinstance(action, Forget) for id in action.snapshots)
+        actions = (passing.action for passing in self._passing.values())
+        forgotten = (id for action in actions if isinstance(action, Forget) for id in action.snapshots)
         if isinstance(order.action, Read | Restore) and order.action.snapshot in forgotten:
             raise RejectedError("this backup is just being removed, because `keep` no longer covers it")
         place = await self._place(order)
@@ -136,7 +137,7 @@ class ResticJobs:
 
         If the call is cancelled, the job goes on, and a call with the same order takes it over.
         """
-        self._passing[order.name] = order.action
+        self._passing[order.name] = order
         try:
             state = await self._follow(order, limit_s)
             with suppress(*_RETRIED, RejectedError, TimeoutError):
@@ -156,6 +157,9 @@ class ResticJobs:
         cause = Cause.NOT_STARTED if not state.has_started else Cause.UNREACHABLE if state.detail else Cause.OTHER
         detail = f": {state.detail}" if state.detail else ""
         return Failure(cause, f"restic did not {'end' if state.has_started else 'start'} within {limit_s:g} s{detail}")
+
+    def is_pruning(self, repository: str) -> bool:
+        return any(order.repository == repository and order.action == Prune() for order in self._passing.values())
 
     async def _follow(self, order: Order, limit_s: float) -> JobState:
         state, exists, since_s = JobState(), False, self._clock.monotonic_s()

@@ -152,6 +152,7 @@ class StackDriver:
             idle_s=work.idle_s,
             inner=self._cargo.find(stored.transfer.cluster, stored.transfer.stack, stored.owner),
             others=[other for other in self._records.unfinished() if other.owner != stored.owner],
+            is_pruning=self._jobs.is_pruning(stored.transfer.repository),
             of_volumes=self._cargo.records.unfinished(),
         )
 

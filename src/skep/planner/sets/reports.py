@@ -23,7 +23,7 @@ _STEPS = {
     StackStep.SAVE: ("copying {part} to {repository}", "copy {part} to repository {repository}"),
     StackStep.SEAL: ("sealing the set", "seal the set, which makes it count"),
     StackStep.ABORT: ("taking the way back", ""),
-    StackStep.CLEAN: ("cleaning up", "remove the jobs and scratch volumes"),
+    StackStep.CLEAN: ("removing the jobs and scratch volumes", "remove the jobs and scratch volumes"),
 }
 """For progress, and for plans."""
 

@@ -40,6 +40,7 @@ class Facts:
     jobs: those of the running steps, by their numbers. None stands for a job that does not exist.
     sight: only if `needs_sight`, and the stack is not removed.
     others, of_volumes: the other transfers that are active, or have something left to remove.
+    is_pruning: the repository's data is being repacked. A job that reads without a lock would take that for damage.
     leftovers: None while the clean-up goes on, and then a warning or "".
     is_held: the clean-up must wait, because a copy might still write a real volume.
     error: why nothing could be observed.
@@ -53,6 +54,7 @@ class Facts:
     is_removed: bool = False
     others: Sequence[StoredStackTransfer] = ()
     of_volumes: Sequence[StoredTransfer] = ()
+    is_pruning: bool = False
     leftovers: str | None = None
     is_held: bool = False
     error: str = ""
@@ -253,11 +255,10 @@ def cleaned(stored: StoredStackTransfer, leftovers: str) -> StoredStackTransfer:
 def _begin(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
     sight, transfer = facts.sight, stored.transfer
     assert sight is not None
-    if (
-        wait := _before_backup(stored, sight, facts.now_s)
-        if transfer.kind is BACKUP
-        else _earlier_writer(stored, facts.others)
-    ):
+    if transfer.kind is DRILL and facts.is_pruning:
+        return Wait(f"waiting until repository {transfer.repository} is pruned")
+    is_backup = transfer.kind is BACKUP
+    if wait := _before_backup(stored, sight, facts.now_s) if is_backup else _earlier_writer(stored, facts.others):
         return wait
     stored = replace(stored, begun_s=facts.now_s, revision=sight.revision, images=tuple(sight.images.items()))
     return _done(_with(stored, set_s=facts.now_s) if transfer.kind is BACKUP else stored, step)
