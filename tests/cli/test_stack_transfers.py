@@ -96,7 +96,7 @@ def test_volume_ls_tells_of_a_stack_once(shell: Shell, front: FrontDouble) -> No
     member = replace(test_volumes.DATA, stack_backups=summary, backup_error="full")
     front.volumes.listed = VolumeListView((member, replace(member, name="shop_uploads")))
     assert shell.skep("volume", "ls").out.splitlines()[4:] == [
-        "stack shop: last set 5e7a0000, 5d ago; last proven 5d ago: files restored in 42s",
+        "stack shop: last set 5e7a0000, 5d ago; last drilled 5d ago: files restored in 42s",
         "stack shop: the last backup failed: full",
         "stack shop: the last drill failed: torn",
         "stack shop: a restore is running: queued",

@@ -38,6 +38,7 @@ def test_a_stack_and_its_volume_follow_backups_and_drills(page: Page, site: Site
     region(page, "Volumes").get_by_role("link", name="shop_data").click()
     expect(region(page, "Status")).to_contain_text("Backed up with stack shop")
     expect(backups).to_contain_text("files restored in")
-    site.world.restic.pass_s = FOR_EVER_S
+    site.world.restic.pass_s = site.world.restic.last_pass_s = FOR_EVER_S
     expect(backups).to_contain_text(f"Drilling set {start('drill', wait_s=0)}")
+    assert site.call(site.core.stack_transfers.get, "shop").is_active
     assert_usable_in_all_looks(page)

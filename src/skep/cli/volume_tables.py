@@ -43,7 +43,7 @@ def _stack_notes(summary: View) -> Iterator[str]:
         return f"{age(max(0, time.time() - time_s))} ago"
 
     last = f"last set {short_id(summary['setId'])}, {ago(summary['setSeconds'])}"
-    proven = f"last proven {ago(summary['provenSeconds'])}: {proof_text(summary)}"
+    proven = f"last {proof_verb(summary)} {ago(summary['provenSeconds'])}: {proof_text(summary)}"
     yield f"{last}; {proven if summary['proof'] else 'never proven'}" if summary["setId"] else "no set"
     yield from (
         f"the last {kind} failed: {error}" for kind in ("backup", "drill") if (error := summary[f"{kind}Error"])
@@ -130,6 +130,11 @@ def sets(found: Sequence[View]) -> Table:
     return Table(("SET", "TIME", "SIZE", "REPOSITORY", "GENERATION", "REASON", "DRILL", "VOLUMES"), rows)
 
 
+def proof_verb(proven: View) -> str:
+    """Only `verify` proves a backup."""
+    return "proven" if proven["proof"] == "verified" else "drilled"
+
+
 def proof_text(proven: View) -> str:
     """`verified, restored in 42s`, or `files restored in 42s`."""
     shown = "verified, restored" if proven["proof"] == "verified" else "files restored"
@@ -149,7 +154,7 @@ def transfers(found: Sequence[View]) -> Table:
 
 def _route(transfer: View) -> str:
     if transfer.get("stack"):
-        return f"with stack {transfer['stack']}"
+        return f"a step in the {transfer['kind']} of stack {transfer['stack']}"
     source = f"from node {transfer['source']}" * (transfer["kind"] == "move")
     return str(source + _destination(transfer) * (transfer["kind"] != "backup"))
 

@@ -9,7 +9,7 @@ from skep.cli.client import Client
 from skep.cli.errors import Failure
 from skep.cli.output import emit, flush, moment, plain, show_whole
 from skep.cli.transfer_requests import ASK_S, TransferRequests
-from skep.cli.volume_tables import View, proof_text, short_id
+from skep.cli.volume_tables import View, proof_text, proof_verb, short_id
 from skep.model.sizes import size_text
 
 
@@ -118,7 +118,10 @@ def backups(client: Client, name: str, repository: str, form: str) -> None:
 def _backups_lines(found: View) -> Iterator[str]:
     proof = found["lastProof"]
     yield plain(f"Policy: {found['policy'] or 'none'}")
-    yield f"Last proven: {moment(proof['endedSeconds'])}, {proof_text(proof)}" if proof else "Last proven: never"
+    if proof:
+        yield f"Last {proof_verb(proof)}: {moment(proof['endedSeconds'])}, {proof_text(proof)}"
+    else:
+        yield "Last proven: never"
     if found["sets"]:
         yield from ("", *show_whole(volume_tables.sets(found["sets"])))
     elif not found["errors"]:

@@ -78,7 +78,7 @@ def _problem(
     stack, good, proof = record.stack, record.last_good, record.last_proof
     standing = {
         BACKUP: f"; the last good one is from {time_text(good.set_s)}" if good else "; it has no good one",
-        DRILL: f"; a backup was last proven at {time_text(proof.ended_s)}" if proof else "; no backup is proven",
+        DRILL: f"; the last one that passed was at {time_text(proof.ended_s)}" if proof else "; none has passed",
         RESTORE: "",
     }
     advice = {

@@ -217,7 +217,7 @@ function took(transfer) {
 }
 
 /** @param {Transfer} transfer */
-function detailsOf({ kind, state, source, target, asName, snapshot, error, message: text, warning, why }) {
+function detailsOf({ kind, state, source, target, asName, snapshot, error, message: text, warning, why, stack }) {
   const what = {
     backup: snapshot && `Snapshot ${shortId(snapshot)}`,
     restore: [snapshot && `Snapshot ${shortId(snapshot)}`, asName && `as ${asName}`, target && `on ${target}`].join(
@@ -226,7 +226,8 @@ function detailsOf({ kind, state, source, target, asName, snapshot, error, messa
     move: `${source} → ${target}`,
   }[kind];
   const cause = error || (state === "missed" || state === "skipped" ? text : "");
-  return [what.trim(), capitalized(cause), capitalized(warning), why && `Reason: ${why}`].filter(Boolean);
+  const subject = stack ? `A step in the ${kind} of stack ${stack}` : what.trim();
+  return [subject, capitalized(cause), capitalized(warning), why && `Reason: ${why}`].filter(Boolean);
 }
 
 /** @param {VolumeView} volume */

@@ -14,7 +14,7 @@ import { properties, section } from "./lists.js";
  */
 export function stackBackups(volume, policy) {
   if (!volume?.stackBackups) return null;
-  const { stack, setId, setSeconds, transfer, drillError } = volume.stackBackups;
+  const { stack, setId, setSeconds, transfer, drillError, proof } = volume.stackBackups;
   return section(
     `Backups of stack ${stack}`,
     null,
@@ -22,7 +22,7 @@ export function stackBackups(volume, policy) {
       Running: transfer && [h("b", null, activity(transfer)), transferProgress(transfer)],
       "Last set": setId ? [h("code", null, shortId(setId)), " · ", since(setSeconds, " ago")] : "none",
       "Last drill": drillError && h("span", { class: "badge needs-you" }, "failed"),
-      Proven: proofText(volume.stackBackups),
+      [proof === "files restored" ? "Drill passed" : "Proven"]: proofText(volume.stackBackups),
       Policy: policy,
     }),
   );
