@@ -333,3 +333,12 @@ def test_use_is_cpu_time_per_second_and_memory_without_cache(cache: str) -> None
     )
     use = decode.read_use(msgspec.json.decode(answer, type=decode.StatsAnswer))
     assert (use.nano_cpus, use.memory_bytes) == (250, 70)
+
+
+@pytest.mark.parametrize(
+    ("state", "pid", "sent", "code"),
+    [("shutdown", 0, 0, 0), ("shutdown", 0, 137, 137), ("shutdown", 9, 0, None), ("starting", 0, 0, None)],
+)
+def test_only_an_ended_container_has_an_exit_code(state: str, pid: int, sent: int, code: int | None) -> None:
+    status = {"State": state, "ContainerStatus": {"ContainerID": "c", "PID": pid, "ExitCode": sent}}
+    assert decode.read_task(msgspec.convert({"ID": "t", "Status": status}, decode.TaskAnswer)).exit_code == code

@@ -31,7 +31,7 @@ def deploy_with(stack: Stack, **commands: str) -> None:
 
 def run(swarm: Swarm, *words: str, code: int = 0) -> str:
     done = swarm.skep.call("stack", *words, *WAIT)
-    print(said := done.stdout + done.stderr)
+    said = done.stdout + done.stderr
     assert done.returncode == code, said + swarm.skep.last_words()
     assert PASSWORD not in said + swarm.skep.log.read_text()
     eventually(swarm.remains, [])
