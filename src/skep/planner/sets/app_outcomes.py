@@ -4,10 +4,11 @@ from collections.abc import Sequence
 
 from skep.model.app_jobs import AppOrder, AppRole
 from skep.model.durations import duration_text
+from skep.model.engine import KILLED_CODE
 from skep.model.logs import LogLine
 from skep.model.restic import Cause, Failure, JobState
 from skep.model.runs import JobPart, RunFailure, Verdict
-from skep.model.swarm_errors import KILLED_CODE, is_missing_volume, is_out_of_space
+from skep.model.swarm_errors import is_missing_volume, is_out_of_space
 from skep.planner.sets.app_requests import CUT_CODE, EMPTY_CODE, FULL_CODE, LINK_CODE
 
 START_S = 900.0
