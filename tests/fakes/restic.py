@@ -104,7 +104,7 @@ class FakeRestic:
     """`calls` has the host's name and the arguments of each job that has started.
 
     open_s: the time of each call. pass_s, last_pass_s: of a copy, and of one that reads every file.
-    delays_s: by volume, how much longer its next copy takes.
+    delays_s: by volume, how much longer its next copy takes. holds_s: by command, how long its next job idles first.
     free_bytes: by host. unreadable: volumes with a file that cannot be read.
     """
 
@@ -113,6 +113,7 @@ class FakeRestic:
         self.repositories: dict[str, SimRepository] = defaultdict(SimRepository)
         self.open_s, self.pass_s, self.last_pass_s = 0.5, 10.0, 3.0
         self.delays_s: dict[str, float] = {}
+        self.holds_s: dict[str, float] = {}
         self.free_bytes: dict[str, int] = defaultdict(lambda: 100 * 2**30)
         self.unreadable: set[str] = set()
         self.calls: list[tuple[str, list[str]]] = []
@@ -210,6 +211,7 @@ class _Job:
 
     def steps(self) -> Steps:
         try:
+            yield from self._wait(self.restic.holds_s.pop(self.words[0], 0.0))
             yield from getattr(self, f"_{self.words[0]}".replace("-", "_"))()
             if wanted := self.env.get("SKEP_LIST"):
                 self._list([wanted])

@@ -1,11 +1,13 @@
 """The manual's recipes back up, prove and restore real databases, and their copies reach nothing."""
 
+import json
+
 import pytest
 
 from tests.e2e.sets.conftest import PASSWORD, POSTGRES, Swarm
 from tests.e2e.stacks.test_stacks import WAIT, Stack, service
 from tests.e2e.waiting import eventually
-from tests.engines import mariadb
+from tests.engines import mariadb, restic
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
@@ -134,3 +136,25 @@ def test_mariadb_comes_back_and_refuses_a_dump_without_its_end(swarm: Swarm) -> 
     deploy_with(stack, dump="{} | sed '/^UNLOCK/q'")
     run(swarm, "backup", "maria")
     assert "the dump is truncated" in run(swarm, "drill", "maria", code=1)
+
+
+def test_a_drill_finds_a_missing_data_pack_and_a_missing_tree_pack(swarm: Swarm, shop: Stack) -> None:
+    """Each drill runs on the node whose cache has the trees. The repository counts as damaged afterwards."""
+
+    def paths() -> list[str]:
+        listed = swarm.repository.restic("shop", "snapshots", "--no-lock", "--json", "--tag=skep.stack=files")
+        return [snapshot["paths"][0] for snapshot in json.loads(listed)]
+
+    web = service("echo upload >/up/one; sleep 9999") | {"volumes": ["uploads:/up"], "stop_signal": "SIGKILL"}
+    objects = {"volumes": {"uploads": {}}, "x-skep": {"backup": {"to": "offsite"}}}
+    files = Stack(swarm.world, swarm.folder, "files", {"web": web | {"deploy": shop.services["db"]["deploy"]}}, objects)
+    worker = shop.docker("node", "ls", "-q", "--filter=role=worker")
+    for stack in (shop, files):
+        stack.deploy()
+        run(swarm, "backup", stack.name)
+    eventually(paths, ["/volumes/files_uploads", "/sets/files"], poll_s=3)  # the first pass is forgotten
+    assert "files restored" in run(swarm, "drill", "files", "--node", worker)
+    for kind in ("tree", "data"):
+        with restic.without_packs(swarm.repository.folder / "shop", kind):
+            for name in ("shop", "files"):
+                assert "repository offsite is damaged" in run(swarm, "drill", name, "--node", worker, code=1)

@@ -34,6 +34,7 @@ from skep.planner.backups import plans, steps
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.records import with_transfer
 from skep.planner.backups.reports import end_event, start_event, subject_of
+from skep.planner.backups.sight import Sight
 from skep.planner.volumes.pins import linked
 from skep.ports import Clock
 
@@ -99,7 +100,7 @@ class Transfers:
         stored, of_mounts = await self._places.stops.plan(stored, sight)
         stored, notes = plans.with_constraints_first(stored, sight), list[str]()
         if request.kind is TransferKind.RESTORE:
-            stored, notes = await self._probe_restore(stored, request)
+            stored, notes = await self._probe_restore(stored, request, sight)
         elif request.kind is TransferKind.MOVE and probe:
             nodes = (stored.transfer.source_id, stored.transfer.target_id)
             stored, notes = plans.with_space(stored, *await asyncio.gather(*(self._measure(stored, n) for n in nodes)))
@@ -111,14 +112,15 @@ class Transfers:
         return self.records.holder(new.cluster, (new.volume, *new.volumes))
 
     async def _probe_restore(
-        self, stored: StoredTransfer, request: TransferRequest
+        self, stored: StoredTransfer, request: TransferRequest, sight: Sight
     ) -> tuple[StoredTransfer, list[str]]:
         transfer = stored.transfer
         listings = (self._listings(transfer, request, one) for one in (transfer.volume, *transfer.volumes[1:]))
         found, spaces = await asyncio.gather(asyncio.gather(*listings), self._measure(stored, transfer.target_id))
         unread = [*_unread(request, found)]
         read = [{name: one for name, one in each.items() if isinstance(one, Listing)} for each in found]
-        stored, notes = plans.with_snapshots(stored, request, read)
+        is_stopped = bool(sight.users) and not any(user.is_wanted for user in sight.users)
+        stored, notes = plans.with_snapshots(stored, request, read, is_stopped=is_stopped)
         stored, more = plans.with_space(stored, (), spaces)
         plans.require_whole(stored)
         if self._jobs.pause.is_on and not request.no_save and any(cargo.must_save for cargo in stored.cargo):

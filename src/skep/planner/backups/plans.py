@@ -384,9 +384,12 @@ def refusals(
 
 
 def with_snapshots(
-    stored: StoredTransfer, request: TransferRequest, read: Sequence[Mapping[str, Listing]]
+    stored: StoredTransfer, request: TransferRequest, read: Sequence[Mapping[str, Listing]], *, is_stopped: bool = False
 ) -> tuple[StoredTransfer, list[str]]:
-    """Choose the snapshots of a restore from each volume's listings, by repository. Also returns the notes on them."""
+    """Choose the snapshots of a restore from each volume's listings, by repository. Also returns the notes on them.
+
+    If a user has stopped the services, a dumped volume may follow without its data. Its stack is restored next.
+    """
     transfer, listings = stored.transfer, [*map(_merged, read)]
     first = _chosen(transfer, request, listings[0], f"repository {' or '.join(read[0])}")
     chosen: list[Snapshot | None] = [first]
@@ -394,6 +397,8 @@ def with_snapshots(
         backups = _backups(transfer, one, request.at_s)
         same_set = [snapshot for snapshot in one.snapshots if _are_of_one_set(snapshot, first)]
         chosen.append(min(same_set or backups, key=lambda snapshot: abs(snapshot.time_s - first.time_s), default=None))
+    dumps = [found for found in chosen[1:] if is_stopped and found and found.kind is SnapshotKind.DUMP]
+    chosen = [None if found in dumps else found for found in chosen]
     of_sets = [_note_on_part(snapshot, snapshot.part_of) for snapshot in chosen if snapshot and snapshot.part_of]
     cargo = tuple(_with_snapshot(one, found) if found else one for one, found in zip(stored.cargo, chosen, strict=True))
     size = sum(one.size_bytes or 0 for one in cargo)
@@ -405,6 +410,9 @@ def with_snapshots(
         notes.append(f"another cluster named {first.cluster} took the snapshot, or this one before it was rebuilt")
     unnamed = () if request.snapshot else zip(chosen, listings, strict=True)
     passed = [note for found, listed in unnamed if found for note in _passed_over(found, listed)]
+    passed += (
+        f"the data of {dump.volume} is in a dump. Before any start, run {_restore_command(dump)}" for dump in dumps
+    )
     notes += passed
     transfer = replace(transfer, warning="; ".join(passed))  # a script may never see the plan
     if any(snapshot and not _are_of_one_set(snapshot, first) for snapshot in chosen[1:]):
