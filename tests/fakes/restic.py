@@ -75,6 +75,7 @@ class SimRepository:
 
     lost_rows: their packs are missing or rotten. The index still names them, so no backup stores them again.
     lost_trees: the IDs of snapshots that only the cache of the host which saved them can still open.
+    unread: the IDs of snapshots whose own files a listing cannot load.
     """
 
     password: str | None = None
@@ -88,6 +89,7 @@ class SimRepository:
     lost_rows: set[object] = field(default_factory=set)
     id: str = "0"
     lost_trees: set[str] = field(default_factory=set)
+    unread: set[str] = field(default_factory=set)
 
     def empty(self) -> None:
         """Delete all its files."""
@@ -436,7 +438,10 @@ class _Job:
         """A snapshot must have all tags of any one `--tag`."""
         paths = {word.removeprefix("--path=") for word in words if word.startswith("--path=")}
         wanted = [{*tags} for tags in _tag_lists(words)] or [set()]
-        there = (snapshot for snapshot in self.repository.snapshots if paths <= {snapshot.path})
+        for id in self.repository.unread:
+            self._print(f'Ignoring "{id}": failed to load snapshot', stderr=True)
+        loaded = (snapshot for snapshot in self.repository.snapshots if snapshot.id not in self.repository.unread)
+        there = (snapshot for snapshot in loaded if paths <= {snapshot.path})
         self._print([_shown(snapshot) for snapshot in there if any(tags <= {*snapshot.tags} for tags in wanted)])
 
     def _prune(self) -> Steps:

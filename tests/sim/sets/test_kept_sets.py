@@ -114,6 +114,17 @@ async def test_damage_holds_the_retention_and_an_emptied_repository_is_noticed(a
     assert "ends after a day" in (await app.problems(0))["RepositoryLost"].advice
 
 
+@with_overview
+async def test_a_seal_that_cannot_be_read_for_a_while_keeps_its_parts(app):
+    await app.open()
+    old, repository = await scheduled(app), app.restic.repository
+    repository.unread = {seal.id for seal in repository.tagged("skep.seal")}
+    new = await scheduled(app)
+    assert "stack shop" in (await app.problems(0))["RetentionFailed"].cause
+    repository.unread = set()
+    assert (await app.problems(60), kept(app)) == ({}, [old, new])
+
+
 @pytest.mark.parametrize("is_marked", [True, False])
 def test_a_restored_keep_waits_for_a_deploy_and_a_check(is_marked):
     async def test(app):
@@ -193,7 +204,8 @@ async def test_the_advice_brings_back_a_dump_and_a_volume_with_its_own_policy(ap
     await alone(app, TransferKind.BACKUP, "shop_log")
     await app.do(BACKUP)
     node = app.home(UPLOADS).host.name
-    app.sim.world.stop(app.home(DATA))
+    app.rows.clear()  # the newest are lost with the node
+    app.sim.world.vanish(app.home(DATA))
     assert "`skep stack restore shop --node NODE` and `skep volume restore shop_log" in str(await app.problems(90))
     with pytest.raises(RefusedError, match="is a dump"):
         await alone(app, TransferKind.RESTORE, "shop_log", node)
