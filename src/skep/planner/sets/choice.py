@@ -5,7 +5,7 @@ from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.restic import Listing
 from skep.model.sizes import size_text
-from skep.planner.backups.plans import ID_SHOWN
+from skep.planner.backups.reports import ID_SHOWN
 
 
 def sets_of(listing: Listing, cluster: str, stack: str) -> list[BackupSet]:
