@@ -131,7 +131,8 @@ def job_results(site: Site) -> set[str]:
 
 
 def resume(site: Site) -> None:
-    assert "shop_report" in site.laptop.skep("resume", "--yes")
+    plan = site.laptop.skep("resume", "--yes")
+    assert (plan.count("shop_report"), plan.count(NIGHTLY)) == (1, 2), "the job, the backup and the drill start"
     site.laptop.skep("stack", "backup", "shop", "--wait")
     eventually(lambda: bool(site.internet.heartbeats.requests), True)
     eventually(lambda: job_results(site), {"RunSucceeded"})

@@ -9,7 +9,7 @@ from skep.model.backup_policy import Keep
 from skep.model.errors import RefusedError, RejectedError
 from skep.model.transfers import TransferKind
 from skep.planner.alerts.text import title_of
-from skep.store.documents import PAUSES_PATH
+from skep.store.documents import PAUSES_PATH, UPKEEP_PATH
 from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.served_site import ServedSite, served
 from tests.sim.loop import run
@@ -28,7 +28,8 @@ def test_nothing_fires_in_a_pause_and_nothing_catches_up_after_it() -> None:
         async def traces() -> object:
             runs, backups = await site.core.runs.history("job"), site.core.transfers.records.of(CLUSTER, VOLUME)
             checkup = await site.core.doctor.records.get(CLUSTER)
-            return runs.last_due_s, backups.last_due_s, checkup.last_due_s, deepcopy(site.restic.repository.snapshots)
+            upkeep, snapshots = await site.disk.get(UPKEEP_PATH + REPOSITORY.name), site.restic.repository.snapshots
+            return runs.last_due_s, backups.last_due_s, checkup.last_due_s, upkeep, deepcopy(snapshots)
 
         await site.clock.sleep(2 * BACKUP_S - site.clock.wall_s() % BACKUP_S + 150)
         view = await site.core.site_pause.pause("ann")

@@ -5,6 +5,7 @@ Each of these jobs can be repeated, so only its outcome is stored.
 
 import math
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 
 from skep.controller.backups.policies import Policies
@@ -76,7 +77,8 @@ class Upkeep:
         _, record = await self._documents.change(name, current)
         if record is None:
             return math.inf
-        task = upkeep.next_task(repository, record, uses, now_s)
+        excused = replace(record, checked_s=self._jobs.pause.counted_from_s(record.checked_s))
+        task = upkeep.next_task(repository, excused, uses, now_s)
         if task is None or task.due_s > now_s:
             self._yielding_s.pop(name, None)
             return task.due_s if task else math.inf

@@ -10,6 +10,7 @@ from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.model.errors import RefusedError
 from skep.model.installed import PauseRecord
+from skep.planner.schedules import CORRECTION_S
 from skep.ports import Clock, Store
 from skep.store.documents import PAUSES_PATH, decode
 
@@ -49,9 +50,9 @@ class SitePause:
 
     def counted_from_s(self, since_s: float) -> float:
         """The wall time from which the due times count, for a schedule that was declared at `since_s`."""
-        if self.record is None:
-            return since_s
         now_s = self._clock.wall_s()
+        if self.record is None or self.record.resumed_s > now_s + CORRECTION_S:  # that clock was wrong
+            return since_s
         return max(since_s, min(now_s, self.record.resumed_s or now_s))
 
     def refusal(self, way_out: str = "") -> str:
