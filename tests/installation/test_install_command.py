@@ -16,6 +16,7 @@ from skep.cli.client import Client
 from skep.cli.errors import Failure
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
+from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.terminal import Terminal
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
@@ -166,7 +167,9 @@ def test_other_names_in_the_store_are_refused(machines: Machines, server: Server
 
 def test_the_names_of_a_restored_store_are_checked_once_its_server_runs(machines: Machines) -> None:
     server = Server(node=("edge", ""))
-    leader = ApiLeader(machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", True, {frozenset(): server})
+    leader = ApiLeader(
+        machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", True, _clients={frozenset(): server}
+    )
     leader.preview([], [], [A], is_final=False)
     with pytest.raises(RefusedError, match="skep init --name edge"):
         leader.apply_machines([], [], [])
@@ -180,7 +183,9 @@ def test_an_adoption_waits_for_its_names_or_ends(
     server, left = Server(node=("edge", "")), iter(range(outages, 0, -1))
     get, silent = server.get, {"nodes": [], "errors": ["no manager responds"]}
     monkeypatch.setattr(server, "get", lambda path: silent if path == "/v1/nodes" and next(left, 0) else get(path))
-    leader = ApiLeader(machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", True, {frozenset(): server})
+    leader = ApiLeader(
+        machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", True, _clients={frozenset(): server}
+    )
     leader.preview([], [], [A], is_final=False)
     with pytest.raises((RefusedError, Failure), match=told):
         leader.apply_machines([], [], [])
@@ -229,5 +234,20 @@ def test_a_stack_waits_until_its_repository_has_opened(
     }
     settings, stacks = FolderSettings("prod", repositories, {}, {}, {}), read_stacks(folder, Secrets.unlock(folder))
     with pytest.raises(Failure, match=told) if told else nullcontext():
-        ApiLeader(machines, settings, stacks, "build", False, {frozenset(): server}).deliver([], [], {}, lambda: None)
+        ApiLeader(machines, settings, stacks, "build", False, _clients={frozenset(): server}).deliver(
+            [], [], {}, lambda: None
+        )
     assert seen == deploys
+
+
+def test_a_rebuild_pauses_before_the_first_group_and_no_running_site(machines: Machines) -> None:
+    server, settings = Server(), FolderSettings("prod", {}, {}, {}, {})
+    server.responses = {"/v1/installation/pause": {"isPaused": True}}
+    rebuilder = Rebuilder(settings, [], Terminal(is_confirmed=True))
+    leader = ApiLeader(machines, settings, [], "build", False, _clients={frozenset(): server}, rebuilder=rebuilder)
+    leader.deliver([], [], {}, lambda: None)
+    assert not rebuilder.is_paused
+    leader.expect_rebuild([])
+    with pytest.raises(KeyError, match="/v1/apply"):
+        leader.apply_machines([], [], [B])
+    assert rebuilder.is_paused

@@ -75,6 +75,12 @@ class FolderSettings:
         tables = (f"{kind}.{name}" for kind, value in self.document.items() for name, _ in _tables(value))
         return frozenset((*self.document, *tables, *_DECIDED, "cluster", "clusters", f"clusters.{self.name}"))
 
+    @property
+    def alert_receivers(self) -> list[str]:
+        """The names of the receivers that are no heartbeats."""
+        tables = _tables(self.document.get("notify"))
+        return sorted(name for name, table in tables if not any(key.startswith("heartbeat") for key in table))
+
     def server_files(self, address: str, *, is_shared: bool, controller: str = "skep") -> ServerFiles:
         """`address` is the host's IP address in the Swarm. A shared store is in the Swarm, and any other in SQLite."""
         document = {

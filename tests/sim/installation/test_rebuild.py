@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -58,13 +59,14 @@ class Admin(Laptop):
 
     @property
     def settings(self) -> FolderSettings:
-        return FolderSettings("managers", self.site.sim.repositories, {SECRET: self.password.encode()}, {}, {})
+        document = {"notify": {"ops": {"url_file": "a"}, "alive": {"heartbeat_file": "b"}}}
+        return FolderSettings("managers", self.site.sim.repositories, {SECRET: self.password.encode()}, document, {})
 
     def rebuilder(self, *empty: str) -> Rebuilder:
         return Rebuilder(self.settings, self.read(), Terminal(is_confirmed=True), empty)
 
     def rebuild(self, *empty: str) -> None:
-        self.rebuilder(*empty).deliver(self, lambda: None, adopt=False, told=())
+        self.rebuilder(*empty).deliver(self, lambda: None)
 
     def sleep(self, _: float) -> None:
         self.run(asyncio.sleep(3))
@@ -105,6 +107,7 @@ class Admin(Laptop):
 def new_site(path: Path) -> Iterator[Admin]:
     async def start() -> ServedSite:
         site = ServedSite()
+        site.sim.world.registry["web:1"] = f"sha256:{'1' * 64}"
         await site.begin()
         await site.site.apply(managers(A, B, C))
         await site.sim.converged(300)
@@ -278,6 +281,34 @@ def test_the_stack_that_serves_the_repository_comes_first(admin: Admin) -> None:
     assert (admin.steps[:2], admin.rows()) == (["deploy store", "ready store"], BACK)
 
 
+def test_a_backed_up_stack_outside_the_folder_is_named(admin: Admin, capsys) -> None:
+    shutil.rmtree(admin.folder.stacks_path / "shop")
+    admin.rebuild()
+    assert "Stack shop has backups, but is not in the folder" in capsys.readouterr().out
+
+
+def test_a_partial_volume_with_its_own_policy_is_filled_again(admin: Admin) -> None:
+    admin.restic.repository.lost_rows.add("second")
+    with pytest.raises(Failure, match="cannot restore wiki_pages"):
+        admin.rebuild()
+    admin.restic.repository.lost_rows.clear()
+    admin.rebuild()
+    assert admin.rows() == BACK
+
+
+def test_a_partial_volume_starts_empty_only_after_its_removal(admin: Admin) -> None:
+    admin.restic.repository.lost_rows.add("second")
+    with pytest.raises(Failure, match="cannot restore wiki_pages"):
+        admin.rebuild()
+    admin.restic.repository.lost_rows.clear()
+    with pytest.raises(Failure, match="`skep volume rm wiki_pages --force`"):
+        admin.rebuild("wiki_pages")
+    REMOVE
+    admin.rebuild("wiki_pages")
+    assert admin.rows() == BACK | {"wiki_pages": ()}
+    admin.started_empty.remove("wiki_pages")
+
+
 def test_the_first_plan_needs_only_the_folder(admin: Admin) -> None:
     name_old_host(admin)
     admin.write("blog", top={"volumes": {"posts": {}}}, web=WEB | {"volumes": ["posts:/posts", "/srv/a:/a"]})
@@ -289,5 +320,6 @@ def test_the_first_plan_needs_only_the_folder(admin: Admin) -> None:
         False,
         True,
     )
+    assert "real receivers: ops." in notes
     with pytest.raises(Failure, match=r"named shop_dat\b.*shop_data"):
         admin.rebuilder("shop_dat")

@@ -90,10 +90,12 @@ class ApiLeader:
         require_lock: Callable[[], None],
     ) -> None:
         client = self._client(servers)
+        if self.rebuilder and not self._rebuild_plan:
+            return  # --restore changes no running site
         require_lock()
         expect_servers(client, self.build, digests)
-        if self.rebuilder and self._rebuild_plan:
-            self.rebuilder.deliver(client, require_lock, adopt=self.adopt, told=self._told)
+        if self.rebuilder:
+            self.rebuilder.deliver(client, require_lock, self._told, adopt=self.adopt, no_backup=self.no_backup)
         failures = [] if self.rebuilder else self._deliver_content(client, require_lock)
         failures += self.machines.unready(client, skipped)
         if failures:

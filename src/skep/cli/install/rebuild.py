@@ -68,7 +68,7 @@ class Rebuilder:
         data += [
             "A second plan shows the backups' ages and nodes, once the Swarm runs." if data else "Nothing to restore."
         ]
-        receivers = sorted(name.removeprefix("notify.") for name in self._settings.names if name.startswith("notify."))
+        receivers = self._settings.alert_receivers
         mounts = (mount for workload in self._workloads for mount in workload.mounts if mount.type == "volume")
         remote = {mount.source for mount in mounts if not is_on_disk(mount.driver, mount.options)}
         return {
@@ -85,7 +85,9 @@ class Rebuilder:
     def pause(self, client: Client) -> None:
         self.is_paused = pause_site(client)
 
-    def deliver(self, client: Client, require_lock: Callable[[], None], *, adopt: bool, told: Collection[str]) -> None:
+    def deliver(
+        self, client: Client, require_lock: Callable[[], None], told: Collection[str] = (), **options: bool
+    ) -> None:
         """Raises Failure unless all stacks were seen ready. Those that serve a repository come back first."""
         used, left = {cover.repository for cover in self._covers}, {spec.name for spec in self._specs}
         servers = {name: serving(self._settings.repositories[name], self._specs) for name in used}
@@ -105,11 +107,11 @@ class Rebuilder:
                     client,
                     self._stacks,
                     timeout_s=WAIT_S,
-                    adopt=adopt,
                     told=told,
                     skipped=skipped,
                     require_lock=require_lock,
                     is_rebuild=True,
+                    **options,
                 )
                 left = left - due
             next(poll(client, lambda: client.post(f"{PATH}/finish"), say))

@@ -224,7 +224,7 @@ def deliver_stacks(
     for wave in waves(needs_of(found.specs)):
         for request in wave:
             require_lock()
-            started |= deploys.start([found.due[name] for name in request])
+            started |= deploys.start([found.due[name] for name in request], shows_effects=not is_rebuild)
         for name in sorted(first & started.keys()):
             deploys.finish(found.due[name], started.pop(name))
     for name, goal in started.items():
@@ -254,7 +254,7 @@ class _Deploys:
         except Failure as error:
             self.failures.append(f"{heading}{error}")
 
-    def start(self, stacks: Sequence[FolderStack]) -> dict[str, Goal]:
+    def start(self, stacks: Sequence[FolderStack], *, shows_effects: bool) -> dict[str, Goal]:
         """Send one request. Returns the goal of each stack, or nothing after a failure."""
         marks, changes = {stack.spec.name: stack.mark for stack in stacks}, []
         with self.noting_failure(f"could not deploy {', '.join(str(stack.spec.key) for stack in stacks)}: "):
@@ -262,7 +262,7 @@ class _Deploys:
             changes = self.patiently(lambda: _send(self._client, "/v1/apply", stacks, **body))
         for change in changes:
             effects = _effects(change)
-            is_news = not self._told.issuperset(effects)
+            is_news = shows_effects and not self._told.issuperset(effects)
             _print([f"{change['key']}: deploying generation {change['generation']}", *(effects if is_news else ())])
         return {goal.key.removeprefix("stack/"): goal for goal in goals(changes)}
 

@@ -83,7 +83,7 @@ class Rebuilds:
         return RebuildView(
             tuple(line for fill in fills for line in plans.fill_lines(fill, findings, self.clock.wall_s())),
             tuple(map(str, gaps(Holdings(stacks, workloads, repositories, addresses, covered, images.unknown)))),
-            (*plans.kept_lines(findings), *images.notes, *warnings),
+            (*plans.kept_lines(findings), *images.notes, *warnings, *plans.other_stacks(findings)),
         )
 
     async def finish(self) -> None:
@@ -113,7 +113,11 @@ class Rebuilds:
         await self.marks.recall(self.cluster)
         nodes = await (await self.clusters.manager(self.cluster)).nodes()
         volumes = sorted({volume for cover in covers for volume in linked(cover.volume, workloads)[0]})
-        holders = {volume: found for volume in volumes if (found := await self._holders(volume, nodes))}
+        copies = {volume: await self._copies(volume, nodes) for volume in volumes}
+        holders = {volume: whole for volume, (whole, _) in copies.items() if whole}
+        partial = {volume: ids for volume, (whole, ids) in copies.items() if ids and not whole}
+        if remains := [f"`skep volume rm {volume} --force`" for volume in empty if volume in partial]:
+            raise RefusedError(f"--start-empty deletes no partial copy. First run {' and '.join(remains)}")
         missing = [cover for cover in covers if cover.volume not in (*holders, *empty)]
         names = sorted({cover.repository for cover in missing})
         outcomes = dict(zip(names, await asyncio.gather(*(self._list(name, nodes) for name in names)), strict=True))
@@ -122,29 +126,31 @@ class Rebuilds:
             way_out = plans.without_data({cover.volume for cover in missing if cover.repository in unread})
             raise RefusedError("\n".join([*errors, way_out]))
         listings = {name: outcome for name, outcome in outcomes.items() if isinstance(outcome, Listing)}
-        partial = {volume: self._unused_copies(volume, nodes) for volume in volumes}
         begun = [fill for fill in before.fills if await self.catalog.get(Key(Kind.STACK, fill.stack))]
         return Findings(self.cluster, workloads, nodes, missing, listings, holders, partial, begun)
 
-    def _unused_copies(self, volume: str, nodes: Sequence[Node]) -> Collection[str]:
-        return old_copies_by_node(self.pins.transfers.document(self.cluster, volume), nodes)
-
-    async def _holders(self, volume: str, nodes: Sequence[Node]) -> frozenset[str]:
-        """The nodes with a whole copy. The records are read last, because a restore notes a copy before it makes it."""
+    async def _copies(self, volume: str, nodes: Sequence[Node]) -> tuple[frozenset[str], frozenset[str]]:
+        """The nodes with a whole copy, and with a partial one. A restore notes a copy first, so records come last."""
         seen = await self.pins.look_for(self.cluster, volume, nodes)
-        unused, record = self._unused_copies(volume, nodes), self.pins.transfers.of(self.cluster, volume)
-        if pin := (await self.pins.stored(self.cluster)).get(volume):
-            if not pin.exempt and all(node.id != pin.node_id for node in nodes):
-                raise RefusedError(f"node {pin.node_name} has left with volume {volume}. See `skep status`")
-            return frozenset() if record.damage else frozenset({pin.node_id})
-        whole = frozenset() if record.active else seen.has.difference(unused)
+        pin = (await self.pins.stored(self.cluster)).get(volume)
+        document = self.pins.transfers.document(self.cluster, volume)
+        if document.damage:
+            return frozenset(), frozenset({pin.node_id}) if pin else seen.has
+        if pin and not pin.exempt and all(node.id != pin.node_id for node in nodes):
+            raise RefusedError(
+                f"node {pin.node_name} has left the Swarm with the restored volume {volume}. Restore it again with "
+                "`skep stack restore` or `skep volume restore`, and add --no-save"
+            )
+        whole = frozenset({pin.node_id}) if pin else seen.has.difference(old_copies_by_node(document, nodes))
+        if pin and pin.node_id in seen.lacks and self.pins.transfers.of(self.cluster, volume).active:
+            whole = frozenset()
         if not whole and (unasked := [node for node in nodes if node.id not in seen.has | seen.lacks]):
             why = "; ".join(f"{node.name}: {seen.errors.get(node.id, 'it cannot be reached')}" for node in unasked)
             raise RefusedError(
                 f"cannot find out whether a node has volume {volume}: {why}. Bring the host back, or remove it from "
                 "machines.yaml"
             )
-        return whole
+        return whole, seen.has - whole
 
     async def _list(self, repository: str, nodes: Sequence[Node]) -> Listing | Failure:
         """Not all nodes may reach the repository, or have its folder."""

@@ -10,7 +10,7 @@ from skep.controller.backups.transfers import Transfers
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import current_deploy, since_deletion, stack_of
-from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.controller.repository.stack_workloads import OwnedWorkloads, wanted_workloads
 from skep.controller.sets.transfers import StackTransfers
 from skep.controller.volume_pins import Pins
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
@@ -26,6 +26,9 @@ from skep.ports import Clock
 from skep.store.documents import SpecDocument
 
 WHY = "skep install --restore"
+
+START_S = 600.0
+"""A needed stack whose deploy makes no progress holds others for this long. Its restore has no such limit."""
 
 OWNER_S = 120.0
 """Time for an install to deploy the stack that restores a shared volume, after a stack that mounts it."""
@@ -108,7 +111,7 @@ class RebuildGate:
         record, who = self.pins.transfers.of(cluster, volume), document.history[0].who
         is_partial = any(copy.node_id == node and not copy.is_whole for copy in record.old_copies)
         request = TransferRequest(TransferKind.RESTORE, volume, who, WHY, cluster, fill.repository, node)
-        request = replace(request, snapshot=fill.id, force=is_partial, no_save=True, id=id)
+        request = replace(request, snapshot=fill.id, force=is_partial or bool(record.damage), no_save=True, id=id)
         return record.active or await self.transfers.start(request)
 
     async def _of_owner(self, document: SpecDocument, fill: Fill) -> Gated:
@@ -125,7 +128,13 @@ class RebuildGate:
         documents = {found.key.name: found for found in await self.catalog.list(Kind.STACK) if not found.fault}
         needs = needs_of([stack_of(found.spec) for found in documents.values()])
         first = [name for name in needs.get(stack, ()) if stack not in needs[name] and _is_deploying(documents[name])]
-        return Gated(hold=f"waits for stack {min(first)} to come back" if first else "")
+        for name in sorted(first):
+            written = (
+                workload.history[0].when_s for workload in (await OwnedWorkloads(self.catalog).of(name)).values()
+            )
+            if self.clock.wall_s() - max(written, default=self.clock.wall_s()) < START_S:
+                return Gated(hold=f"waits for stack {name} to come back")
+        return Gated()
 
 
 def _is_deploying(document: SpecDocument) -> bool:

@@ -252,3 +252,11 @@ def kept_lines(findings: Findings) -> Iterator[str]:
     for volume, ids in findings.holders.items():
         names = ", ".join(node.name for node in findings.nodes if node.id in ids)
         yield f"Volume {volume} is on {names} already, and stays as it is."
+
+
+def other_stacks(findings: Findings) -> Iterator[str]:
+    """Name the stacks that were backed up, but removed since or deployed by hand."""
+    sets = (backup for listing in findings.listings.values() for backup in listing.sets)
+    for stack in sorted({backup.stack for backup in sets if backup.cluster == findings.cluster}):
+        if not services_of(stack, findings.workloads):
+            yield f"Stack {stack} has backups, but is not in the folder, and will not come back."
