@@ -301,12 +301,21 @@ def test_a_partial_volume_starts_empty_only_after_its_removal(admin: Admin) -> N
     with pytest.raises(Failure, match="cannot restore wiki_pages"):
         admin.rebuild()
     admin.restic.repository.lost_rows.clear()
-    with pytest.raises(Failure, match="`skep volume rm wiki_pages --force`"):
+    with pytest.raises(Failure, match="has left wiki_pages partial"):
         admin.rebuild("wiki_pages")
-    REMOVE
+    admin.delete("/v1/stacks/wiki")
+    admin.run(asyncio.sleep(30))
+    admin.post("/v1/volumes/wiki_pages/remove", {})
     admin.rebuild("wiki_pages")
     assert admin.rows() == BACK | {"wiki_pages": ()}
     admin.started_empty.remove("wiki_pages")
+
+
+def test_a_pin_without_data_is_no_restored_volume(admin: Admin) -> None:
+    for volume in VOLUMES:
+        admin.post(f"/v1/volumes/{volume}/pin", {"node": C, "force": True})
+    admin.rebuild()
+    assert admin.rows() == BACK
 
 
 def test_the_first_plan_needs_only_the_folder(admin: Admin) -> None:

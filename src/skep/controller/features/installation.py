@@ -38,7 +38,9 @@ class InstallationFeature(Feature):
         self.rebuilds = Rebuilds(
             own.name, rebuilds, core.catalog, world.clusters, core.pins, core.marks, backups.jobs, clock, world.rng
         )
-        self.gate = RebuildGate(rebuilds, core.catalog, core.pins, backups.transfers, sets.transfers, clock)
+        self.gate = RebuildGate(
+            rebuilds, core.catalog, world.clusters, core.pins, backups.transfers, sets.transfers, clock
+        )
 
     async def begin(self, *, is_restored: bool) -> None:
         await self._access.load()

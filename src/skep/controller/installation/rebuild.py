@@ -116,8 +116,11 @@ class Rebuilds:
         copies = {volume: await self._copies(volume, nodes) for volume in volumes}
         holders = {volume: whole for volume, (whole, _) in copies.items() if whole}
         partial = {volume: ids for volume, (whole, ids) in copies.items() if ids and not whole}
-        if remains := [f"`skep volume rm {volume} --force`" for volume in empty if volume in partial]:
-            raise RefusedError(f"--start-empty deletes no partial copy. First run {' and '.join(remains)}")
+        if remains := [volume for volume in empty if self.pins.transfers.document(self.cluster, volume).damage]:
+            raise RefusedError(
+                f"a restore has left {', '.join(remains)} partial, and --start-empty deletes nothing. First remove the "
+                "stacks that mount it with `skep stack rm`, and then the volume with `skep volume rm`"
+            )
         missing = [cover for cover in covers if cover.volume not in (*holders, *empty)]
         names = sorted({cover.repository for cover in missing})
         outcomes = dict(zip(names, await asyncio.gather(*(self._list(name, nodes) for name in names)), strict=True))
@@ -130,7 +133,7 @@ class Rebuilds:
         return Findings(self.cluster, workloads, nodes, missing, listings, holders, partial, begun)
 
     async def _copies(self, volume: str, nodes: Sequence[Node]) -> tuple[frozenset[str], frozenset[str]]:
-        """The nodes with a whole copy, and with a partial one. A restore notes a copy first, so records come last."""
+        """The nodes with a whole copy, and those meant to get one. Records come last, as they precede a copy."""
         seen = await self.pins.look_for(self.cluster, volume, nodes)
         pin = (await self.pins.stored(self.cluster)).get(volume)
         document = self.pins.transfers.document(self.cluster, volume)
@@ -141,16 +144,15 @@ class Rebuilds:
                 f"node {pin.node_name} has left the Swarm with the restored volume {volume}. Restore it again with "
                 "`skep stack restore` or `skep volume restore`, and add --no-save"
             )
-        whole = frozenset({pin.node_id}) if pin else seen.has.difference(old_copies_by_node(document, nodes))
-        if pin and pin.node_id in seen.lacks and self.pins.transfers.of(self.cluster, volume).active:
-            whole = frozenset()
+        whole = seen.has.difference(old_copies_by_node(document, nodes))
+        whole = frozenset({pin.node_id}) if pin and pin.node_id in whole else whole
         if not whole and (unasked := [node for node in nodes if node.id not in seen.has | seen.lacks]):
             why = "; ".join(f"{node.name}: {seen.errors.get(node.id, 'it cannot be reached')}" for node in unasked)
             raise RefusedError(
                 f"cannot find out whether a node has volume {volume}: {why}. Bring the host back, or remove it from "
                 "machines.yaml"
             )
-        return whole, seen.has - whole
+        return whole, frozenset({pin.node_id}) if pin else seen.has
 
     async def _list(self, repository: str, nodes: Sequence[Node]) -> Listing | Failure:
         """Not all nodes may reach the repository, or have its folder."""

@@ -4,9 +4,11 @@ A restore's ID has the deploy's generation. So a new leader finds it, and only a
 """
 
 import asyncio
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 
 from skep.controller.backups.transfers import Transfers
+from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import current_deploy, since_deletion, stack_of
@@ -40,6 +42,7 @@ class RebuildGate:
 
     documents: Documents[Rebuild]
     catalog: SpecCatalog
+    clusters: ClusterRegistry
     pins: Pins
     transfers: Transfers
     stack_transfers: StackTransfers
@@ -49,7 +52,8 @@ class RebuildGate:
         if (rebuild := await self.documents.get(cluster)) is None:
             return Gated()
         stack, document = document.key.name, await self._with_images(document, cluster, rebuild)
-        awaited = awaited_volumes(stack, await self.pins.declared(cluster)) - await self._filled(cluster)
+        chosen = {volume for fill in rebuild.fills for volume in fill.nodes}
+        awaited = await self._unfilled(cluster, chosen & awaited_volumes(stack, await self.pins.declared(cluster)))
         fills = [
             replace(fill, nodes={volume: node for volume, node in fill.nodes.items() if volume in awaited})
             for fill in rebuild.fills
@@ -71,10 +75,19 @@ class RebuildGate:
             return document
         return await self.catalog.set_deploy(document, replace(deploy, images=images), self.pins.transfers.term)
 
-    async def _filled(self, cluster: str) -> set[str]:
-        """A restore pins a volume last. A user's own restore or pin counts too."""
-        records = [self.pins.transfers.of(cluster, volume) for volume in await self.pins.stored(cluster)]
-        return {record.volume for record in records if not (record.active or record.damage)}
+    async def _unfilled(self, cluster: str, volumes: Collection[str]) -> set[str]:
+        return {volume for volume in sorted(volumes) if not await self._is_filled(cluster, volume)}
+
+    async def _is_filled(self, cluster: str, volume: str) -> bool:
+        """A user's own restore counts too. A pin alone only names the node."""
+        pin, record = (await self.pins.stored(cluster)).get(volume), self.pins.transfers.of(cluster, volume)
+        if pin is None or record.active or record.damage:
+            return False
+        nodes = await (await self.clusters.manager(cluster)).nodes({"id": [pin.node_id]})
+        seen = await self.pins.look_for(cluster, volume, nodes)
+        if not (seen.has or seen.lacks):
+            raise UnavailableError(f"cannot look for volume {volume} on node {pin.node_name}")
+        return bool(seen.has) and record == self.pins.transfers.of(cluster, volume)
 
     async def _advance(self, document: SpecDocument, cluster: str, fill: Fill) -> Gated:
         if fill.stack != document.key.name:
@@ -87,9 +100,9 @@ class RebuildGate:
             text = f"cannot restore {', '.join(fill.nodes)}: {'; '.join(str(error).splitlines())}"
             may_pass = isinstance(error, NotReadyError | UnavailableError) and self._is_young(document)
             return Gated(hold=text) if may_pass else Gated(failure=text)
-        if transfer.is_active or fill.nodes.keys() <= await self._filled(cluster):
+        if transfer.is_active or not await self._unfilled(cluster, fill.nodes):
             return _restoring(transfer)
-        return Gated(failure=f"cannot restore {', '.join(fill.nodes)}: {transfer.error or 'its pin was removed'}")
+        return Gated(failure=f"cannot restore {', '.join(fill.nodes)}: {transfer.error or 'it was removed again'}")
 
     async def _restore_set(self, document: SpecDocument, cluster: str, fill: Fill, id: str) -> StackTransfer:
         request = StackTransferRequest(

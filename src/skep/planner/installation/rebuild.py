@@ -89,7 +89,7 @@ class Findings:
     """The facts about a new Swarm. Nodes go by their IDs.
 
     missing: the policies of the volumes that no node has whole. `listings` has their repositories.
-    holders: the nodes of the volumes that exist. `partial` are those of incomplete copies.
+    holders: the nodes of the volumes that exist. `partial` are those of incomplete copies, or of bare pins.
     begun: the earlier choices whose restores may have started.
     """
 
