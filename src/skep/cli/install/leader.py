@@ -67,7 +67,10 @@ class ApiLeader:
             if is_final and not is_outage(error):
                 raise
         repositories = plan_repositories(client, self.settings, may_create=not self.rebuilder)
-        stacks = plan_stacks(client, self.stacks, adopt=self.adopt, no_backup=self.no_backup)
+        # The server's plan of a deploy would call a rebuild's volumes new, and name due times that are paused.
+        stacks = plan_stacks(
+            None if self._rebuild_plan else client, self.stacks, adopt=self.adopt, no_backup=self.no_backup
+        )
         self._told = stacks.lines
         sections = {"Groups": groups, "Repositories": repositories, "Stacks": stacks.lines, **self._rebuild_plan}
         return Preview(sections, bool(groups), bool(repositories) or stacks.has_work)

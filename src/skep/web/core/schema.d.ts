@@ -1090,7 +1090,7 @@ export interface StackServiceView {
   previousBuild: string;
 }
 
-export type StackStep = "queued" | "dump" | "load" | "volumes" | "seal" | "clean" | "done";
+export type StackStep = "queued" | "dump" | "fetch" | "copy" | "load" | "verify" | "finish" | "volumes" | "init" | "save" | "seal" | "abort" | "clean" | "done";
 
 export interface StackTotalsView {
   created: number;
@@ -1131,6 +1131,7 @@ export interface StackTransfer {
   error: string;
   failedStep: StackStep | null;
   warning: string;
+  undo: Array<string>;
 }
 
 export type StackTransferKind = "backup" | "restore" | "drill";
