@@ -35,6 +35,5 @@ def test_the_set_from_before_a_release_undoes_its_migration(swarm: Swarm) -> Non
     told = skep.run("stack", "rollback", "shop", *WAIT)
     [command] = re.findall("the data has not gone back.*`skep (.*?)`", told)
     assert swarm.sql("shop", "select * from orders").strip() == "1"
-    print(held, told, skep.call("status").stdout, skep.run("stack", "ls"), skep.run("stack", "history", "shop"))
     skep.run(*command.split(), "--yes", *WAIT)
     assert swarm.sql("shop", "select * from orders").strip() == "1|fragile"

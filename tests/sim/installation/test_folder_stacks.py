@@ -326,15 +326,15 @@ def test_the_plan_predicts_no_failure_for_a_repository_that_the_install_adds(lap
 
 
 def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) -> None:
-    def write(tag: int) -> None:
+    def write(image: str) -> None:
         top = {"x-skep": {"backup": {"to": REPOSITORY.name, "before_release": True}}, "volumes": {"data": {}}}
-        laptop.write("shop", top=top, web={"image": f"web:{tag}", "volumes": ["data:/data"]})
+        laptop.write("shop", top=top, web={"image": image, "volumes": ["data:/data"]})
 
     sim = laptop.project.sim
     sim.repositories[REPOSITORY.name] = REPOSITORY
-    write(1)
+    write("web:1")
     laptop.install()
-    write(2)
+    write("web:2")
     with pytest.raises(Failure, match=r"the deploy is held.*needs secret.*--no-backup"):
         laptop.install()
     assert "because of --no-backup" in "".join(plan_stacks(laptop, laptop.read(), no_backup=True).lines)
@@ -348,7 +348,14 @@ def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) ->
         restic.write(home, "shop_data", "row")
 
     laptop.run(open_slow_repository())
-    write(1)
+    write("web:1")
     deliver_stacks(laptop, laptop.read(), timeout_s=60)
     [backup] = laptop.project.core.stack_transfers.records.of("shop").transfers
     assert backup.ended_s - backup.created_s > 90, "the backup outlasts the timeout"
+
+    sim.world.restic.pass_s = 1
+    write("missing:1")
+    files = request(replace(laptop.read()[0].spec, rollback_on_failure=True))
+    [change] = laptop.run(laptop.project.core.commands.apply(files, Caller("ann")))
+    with pytest.raises(Failure, match=r"(?s)was rolled back.*has not gone back.*`skep stack restore shop --at \w+`"):
+        wait.wait_for(laptop, [wait.Goal(change.key, change.generation, own=True)], 300)

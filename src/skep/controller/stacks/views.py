@@ -48,7 +48,7 @@ def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dic
         unproven_s=max((one.unproven_s for one in workloads if converged), default=0.0),
         members=tuple(rows),
         doing=tuple(f"{row.slot}: {row.detail or row.life}" for row in active),
-        waiting=(*view.waiting, *filter(None, [facts.gated.hold]), *waiting, *halts),
+        waiting=(*view.waiting, *([facts.gated.hold] if facts.gated.hold else waiting), *halts),
         observed_age_s=max((0.0, *(one.observed_age_s for one in workloads))),
     )
 
