@@ -35,7 +35,7 @@ def policy_of(document: SpecDocument) -> StackPolicy | None:
 
 def spared_sets(document: SpecDocument) -> frozenset[str]:
     """The IDs of the sets from before the stack's kept revisions. `keep` does not forget them."""
-    return frozenset(filter(None, (revision.deploy and revision.deploy.set_id for revision in document.history)))
+    return frozenset(revision.deploy.set_id for revision in document.history if revision.deploy) - {""}
 
 
 def current_deploy(document: SpecDocument) -> Deploy:
