@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -49,9 +50,12 @@ def stale_age_s(headers: Mapping[str, str]) -> float | None:
 
 def _takes_long(path: str) -> bool:
     """Whether a healthy server may need minutes: for a long poll, a build, a recovery, or jobs on nodes."""
-    is_slow = path.startswith(("/v1/images/", "/v1/volumes/")) or path.endswith(("/recover", "/doctor", "/clean"))
-    return (
-        is_slow or path.startswith(("/v1/installation/repositories", "/v1/installation/rebuild")) or "wait_s=" in path
+    return bool(
+        re.match(
+            r"/v1/(images/|volumes/|installation/(repositories|rebuild)|stacks/[^/]+/(backup|restore|drill))", path
+        )
+        or path.endswith(("/recover", "/doctor", "/clean"))
+        or "wait_s=" in path
     )
 
 

@@ -5,9 +5,12 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from skep.model.alerts import AlertState
+from skep.model.delivery import Delivery
+from skep.model.installed import Installed
 from skep.model.stack_transfers import Proof, StackTransfer, StackTransferKind
 from tests.sim.sets.application import BACKUP, DATA, DRILL, UPLOADS, Application, with_application
 from tests.sim.site.installation import OPS
+from tests.sim.stack_files import SHOP
 
 pytestmark = pytest.mark.slow
 
@@ -143,10 +146,17 @@ async def test_a_checkup_lists_gaps_without_an_alert(app: Application) -> None:
     async def gaps() -> list[str]:
         checkup = await app.core.doctor.examine("managers")
         assert checkup.passed, [finding for finding in checkup.findings if finding.result.fails]
-        return [gap.name for gap in checkup.gaps if gap.kind == "volume"]
+        return [gap.name for gap in checkup.gaps if gap.kind != "image"]
 
     app.file["networks"] = {"default": {"ipam": {"config": [{"subnet": "10.1.0.0/24"}]}}}
     await app.open()
     assert (await gaps(), await app.problems()) == ([DATA, UPLOADS], {})
     await app.do(BACKUP)
     assert (await gaps(), told(app)) == ([], [])
+
+    app.sim.installed = Installed("managers", "10.0.0.1", "")
+    await app.restart()
+    await app.sim.converged(60)
+    assert await gaps() == ["shop"]
+    await app.core.catalog.change_delivery(SHOP, lambda _: Delivery("mark", "contents"))
+    assert await gaps() == []
