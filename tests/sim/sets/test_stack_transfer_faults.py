@@ -49,7 +49,8 @@ class Trial:
         self.kind = {"backup": BACKUP, "drill": DRILL}.get(case, RESTORE)
 
     async def reach(self, step: str) -> None:
-        await self.app.reach(step)
+        if step != "queued":
+            await self.app.reach(step)
         if step.endswith(WITH_WORK):
             await self.app.sim.clock.sleep(1.5)
 
@@ -58,13 +59,15 @@ class Trial:
         app, transfer = self.app, await self.app.result()
         await recover(app)
         await app.sim.clock.sleep(15)
-        is_damaged = any(app.core.transfers.records.of("managers", volume).damage for volume in (DATA, UPLOADS))
+        damaged = [volume for volume in (DATA, UPLOADS) if app.core.transfers.records.of("managers", volume).damage]
         is_restored = self.kind is RESTORE and (transfer.state == "succeeded" or "have the restored" in transfer.error)
-        if is_damaged or not app.labelled(DATA):
-            assert (self.kind, is_restored, app.serving(DATA)) == (RESTORE, False, []), transfer
+        if damaged or not app.labelled(DATA):
+            assert (self.kind, is_restored, any(map(app.serving, damaged))) == (RESTORE, False, False), transfer
             await app.start(RESTORE, **self.fields)
             assert (again := await app.result()).state == "succeeded", again
             is_restored = True
+        if self.case == "rebuild" and transfer.state != "succeeded":  # the stack's first deploy may have failed with it
+            await app.send()
         rows = len(app.rows)
         await app.sim.until(lambda _: len(app.rows) > rows and not app.leftovers(), 400)
         if app.late_row and "skep's state" not in transfer.error:

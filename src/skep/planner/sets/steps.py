@@ -67,11 +67,12 @@ REPLAN = Wait("planning again, because the stack has changed", STALL_S)
 
 
 def needs_sight(stored: StoredStackTransfer, facts: Facts) -> bool:
-    """Whether a running step depends on the stack and its cluster."""
+    """Whether a running step depends on the stack and its cluster. A restore looks at the marks around each job."""
     kinds = {step.kind for step in stored.running}
-    is_sealed = StackStep.SEAL in kinds and any(job and job.outcome for job in facts.jobs.values())
-    is_gone = any(step.state == "seen" and facts.jobs.get(step.number) is None for step in stored.running)
-    return StackStep.QUEUED in kinds or is_sealed or is_gone or (StackStep.VOLUMES in kinds and facts.inner is None)
+    is_turning = any(job is None or job.outcome for job in facts.jobs.values())
+    if stored.transfer.kind is RESTORE or StackStep.VOLUMES in kinds:
+        return is_turning and facts.inner is None
+    return is_turning and not kinds.isdisjoint((StackStep.QUEUED, StackStep.SEAL))
 
 
 def advance(stored: StoredStackTransfer, facts: Facts) -> Turn:
