@@ -7,7 +7,7 @@ import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 import msgspec
@@ -33,11 +33,13 @@ from skep.model.logs import LogLine
 from skep.model.machine import MemberHealth
 from skep.model.runs import RunRequest
 from skep.model.spec import Key, Kind, StackSpec
+from skep.model.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.model.state import Health
 from skep.model.views import Caller
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from skep.specs.parse import SourceFile
+from tests.fakes.restic import REPOSITORY
 from tests.log_lines import capture_logs
 from tests.sim.container_run import farm
 from tests.sim.controller import Simulation, managers, simulation
@@ -82,7 +84,7 @@ def workload(n: int) -> list[SourceFile]:
     return [SourceFile("web.json", json.dumps(spec))]
 
 
-def stack(n: int) -> list[SourceFile]:
+def stack(n: int, *, has_dump: bool = False) -> list[SourceFile]:
     password = plain_marker("db", n)
     labels = {"api.token": marker("label", n), "backup": f"dump -p{password}"}
     web = {
@@ -98,12 +100,16 @@ def stack(n: int) -> list[SourceFile]:
         "secrets": ["key"],
     }
     options = {"driver_opts": {"key": marker("options", n)}, "labels": {"api.token": marker("object", n)}}
-    file = {
+    file: dict[str, Any] = {
         "services": {"web": web, "probe": {"image": "web:1", "healthcheck": {"test": f"ping -p{password}"}}},
         "volumes": {f"v{n}": options},
         "networks": {"back": options, f"new{n}": options},
         "secrets": {"key": {"file": "key", "labels": {"note": marker("secret-label", n)}}},
     }
+    if has_dump:
+        commands = {name: f"{name} {marker(name, n)}" for name in ("dump", "load", "verify")}
+        file["services"]["probe"] |= {"volumes": ["rows:/rows"], "x-skep": {"dump_of": "rows", **commands}}
+        file["volumes"]["rows"], file["x-skep"] = None, {"backup": {"to": REPOSITORY.name}}
     files = {"/stack.yml": json.dumps(file).encode(), "/key": marker("content", n).encode(), "/.env": b""}
     contents = read_stack(["stack.yml"], "shop", Host(files.__getitem__, {}, "/")).contents
     return request(StackSpec("shop", contents, rollback_on_failure=True))
@@ -236,14 +242,21 @@ class Witness:
                 await self._core.runs.start(RunRequest("web", "ann", command=command, share_volumes=True))
         return [one.name for one in (await self._core.runs.history("web")).runs]
 
+    async def _start_backup(self) -> str:
+        """Returns its ID, or any text without a policy. A due time is recorded even if it is refused."""
+        due = StackTransferRequest(StackTransferKind.BACKUP, "shop", "", due_s=self._sim.clock.wall_s())
+        with suppress(NotFoundError, RefusedError):
+            return (await self._core.stack_transfers.start(due)).id
+        return "none"
+
     async def look(self, after_s: float) -> None:
-        runs = await self._start_runs()
+        runs, backup = await self._start_runs(), await self._start_backup()
         await self._sim.clock.sleep(after_s)
         names = {f"{kind}s": [one.key.name for one in await self._core.catalog.list(kind)] for kind in Kind}
         names["clusters"] = [one.name for one in await self._core.status.clusters()]
         names["volumes"] = ["data", "shop_v1"]
         for route in ROUTES:
-            path = route.removeprefix("GET ")
+            path = route.removeprefix("GET ").replace("{transfer}", backup)
             for name in names[path.split("/")[2]] if "{" in path else [""]:
                 for filled in [path.replace("{run}", one) for one in runs] if "{run}" in path else [path]:
                     status, text = await as_viewer(self._app, re.sub("{.*?}", name, filled))
@@ -291,15 +304,19 @@ def test_markers_appear_nowhere(
 ) -> None:
     echo = Echo(error)
     key = {workload: Key(Kind.WORKLOAD, "web"), stack: Key(Kind.STACK, "shop"), group: Key(Kind.GROUP, "pool")}[files]
+    has_sets = (files, cluster) == (stack, "swarm")
+    files = partial(stack, has_dump=True) if has_sets else files
 
     async def main() -> Witness:
         sim = simulation(1) if cluster == "swarm" else farm(1, 1)
         sim.overview, sim.make_engines = True, echo.engines
+        sim.repositories |= {REPOSITORY.name: REPOSITORY} if has_sets else {}
         sim.receivers = (Receiver("ops", ReceiverKind.WEBHOOK, "", on=tuple(Topic), wait_s=1, update_s=1),)
         async with sim.running() as core:
             if cluster == "swarm":
                 await sim.apply(managers())
                 await sim.converged(300)
+                sim.world.restic.add_secret(sim.world.swarms()[0])
             else:
                 echo.wrap(sim.plugins.instance("instance-sim"), "boot", "provision", "destroy", "describe")
                 echo.wrap(sim.plugins.flavor("flavor-vanilla"), "prepare", "healthy", "drain")
@@ -325,4 +342,5 @@ def test_markers_appear_nowhere(
     assert echo.count
     assert "alert" in dict(texts) or (files, cluster) == (stack, "engine")  # its deploys neither end nor need a user
     assert any("invalid request" in text and "[hidden]" in text for _, text in texts)
-    assert {route for route in ROUTES if f"/{key.kind}s" in route or "{" not in route} <= witness.answered
+    routes = [route for route in ROUTES if has_sets or not route.endswith("{transfer}")]
+    assert {route for route in routes if f"/{key.kind}s" in route or "{" not in route} <= witness.answered
