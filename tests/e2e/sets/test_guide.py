@@ -27,9 +27,7 @@ def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: 
         return shop.deploy() if words[0] == "install" else skep.run(*words)
 
     def follow(heading: str) -> str:
-        output = "".join(map(run, "".join(commands(heading, GUIDE)).splitlines()))
-        print(output)
-        return output
+        return "".join(map(run, "".join(commands(heading, GUIDE)).splitlines()))
 
     def gaps() -> set[str]:
         return {gap["name"] for gap in yaml.safe_load(skep.call("doctor", "managers", "-o", "json").stdout)["gaps"]}
@@ -53,8 +51,7 @@ def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: 
 
     assert "verified, restored in" in follow("Drills")
     for command in ("skep volume ls", "skep stack describe shop", "skep stack backups shop"):
-        print(output := run(command))
-        assert "verified, restored in" in output
+        assert "verified, restored in" in run(command)
 
     swarm.sql("shop", "INSERT INTO orders VALUES (2)")
     swarm.exec("shop_web", "mv", "/uploads/.a", "/uploads/b")
@@ -67,4 +64,3 @@ def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: 
     shop.services["db"]["x-skep"]["verify"], policy["backup"]["drill"] = "exit 3", "@every 20s"
     shop.deploy()
     eventually(lambda: "last drill failed" in skep.call("status").stdout, True)
-    print(skep.call("status").stdout)
