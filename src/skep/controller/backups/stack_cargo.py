@@ -50,6 +50,7 @@ class StackCargo:
         stored = stack_cargo.new_transfer(request, records, self._clock.wall_s())
         sight = await self._places.sight(stored)
         refusals = [*plans.refusals(stored, sight, records, self._jobs.repositories[request.repository])]
+        refusals += stack_cargo.release_refusals(stored, sight)
         if fault := await self._jobs.access_fault(request.cluster, request.repository):
             refusals.append(fault)
         if refusals:

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from skep.controller.repository.revisions import must_not_run
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import JobDriver, Jobs
@@ -17,6 +18,7 @@ from skep.model.json import JsonObject
 from skep.model.logs import LogLine
 from skep.model.restic import Done, Failure, JobState
 from skep.model.runs import Job, JobPart, Verdict
+from skep.model.service_stop import is_stopped
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
 from skep.model.stack import StackOrigin, StackService
 from skep.planner.render.service_spec import image_of
@@ -130,7 +132,10 @@ class AppJobs:
         async with self._jobs.manager(order.cluster) as manager:
             live = await service_named(manager, str(found.body["Name"]))
         command = found.options.commands.get(order.role.title(), "")
-        return Original(live.spec if live else found.body, command, found.options.dump_of)
+        spec = live.spec if live else found.body
+        if is_stopped(spec) or (documents[0] and must_not_run(documents[0])):
+            spec = app_requests.at_next_start(spec, found.body)
+        return Original(spec, command, found.options.dump_of)
 
     async def _request(self, manager: Engine, order: AppOrder, original: Original) -> JsonObject:
         labels = self._labels(order)

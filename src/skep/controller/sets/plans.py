@@ -150,7 +150,7 @@ class StackPlans:
     ) -> Planned:
         stack = sight.stack
         if not request.fill:
-            warnings = [*warnings, *plans.unmatched(stack, backup), *plans.image_changes(backup, sight.images)]
+            warnings = [*warnings, *plans.unmatched(stack, backup), *plans.image_notes(sight, backup)]
         stored = plans.with_set(stored, backup, warnings)
         volumes = plans.cargo_request(stored, stack, plans.read_cargo(request, stack, backup))
         inner = await self.cargo.plan(volumes)
@@ -158,11 +158,12 @@ class StackPlans:
             plans.require_missing(inner.cargo)
         stored = plans.with_cargo(stored, stack, inner.cargo, backup)
         refusals, notes = plans.check_space(stored, plans.scratch_bytes(stored), inner.free_bytes)
+        refusals = [f"{shortage}. Free some space there, or see `skep volume move`" for shortage in refusals]
         if not volumes.no_save and any(item.must_save for item in inner.cargo):
             refusals += filter(None, [self.jobs.pause.refusal("To replace the data with no way back, add --no-save")])
         if refusals:
             raise RefusedError("\n".join(refusals))
-        return stored, plans.plan_view(stored, inner.view, [*warnings, *plans.restore_notes(stack), *notes])
+        return stored, plans.plan_view(stored, inner.view, [*warnings, *plans.restore_notes(stored, stack), *notes])
 
     async def _drill(
         self,
@@ -184,7 +185,7 @@ class StackPlans:
             placed = plans.with_cargo(plans.with_set(stored, backup, warnings), stack, cargo, backup)
             shortages, notes = plans.check_space(placed, plans.scratch_bytes(placed), free)
             if not shortages and not any(isinstance(free[item.target_id], Failure) for item in cargo):
-                changes = plans.image_changes(backup, sight.images)
+                changes = plans.image_notes(sight, backup)
                 return placed, plans.plan_view(placed, None, [*plans.drill_notes(placed, stack), *changes, *notes])
             refusals += shortages or notes
         raise RefusedError("\n".join(dict.fromkeys(refusals)))

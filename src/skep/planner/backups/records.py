@@ -68,7 +68,8 @@ def _damage(stored: StoredTransfer, cargo: Cargo) -> str:
     again += f" --from {cargo.repository or transfer.repository} --at {cargo.snapshot[:ID_SHOWN]}"
     back = f"`skep volume restore {volume} --from {transfer.repository} --at {cargo.saved[:ID_SHOWN]} --yes`"
     if transfer.stack:
-        again = f"skep stack restore {transfer.stack}" + (f" --at {stored.set_id}" if stored.set_id else "")
+        again = f"skep stack restore {transfer.stack}"
+        again += f" --at {stored.set_id} --from {transfer.repository}" if stored.set_id else ""
         back = f"`{' && '.join(undo_commands(stored))}`"
     return (
         f"a restore has left volume {volume} on {stored.target_of(cargo)[1]} incomplete, so no service starts on it. "

@@ -22,7 +22,7 @@ from skep.model.transfers import (
 )
 from skep.planner.backups import plans
 from skep.planner.backups.reports import ID_SHOWN, describe_step
-from skep.planner.backups.sight import Sight, guarded_volumes
+from skep.planner.backups.sight import Sight, given_up, guarded_volumes
 from skep.planner.backups.steps import is_worth_saving, needs_saving, steps_of
 from skep.planner.backups.targets import after_move
 from skep.planner.backups.turns import in_start_order
@@ -225,6 +225,17 @@ def _restore_steps(cargo: Sequence[Cargo], *, saves: bool) -> tuple[Step, ...]:
 # --- The plan
 
 
+def release_refusals(stored: StoredTransfer, sight: Sight) -> Iterator[str]:
+    """A start runs the newest spec, even one that Swarm has rolled back. A backup waits for the release instead."""
+    stack, names = stored.transfer.stack, sorted(user.name for user in sight.users if user.is_releasing)
+    if names and stored.transfer.kind is TransferKind.RESTORE:
+        yield (
+            f"the release of {listing(names)} has not succeeded, and the start after the restore would repeat it. "
+            f"Wait for it, or run `skep stack rollback {stack}`. To restore the data for that release, run "
+            f"`skep stack stop {stack} --wait` first"
+        )
+
+
 def last_outage_s(stored: StoredTransfer, earlier: Iterable[StoredTransfer]) -> float:
     """The outage of the last backup that stopped for the same volumes, and finished or ran out of time, or 0."""
 
@@ -256,7 +267,8 @@ def stop_notes(cargo: Sequence[Cargo], stop_s: float, services: int, last_s: flo
 
 def plan_view(stored: StoredTransfer, sight: Sight, notes: Sequence[str]) -> TransferPlanView:
     """The plan of the transfer, which its caller completes with the steps for dumps."""
-    view = plans.plan_view(stored, sight, notes)
+    ended = (f"{name} has ended, and runs again only after a deploy of its stack" for name in given_up(stored, sight))
+    view = plans.plan_view(stored, sight, [*ended, *notes])
     order = in_start_order(view.stops, sight.dependants)
     lines = _backup_lines if stored.transfer.kind is TransferKind.BACKUP else _restore_lines
     return replace(view, steps=tuple(lines(stored, order)))

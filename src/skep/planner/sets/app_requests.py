@@ -10,11 +10,12 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from skep.model.app_jobs import AppOrder, AppRole
+from skep.model.images import is_of_tag
 from skep.model.json import Json, JsonObject, list_at, map_strings, number_at, object_at, value_at
 from skep.model.placeholders import literal, with_workload
 from skep.model.restic import HELPER_LABEL
 from skep.model.swarm_errors import MUST_EXIST
-from skep.planner.render.service_spec import NANOSECONDS, if_set
+from skep.planner.render.service_spec import NANOSECONDS, if_set, image_of
 
 FOLDER = "/skep-scratch"
 
@@ -144,6 +145,18 @@ class Original:
         """The words of its health check. Empty if it relies on that of its image."""
         kind, *words = list_at(self.container, "Healthcheck", "Test") or ["NONE"]
         return {"CMD": words, "CMD-SHELL": ["sh", "-c", *words]}.get(str(kind), [])
+
+
+def at_next_start(live: JsonObject, declared: JsonObject) -> JsonObject:
+    """A deploy reaches a stopped service only with its start. The loaded files must suit that version and password."""
+    template = object_at(declared, "TaskTemplate")
+    container = {**object_at(template, "ContainerSpec"), "Image": next_image(image_of(live), image_of(declared))}
+    return {**declared, "TaskTemplate": {**template, "ContainerSpec": container}}
+
+
+def next_image(live: str, declared: str) -> str:
+    """The same tag keeps its digest."""
+    return live if is_of_tag(live, declared) else declared
 
 
 def order_fault(order: AppOrder, original: Original) -> str:

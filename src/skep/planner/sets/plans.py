@@ -9,6 +9,7 @@ from skep.model.backup_sets import BackupSet, Part, new_set_id
 from skep.model.durations import time_text
 from skep.model.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, did_you_mean
+from skep.model.images import same_image
 from skep.model.restic import Failure, Listing, Space
 from skep.model.sizes import size_text
 from skep.model.stack_transfers import (
@@ -25,11 +26,12 @@ from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.plans import closed_why
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.explain.object_problems import listing
+from skep.planner.sets.app_requests import next_image
 from skep.planner.sets.choice import sets_of
 from skep.planner.sets.graphs import is_in_place, options_of, with_steps
 from skep.planner.sets.reports import describe_step
 from skep.planner.sets.sight import StackSight
-from skep.planner.sets.steps import BACKUP, DRILL, proof_of
+from skep.planner.sets.steps import BACKUP, DRILL, proof_of, unloaded_dumps
 from skep.planner.volumes.pins import linked, unmet
 from skep.planner.volumes.sites import site_of
 
@@ -210,17 +212,30 @@ def unmatched(stack: CoveredStack, backup: BackupSet) -> Iterator[str]:
         yield f"volume {volume} of the set is not restored, because the stack's sets no longer hold it"
 
 
+def image_notes(sight: StackSight, backup: BackupSet) -> Iterator[str]:
+    """A stopped service counts with the image of its next start, and a renamed one is known by its dump."""
+    services, loaders, then, now = sight.stack.services, _loaders(sight.stack), {**backup.images}, {**sight.images}
+    for part in (part for part in backup.parts if loaders.get(part.volume) and part.dumped_by in backup.images):
+        then[services[loaders[part.volume]].name] = backup.images[part.dumped_by]
+    for name, spec in services.items():
+        if name in sight.stopped or spec.name not in now:
+            now[spec.name] = next_image(now.get(spec.name, ""), spec.image)
+    return image_changes(replace(backup, images=then), now)
+
+
 def image_changes(backup: BackupSet, running: Mapping[str, str]) -> Iterator[str]:
     """Digests are compared if both references have one, and otherwise the tags."""
     for name, image in running.items():
         (tag, _, digest), (old_tag, _, old_digest) = image.partition("@"), backup.images.get(name, image).partition("@")
-        if digest != old_digest if digest and old_digest else tag != old_tag:
+        if digest != old_digest if digest and old_digest else not same_image(tag, old_tag):
             now, then = (tag, old_tag) if tag != old_tag else (image, backup.images[name])
             yield f"{name} runs {now}, but the set was taken with {then}, in revision {backup.revision}"
 
 
-def restore_notes(stack: CoveredStack) -> Iterator[str]:
-    """What a restore leaves alone."""
+def restore_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[str]:
+    """What a restore does not bring back."""
+    for item in (item for item in stored.cargo.values() if item.is_dump):
+        yield f"volume {item.volume} is made anew from the dump, without any database, user or setting that this lacks"
     yield from _outsiders(stack)
     yield "the restore changes no image and runs no job, such as a migration"
 
@@ -260,7 +275,9 @@ def drill_places(sight: StackSight, cargo: Sequence[Cargo], node_id: str = "") -
 def drill_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[str]:
     """What a drill does not show."""
     verified = {step.service for step in stored.steps if step.kind is StackStep.VERIFY}
-    if proof_of(stored) is Proof.FILES:
+    if dumps := unloaded_dumps(stored):
+        yield f'no service loads the dump of {listing(dumps)}, so the drill can only report "{Proof.FILES}"'
+    elif proof_of(stored) is Proof.FILES:
         names = [
             stack.services[name].name
             for part in stored.transfer.parts

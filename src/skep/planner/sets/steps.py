@@ -175,7 +175,13 @@ def proof_of(stored: StoredStackTransfer) -> Proof:
     """What the steps of a restore or drill show, if they all succeed."""
     verified = {step.service for step in stored.steps if step.kind is StackStep.VERIFY}
     dumped = {part.service for part in stored.transfer.parts if part.service}
-    return Proof.VERIFIED if verified and dumped <= verified else Proof.FILES
+    return Proof.VERIFIED if verified and dumped <= verified and not unloaded_dumps(stored) else Proof.FILES
+
+
+def unloaded_dumps(stored: StoredStackTransfer) -> list[str]:
+    """The volumes that have left the stack since their dumps were taken. A drill only fetches these."""
+    loaded = {step.volume for step in stored.steps if step.kind is StackStep.LOAD}
+    return [volume for volume, cargo in stored.cargo.items() if cargo.is_dump and volume not in loaded]
 
 
 # --- The way back
