@@ -132,10 +132,10 @@ class AppJobs:
         async with self._jobs.manager(order.cluster) as manager:
             live = await service_named(manager, str(found.body["Name"]))
         command = found.options.commands.get(order.role.title(), "")
-        spec = live.spec if live else found.body
-        if is_stopped(spec) or (documents[0] and must_not_run(documents[0])):
-            spec = app_requests.at_next_start(spec, found.body)
-        return Original(spec, command, found.options.dump_of)
+        body = live.spec if live else found.body
+        if is_stopped(body) or (documents[0] and must_not_run(documents[0])):
+            body = app_requests.at_next_start(body, found.body)
+        return Original(body, command, found.options.dump_of)
 
     async def _request(self, manager: Engine, order: AppOrder, original: Original) -> JsonObject:
         labels = self._labels(order)
