@@ -24,6 +24,7 @@ Steps = Generator[None, None, int]
 class FakeDatabases:
     """`calls` has the host's name and the role of each container that has started.
 
+    images: by role, that of its last container.
     times_s: by role, how long it works. That of a copy lasts until it is healthy.
     failures: by role, its exit code and its error. Without one, `verify` passes if the copy has a row.
     stop_code: of a copy. Its volume is torn from the load until it stops with 0.
@@ -35,6 +36,7 @@ class FakeDatabases:
         self.failures: dict[str, tuple[int, str]] = {}
         self.stop_code = 0
         self.calls: list[tuple[str, str]] = []
+        self.images: dict[str, str] = {}
         self._loaded: set[tuple[str, str]] = set()
 
     def start(
@@ -44,6 +46,7 @@ class FakeDatabases:
         role, log, booted_s = role_of(container), list[LogLine](), host.started_s
         self.restic.logs[id] = host, log
         self.calls.append((host.name, role))
+        self.images[role] = container["Image"]
         if role == "copy" and any(writers(host, volume) for volume in _written(container)):
             self.kernel.violations.append("a copy has started on the volume of a running service")
         if role == "copy" and role not in self.failures:

@@ -3,7 +3,18 @@
 import click
 
 from skep.cli.parameters import Command, argument, option, switch
-from skep.cli.values import count, days, duration, given_name, log_start, node_name, restore_point, since, tail
+from skep.cli.values import (
+    count,
+    days,
+    duration,
+    given_name,
+    log_start,
+    node_name,
+    restore_point,
+    restore_time,
+    since,
+    tail,
+)
 
 CONNECTION = (
     option(
@@ -497,6 +508,7 @@ COMMANDS = (
             switch("overwrite", "--overwrite", help="Undo a newer folder or skep, or replace all hosts."),
             switch("new_swarm", "--new-swarm", help="Found a Swarm although the folder records another one."),
             switch("restore", "--restore", help="Found a Swarm, and bring the data back before the stacks start."),
+            option("at_s", "--at", metavar="TIME", convert=restore_time, help="With --restore: take no later backup."),
             option("empty", "--start-empty", metavar="VOLUME", many=True, help="With --restore: do without its data."),
             switch("adopt", "--adopt", help="Take over a running Swarm, its stacks, and root's skep on a manager."),
             NO_BACKUP,

@@ -2,6 +2,7 @@
 
 import re
 import time
+from contextlib import suppress
 from datetime import datetime
 
 from skep.model.durations import is_decimal, parse_duration
@@ -60,6 +61,13 @@ def restore_point(text: str) -> dict[str, object]:
             f"{text!r} is not a snapshot's ID, a time such as 2026-01-02T15:04:05 or a duration such as 2h"
         )
     return {"atSeconds": at_s}
+
+
+def restore_time(text: str) -> object:
+    """Like `restore_point`, for several backups at once. Returns the wall time."""
+    with suppress(KeyError, ValueError):
+        return restore_point(text)["atSeconds"]
+    raise ValueError(f"{text!r} is neither a time such as 2026-01-02T15:04:05 nor a duration such as 2h")
 
 
 RESTORE_S_MIN = 10**8

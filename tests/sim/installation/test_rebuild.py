@@ -2,6 +2,8 @@
 
 import asyncio
 import copy
+import io
+import re
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -19,10 +21,14 @@ from skep.cli.install import stacks
 from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories
 from skep.cli.install.terminal import Terminal
+from skep.cli.values import restore_time
+from skep.controller.installation import rebuild_gate
 from skep.installation.server_settings import FolderSettings
 from skep.model.installation import HostState, Login
+from skep.model.overview import Attention
 from skep.model.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.model.transfers import TransferKind, TransferRequest
+from skep.planner.backups.restic_tags import ORIGIN_TAG, SEAL_TAG
 from tests.fakes.restic import REPOSITORY, SECRET, SimRepository, writers
 from tests.sim.installation.served_site import ServedSite
 from tests.sim.installation.test_folder_stacks import WEB, KilledError, Laptop
@@ -36,6 +42,7 @@ COMMANDS = {"dump_of": "data", "dump": "dump", "load": "load", "verify": "verify
 DB = WEB | {"volumes": ["data:/data"], "healthcheck": {"test": "true", "interval": "1s"}, "x-skep": COMMANDS}
 VOLUMES = ("shop_data", "shop_uploads", "wiki_pages")
 BACK = dict.fromkeys(VOLUMES, ("first", "second"))
+OLDER = dict.fromkeys(VOLUMES, ("first",))
 
 
 class Admin(Laptop):
@@ -53,8 +60,8 @@ class Admin(Laptop):
         volumes = {"pages": BACKUP, "shop_uploads": {"external": True}}
         self.write("wiki", top={"volumes": volumes}, web=WEB | {"volumes": ["pages:/pages", "shop_uploads:/shop:ro"]})
 
-    def write_shop(self, **files: Any) -> None:
-        top = BACKUP | {"volumes": {"data": {}, "uploads": {}}}
+    def write_shop(self, backup: dict[str, Any] = BACKUP, **files: Any) -> None:
+        top = backup | {"volumes": {"data": {}, "uploads": {}}}
         self.write("shop", top=top, db=DB, files=WEB | {"volumes": ["uploads:/uploads"]} | files)
 
     @property
@@ -62,11 +69,11 @@ class Admin(Laptop):
         document = {"notify": {"ops": {"url_file": "a"}, "alive": {"heartbeat_file": "b"}}}
         return FolderSettings("managers", self.site.sim.repositories, {SECRET: self.password.encode()}, document, {})
 
-    def rebuilder(self, *empty: str) -> Rebuilder:
-        return Rebuilder(self.settings, self.read(), Terminal(is_confirmed=True), empty)
+    def rebuilder(self, *empty: str, at_s: float | None = None) -> Rebuilder:
+        return Rebuilder(self.settings, self.read(), Terminal(is_confirmed=True), empty, at_s)
 
-    def rebuild(self, *empty: str) -> None:
-        self.rebuilder(*empty).deliver(self, lambda: None)
+    def rebuild(self, *empty: str, at_s: float | None = None) -> None:
+        self.rebuilder(*empty, at_s=at_s).deliver(self, lambda: None)
 
     def sleep(self, _: float) -> None:
         self.run(asyncio.sleep(3))
@@ -98,6 +105,13 @@ class Admin(Laptop):
         assert (await sets.get("shop", wait_s=600)).state == "succeeded"
         await singles.start(TransferRequest(TransferKind.BACKUP, "wiki_pages", "ann"))
         assert (await singles.get("wiki_pages", wait_s=600)).state == "succeeded"
+
+    def problems(self) -> list[str]:
+        return [
+            problem["reason"]
+            for problem in self.get("/v1/overview")["problems"]
+            if problem["attention"] == Attention.NEEDS_YOU
+        ]
 
     def running_image(self, service: str) -> str:
         return str(self.site.site.swarm.services.named(service).spec["TaskTemplate"]["ContainerSpec"]["Image"])
@@ -134,6 +148,7 @@ def saved(tmp_path_factory: pytest.TempPathFactory) -> list[SimRepository]:
             admin.add_row(row)
             admin.run(admin.back_up())
             states.append(replace(copy.deepcopy(admin.restic.repository), locks=[]))
+            retag(states[-1].snapshots, len(states[-1].snapshots), ORIGIN_TAG, f"{ORIGIN_TAG}lost")
     return states
 
 
@@ -141,6 +156,7 @@ def saved(tmp_path_factory: pytest.TempPathFactory) -> list[SimRepository]:
 def admin(saved: list[SimRepository], tmp_path: Path) -> Iterator[Admin]:
     with new_site(tmp_path) as admin:
         admin.restic.repositories[REPOSITORY.url] = copy.deepcopy(saved[-1])
+        admin.restic.numbers = count(10**6)
         yield admin
         assert not admin.started_empty
 
@@ -219,21 +235,88 @@ def test_a_failed_restore_starts_nothing_and_repeats_with_its_set(admin: Admin, 
     failures.clear()
     admin.restic.repositories[REPOSITORY.url] = copy.deepcopy(saved[1])
     admin.rebuild()
-    assert admin.rows() == dict.fromkeys(VOLUMES, ("first",))
+    assert admin.rows() == OLDER
 
 
-def test_an_older_set_can_be_restored_by_hand(admin: Admin) -> None:
-    admin.restic.repository.lost_rows.add("second")
-    with pytest.raises(Failure, match="no service was started"):
-        admin.rebuild("wiki_pages")
-    sets = admin.site.core.stack_transfers
-    older = min(admin.run(sets.backups("shop")).sets, key=lambda backup: backup.time_s)
-    request = StackTransferRequest(StackTransferKind.RESTORE, "shop", "ann", set_id=older.id, force=True, no_save=True)
-    admin.run(sets.start(request))
-    assert admin.run(sets.get("shop", wait_s=600)).error == ""
-    admin.rebuild("wiki_pages")
-    assert admin.rows() == {"shop_data": ("first",), "shop_uploads": ("first",), "wiki_pages": ()}
+def retag(snapshots: list[Any], count: int, old: str, new: str) -> None:
+    """Change the first snapshots."""
+    for index, snapshot in enumerate(snapshots[:count]):
+        snapshots[index] = replace(snapshot, tags=tuple(tag.replace(old, new) for tag in snapshot.tags))
+
+
+def last_s(repository: SimRepository) -> float:
+    return max(snapshot.time_s for snapshot in repository.snapshots)
+
+
+@pytest.mark.parametrize("by_hand", [False, True])
+def test_an_older_set_comes_back_with_its_own_digests(admin: Admin, saved, by_hand: bool) -> None:
+    retag(admin.restic.repository.snapshots, len(saved[0].snapshots), "1" * 64, "2" * 64)
+    databases, image = admin.site.sim.world.databases, f"web:1@sha256:{'2' * 64}"
+    databases.failures["load"] = (1, "unexpected end of file")
+    with pytest.raises(Failure, match=r"(?s)no service was started.*add --at"):
+        admin.rebuild()
+    databases.failures.clear()
+    older = admin.get("/v1/stacks/shop/backups")["sets"][-1]
+    if by_hand:
+        admin.post("/v1/stacks/shop/restore", {"setId": older["id"], "force": True, "noSave": True})
+        assert admin.run(admin.site.core.stack_transfers.get("shop", wait_s=600)).error == ""
+    admin.rebuild(at_s=None if by_hand else older["timeSeconds"])
+    assert admin.rows() == OLDER | {"wiki_pages": BACK["wiki_pages"]}
+    assert {admin.running_image("shop_db"), databases.images["copy"], databases.images["load"]} == {image}
+    assert admin.problems() == ["SitePaused"]
+
+
+def test_an_earlier_time_does_not_pass_for_a_running_restore(admin: Admin, saved) -> None:
+    def kill() -> None:
+        if admin.site.core.stack_transfers.records.of("shop").active:
+            raise KilledError
+
+    with pytest.raises(Failure, match="no usable backup of volume wiki_pages up to 1970"):
+        admin.rebuild(at_s=1)
+    admin.on_poll, admin.restic.delays_s = kill, dict.fromkeys(VOLUMES, 60.0)
+    with pytest.raises(KilledError):
+        admin.rebuild()
+    admin.on_poll = lambda: None
+    with pytest.raises(Failure, match=r"stack cancel shop.*volume cancel wiki_pages"):
+        admin.rebuild(at_s=last_s(saved[0]))
+    admin.run(admin.site.core.stack_transfers.cancel("shop", "ann"))
+    admin.run(admin.site.core.transfers.cancel("wiki_pages", "ann"))
+    admin.run(asyncio.sleep(30))
+    admin.restic.delays_s.clear()
+    admin.rebuild(at_s=last_s(saved[0]))
+    assert admin.rows() == OLDER
+
+
+def test_the_second_question_leads_past_a_resumed_rehearsal(admin: Admin, saved, capsys, monkeypatch) -> None:
+    retag(admin.restic.repository.snapshots, len(saved[0].snapshots), ORIGIN_TAG, f"{ORIGIN_TAG}real")
+    monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True, buffer=io.BytesIO(b"n\ny\n")))
+    asking = admin.settings, admin.read(), Terminal(is_confirmed=False)
+    with pytest.raises(Failure, match="these stacks were not deployed"):
+        Rebuilder(*asking).deliver(admin, lambda: None)
+    plan = capsys.readouterr().out
+    assert not admin.steps and "several Swarms named managers have backed up volume wiki_pages" in plan
+    [time] = re.findall(r"`skep install --restore --at (\S+)`", plan)
+    Rebuilder(*asking, ["wiki_pages"], restore_time(time)).deliver(admin, lambda: None)
+    assert admin.rows() == OLDER | {"wiki_pages": ()}
     admin.started_empty.remove("wiki_pages")
+
+
+def test_after_the_resume_the_schedules_work_and_the_old_sets_stay(admin: Admin) -> None:
+    policy = {"to": REPOSITORY.name, "schedule": "*/4 * * * *", "drill": "*/6 * * * *", "keep": {"last": 1}}
+    admin.write_shop({"x-skep": {"backup": policy}})
+    old = [*admin.restic.repository.snapshots]
+    admin.rebuild()
+    admin.run(asyncio.sleep(900))
+    assert (admin.problems(), admin.restic.repository.snapshots) == (["SitePaused"], old)
+    admin.post("/v1/installation/resume", {})
+    for _ in range(30):
+        admin.run(asyncio.sleep(30))
+        assert not admin.problems()
+    record = admin.site.core.stack_transfers.records.of("shop")
+    ended = [(transfer.kind, transfer.state) for transfer in record.transfers if not transfer.is_active]
+    assert {*ended} == {(kind, "succeeded") for kind in StackTransferKind}
+    assert {snapshot.id for snapshot in old} < {snapshot.id for snapshot in admin.restic.repository.snapshots}
+    assert len(admin.restic.repository.tagged(SEAL_TAG)) - 2 < ended.count(("backup", "succeeded"))
 
 
 @pytest.mark.parametrize("polls", range(6))
@@ -271,6 +354,21 @@ def test_a_stack_starts_after_the_stack_that_it_needs(admin: Admin) -> None:
     admin.on_poll = check
     admin.rebuild()
     assert "ready admin" in admin.steps
+
+
+def test_a_needed_stack_without_progress_holds_others_only_for_a_while(admin: Admin, monkeypatch) -> None:
+    def check() -> None:
+        seen.add(bool(admin.site.site.swarm.services.find("admin_web")))
+        if True in seen:
+            raise KilledError
+
+    monkeypatch.setattr(rebuild_gate, "START_S", 20)
+    admin.write("queue", web=WEB | {"deploy": {"placement": {"constraints": ["node.labels.later==yes"]}}})
+    admin.write("admin", "queue")
+    admin.on_poll, seen = check, set[bool]()
+    with pytest.raises(KilledError):
+        admin.rebuild()
+    assert seen == {False, True} and "DeployFailed" not in str(admin.get("/v1/stacks/queue"))
 
 
 def test_the_stack_that_serves_the_repository_comes_first(admin: Admin) -> None:
@@ -321,6 +419,8 @@ def test_a_pin_without_data_is_no_restored_volume(admin: Admin) -> None:
 def test_the_first_plan_needs_only_the_folder(admin: Admin) -> None:
     name_old_host(admin)
     admin.write("blog", top={"volumes": {"posts": {}}}, web=WEB | {"volumes": ["posts:/posts", "/srv/a:/a"]})
+    nfs = {"driver_opts": {"type": "nfs", "o": "addr=nas.test", "device": ":/films"}}
+    admin.write("media", top={"volumes": {"films": nfs}}, web=WEB | {"volumes": ["films:/films"]})
     data, lost, notes = map(str, admin.rebuilder().preview([HostState(Login(A, "admin", 22, ()), "new")]).values())
     assert all(f"{volume}: restore" in data for volume in VOLUMES) and "no host meets node.hostname==gone" in data
     assert ("blog_posts" in lost, "/srv/a" in lost, "shop_" in lost, "real secrets" in notes) == (
@@ -330,5 +430,6 @@ def test_the_first_plan_needs_only_the_folder(admin: Admin) -> None:
         True,
     )
     assert "real receivers: ops." in notes
+    assert "media_films is on no node's disk" in notes and "media_films" not in lost
     with pytest.raises(Failure, match=r"named shop_dat\b.*shop_data"):
         admin.rebuilder("shop_dat")

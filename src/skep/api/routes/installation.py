@@ -11,6 +11,7 @@ from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.file_parser import FileParser
 from skep.api.requests import who
 from skep.api.routes.files import Large
+from skep.api.routes.transfers import TIME_S_MAX
 from skep.api.schemas import Body, answer, answers
 from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.pause import PauseFeature
@@ -49,11 +50,15 @@ class RepositoriesBody(Body):
 
 
 class RebuildBody(Body):
-    """`files` has all stacks, and `stacks` names those to prepare. The volumes in `startEmpty` are not restored."""
+    """`files` has all stacks, and `stacks` names those to prepare. The volumes in `startEmpty` are not restored.
+
+    Backups after the wall time `atSeconds` do not count.
+    """
 
     files: list[FileBody]
     stacks: list[str]
     start_empty: list[str] = Field(default_factory=list)
+    at_s: Annotated[float, Field(ge=1, le=TIME_S_MAX)] | None = None
 
 
 def installation_router(feature: InstallationFeature | None, pause: PauseFeature, parser: FileParser) -> APIRouter:
@@ -106,7 +111,7 @@ def installation_router(feature: InstallationFeature | None, pause: PauseFeature
         """Choose backups and nodes for the volumes that no node has. The stacks' next deploys restore them first."""
         rebuilds, files = installed().rebuilds, await parser.read([(file.name, file.text) for file in body.files])
         stacks = [parsed.spec for parsed in parse(files) if isinstance(parsed.spec, StackSpec)]
-        return await rebuilds.prepare(stacks, body.stacks, body.start_empty)
+        return await rebuilds.prepare(stacks, body.stacks, body.start_empty, body.at_s or 0.0)
 
     @router.post("/rebuild/finish", response_model=answer(RebuildView), operation_id="finish_rebuild")
     async def finish() -> RebuildView:

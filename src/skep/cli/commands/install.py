@@ -33,6 +33,7 @@ def install(
     dry_run: bool,
     confirmed: bool,
     wheels: str | None,
+    at_s: float | None,
     empty: Sequence[str],
     no_backup: bool,
     **consent: bool,
@@ -57,10 +58,10 @@ def install(
       skep install prod --restore
     """
     folder, terminal, allowed = Folder.open(path), Terminal(is_confirmed=confirmed), Consent(**consent)
-    if empty and not allowed.restore:
-        raise Failure("--start-empty needs --restore")
+    if (empty or at_s) and not allowed.restore:
+        raise Failure(f"{'--at' if at_s else '--start-empty'} needs --restore")
     settings, stacks = _read(folder)
-    rebuilder = Rebuilder(settings, stacks, terminal, empty) if allowed.restore else None
+    rebuilder = Rebuilder(settings, stacks, terminal, empty, at_s) if allowed.restore else None
     before, wheels = folder.marker, wheels or os.environ.get("SKEP_WHEELS")
     program = Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
     machines = Machines(before.name, folder.machines(), terminal.progress, adopt=allowed.adopt)

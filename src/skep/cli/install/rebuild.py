@@ -29,15 +29,21 @@ RESUME = (
     "Schedules, heartbeats, probes of URLs and writes to repositories are paused. If the old site is gone for good, "
     "point DNS at this one, and run `skep resume`."
 )
-_REPEAT = "Mend the cause, and run `skep install --restore` again."
+_REPEAT = "Mend the cause, and repeat this command. If a backup is at fault, add --at with a time before it."
 
 
 class Rebuilder:
-    """The volumes `empty` start without their data. `is_paused` is known after `pause`."""
+    """The volumes `empty` start without their data. Backups after `at_s` do not count. `pause` sets `is_paused`."""
 
     def __init__(
-        self, settings: FolderSettings, stacks: Sequence[FolderStack], console: Console, empty: Collection[str] = ()
+        self,
+        settings: FolderSettings,
+        stacks: Sequence[FolderStack],
+        console: Console,
+        empty: Collection[str] = (),
+        at_s: float | None = None,
     ) -> None:
+        self._at_s = at_s
         self._settings, self._stacks, self._console, self._empty = settings, stacks, console, sorted(empty)
         self._specs = specs = [stack.spec for stack in stacks]
         self._workloads = [
@@ -124,7 +130,12 @@ class Rebuilder:
             raise Failure("\n".join([*sorted({*errors.values()}), without_data(volumes)]))
 
     def _prepare(self, client: Client, stacks: Collection[str]) -> None:
-        body = {"files": files_of(self._stacks), "stacks": sorted(stacks), "startEmpty": self._empty}
+        body = {
+            "files": files_of(self._stacks),
+            "stacks": sorted(stacks),
+            "startEmpty": self._empty,
+            "atSeconds": self._at_s,
+        }
         self._console.progress("", "looking for the volumes and their backups")
         plan = next(poll(client, lambda: client.post(f"{PATH}?large=true", body, DELIVERY_S), say))
         further = [gap for gap in plan["gaps"] if gap not in self._told]

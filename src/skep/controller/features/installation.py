@@ -36,7 +36,16 @@ class InstallationFeature(Feature):
         )
         rebuilds = Documents(core.store, REBUILDS_PATH, Rebuild)
         self.rebuilds = Rebuilds(
-            own.name, rebuilds, core.catalog, world.clusters, core.pins, core.marks, backups.jobs, clock, world.rng
+            own.name,
+            rebuilds,
+            core.catalog,
+            world.clusters,
+            core.pins,
+            core.marks,
+            core.stack_records,
+            backups.jobs,
+            clock,
+            world.rng,
         )
         self.gate = RebuildGate(
             rebuilds, core.catalog, world.clusters, core.pins, backups.transfers, sets.transfers, clock

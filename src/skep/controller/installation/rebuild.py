@@ -13,17 +13,20 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.image_digests import answer_of
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.images import CHECK_S
 from skep.controller.volume_pins import Pins
+from skep.model.backup_sets import BackupSet
 from skep.model.engine import Node, PinnedImage
 from skep.model.errors import RefusedError
 from skep.model.lookups import LookupFailure, RegistryError
-from skep.model.rebuild import Fill, Rebuild, RebuildView
+from skep.model.rebuild import Rebuild, RebuildView
 from skep.model.restic import Cause, Failure, Listing, ListSnapshots, Order
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
+from skep.model.stack_transfers import StackTransferKind
 from skep.model.state import ServiceImage
-from skep.model.transfers import BackupSearch
+from skep.model.transfers import BackupSearch, TransferState
 from skep.planner.backups.records import old_copies_by_node
 from skep.planner.installation import rebuild as plans
 from skep.planner.installation.rebuild import Findings
@@ -54,12 +57,15 @@ class Rebuilds:
     clusters: ClusterRegistry
     pins: Pins
     marks: Marks
+    records: StackTransferRecords
     restic: ResticJobs
     clock: Clock
     rng: Random
     _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
-    async def prepare(self, stacks: Sequence[StackSpec], only: Collection[str], empty: Collection[str]) -> RebuildView:
+    async def prepare(
+        self, stacks: Sequence[StackSpec], only: Collection[str], empty: Collection[str], at_s: float
+    ) -> RebuildView:
         """Choose the data of the stacks `only`, but not for the volumes `empty`. Their deploys then restore it.
 
         Raises RefusedError, and stores nothing, unless each volume with a policy exists or has a backup and a node.
@@ -69,9 +75,13 @@ class Rebuilds:
         due = [cover for cover in covers if cover.stack in only]
         async with self._turn:
             before = await self.documents.get(self.cluster) or Rebuild()
-            findings = await self._find(workloads, due, empty, before)
+            running = self._running(due)
+            findings = replace(await self._find(workloads, due, empty, before), at_s=at_s)
             fills = plans.choose_fills(findings)
-            images = await self._images(fills, [spec for spec in workloads if origin_of(spec).stack in only])
+            plans.require_same(fills, running)
+            sets = await self._restored_by_hand(findings, set(only) - {fill.stack for fill in fills if fill.backup})
+            sets += (fill.backup for fill in fills if fill.backup)
+            images = await self._images(sets, [spec for spec in workloads if origin_of(spec).stack in only])
             await self._give_up({cover.volume for cover in due}.intersection(empty) - findings.holders.keys())
             await self._pin_found(findings)
             later = {stack.name for stack in stacks}.difference(only)
@@ -89,6 +99,29 @@ class Rebuilds:
     async def finish(self) -> None:
         """Let later deploys pass, and resolve their images as usual."""
         await self.documents.put(self.cluster, None)
+
+    def _running(self, covers: Sequence[plans.Cover]) -> dict[str, tuple[str, str]]:
+        """By volume, the ID of the backup that is being read, and the command that ends this."""
+        found = {}
+        for cover in covers:
+            active = self.records.of(cover.stack).active
+            if active and any(part.volume == cover.volume for part in active.parts):
+                found[cover.volume] = active.set_id, f"`skep stack cancel {cover.stack} --wait`"
+            elif single := self.pins.transfers.of(self.cluster, cover.volume).active:
+                found[cover.volume] = single.snapshot, f"`skep volume cancel {cover.volume} --wait`"
+        return found
+
+    async def _restored_by_hand(self, findings: Findings, stacks: Collection[str]) -> list[BackupSet]:
+        """The sets that a user has restored in place of the chosen ones."""
+        sets, succeeded = [], TransferState.SUCCEEDED
+        for fill in (fill for fill in findings.begun if fill.backup and fill.stack in stacks):
+            good = (transfer for transfer in self.records.of(fill.stack).transfers if transfer.state is succeeded)
+            last = next((transfer for transfer in good if transfer.kind is StackTransferKind.RESTORE), None)
+            if last and last.set_id != fill.id:
+                if isinstance(listing := await self._list(last.repository, findings.nodes), Failure):
+                    raise RefusedError(f"cannot read repository {last.repository}: {listing.message}")
+                sets += [backup for backup in listing.sets if backup.id == last.set_id]
+        return sets
 
     async def _give_up(self, volumes: Collection[str]) -> None:
         """Their first use would otherwise wait for a restore."""
@@ -168,11 +201,11 @@ class Rebuilds:
 
     # --- Registries
 
-    async def _images(self, fills: Sequence[Fill], workloads: Sequence[WorkloadSpec]) -> _Images:
+    async def _images(self, sets: Sequence[BackupSet], workloads: Sequence[WorkloadSpec]) -> _Images:
         """Only a registry's answer gives a recorded digest up. A silent one may have it later."""
-        recorded = plans.recorded_images(fills, workloads)
+        recorded = plans.recorded_images(sets, workloads)
         answers = await self._look_up({recorded.get(workload.name, workload.image) for workload in workloads})
-        images = _Images({fill.stack: () for fill in fills if fill.backup})
+        images = _Images({backup.stack: () for backup in sets})
         for workload in workloads:
             origin, image = origin_of(workload), recorded.get(workload.name, "")
             answer = answers[image or workload.image]

@@ -20,6 +20,7 @@ from skep.model.spec import Key, Kind
 from skep.model.stack_transfers import StackTransferPlanView, StackTransferRequest, StoredStackTransfer
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.plans import closed_why
+from skep.planner.installation.rebuild import recorded_images
 from skep.planner.sets import choice, plans
 from skep.planner.sets.sight import StackSight
 from skep.planner.sets.steps import BACKUP, DRILL
@@ -151,6 +152,10 @@ class StackPlans:
         stack = sight.stack
         if not request.fill:
             warnings = [*warnings, *plans.unmatched(stack, backup), *plans.image_notes(sight, backup)]
+        if not (request.fill or sight.revision) and self.jobs.pause.is_on:  # the rebuild will start these images
+            recorded = recorded_images([backup], [*stack.services.values()]).items()
+            images = tuple((name.removeprefix(f"{stack.name}_"), image) for name, image in recorded)
+            stored = replace(stored, request=replace(request, images=images))
         stored = plans.with_set(stored, backup, warnings)
         volumes = plans.cargo_request(stored, stack, plans.read_cargo(request, stack, backup))
         inner = await self.cargo.plan(volumes)

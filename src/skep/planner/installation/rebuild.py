@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from skep.model.backup_sets import BackupSet
 from skep.model.durations import age_text, time_text
 from skep.model.engine import Node
 from skep.model.errors import RefusedError
@@ -17,7 +18,7 @@ from skep.planner.backups.members import members_of, services_of
 from skep.planner.backups.records import mounted
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.render.constraints import constraint_parts, explain_unmet, holds, is_open
-from skep.planner.sets.choice import newest_set, passed_over, sets_of
+from skep.planner.sets.choice import is_by, newest_set, passed_over, sets_of
 from skep.planner.sets.gaps import host_of
 from skep.planner.stacks.delivery import needs_of
 from skep.planner.stacks.objects import declared
@@ -90,7 +91,8 @@ class Findings:
 
     missing: the policies of the volumes that no node has whole. `listings` has their repositories.
     holders: the nodes of the volumes that exist. `partial` are those of incomplete copies, or of bare pins.
-    begun: the earlier choices whose restores may have started.
+    begun: the earlier choices whose restores may have started. They stay, unless `at_s` chooses anew.
+    at_s: backups after this wall time do not count, unless it is 0.
     """
 
     cluster: str
@@ -101,6 +103,7 @@ class Findings:
     holders: Mapping[str, Collection[str]]
     partial: Mapping[str, Collection[str]]
     begun: Sequence[Fill] = ()
+    at_s: float = 0.0
 
 
 def choose_fills(findings: Findings) -> list[Fill]:
@@ -119,15 +122,22 @@ def choose_fills(findings: Findings) -> list[Fill]:
     ]
 
 
+def require_same(fills: Sequence[Fill], running: Mapping[str, tuple[str, str]]) -> None:
+    """A deploy would accept the result of a running restore, although the plan names another backup."""
+    chosen = {volume: fill.id for fill in fills for volume in fill.nodes}
+    if cancels := sorted({cancel for volume, (id, cancel) in running.items() if chosen.get(volume, id) != id}):
+        raise RefusedError(f"another backup is still being restored. Wait for it, or run {' and '.join(cancels)}")
+
+
 def _source(findings: Findings, volume: str) -> Fill | None:
     """A policy may have changed its kind since the last backup. A member prefers its set, which matches the rest."""
     covers = [cover for cover in findings.missing if cover.volume == volume]
     earlier = (fill for fill in findings.begun if any(cover.stack == fill.stack for cover in covers))
-    if begun := [fill for fill in earlier if volume in fill.nodes and _exists(findings, fill)]:
+    if begun := [fill for fill in earlier if volume in fill.nodes and not findings.at_s and _exists(findings, fill)]:
         return begun[0]
     sets, singles = [], list[Fill]()
     for cover in covers:
-        backup = newest_set(findings.listings[cover.repository], findings.cluster, cover.stack)
+        backup = newest_set(findings.listings[cover.repository], findings.cluster, cover.stack, findings.at_s)
         if backup and any(part.volume == volume for part in backup.parts):
             sets.append(Fill(cover.stack, cover.repository, backup.id, backup.time_s, backup))
         snapshots = _singles(findings, cover.repository, volume)
@@ -137,7 +147,8 @@ def _source(findings: Findings, volume: str) -> Fill | None:
 
 def _singles(findings: Findings, repository: str, volume: str) -> list[Snapshot]:
     wanted, listed = (findings.cluster, volume, SnapshotKind.BACKUP), findings.listings[repository].snapshots
-    return [snapshot for snapshot in listed if (snapshot.cluster, snapshot.volume, snapshot.kind) == wanted]
+    in_time = (snapshot for snapshot in listed if is_by(snapshot, findings.at_s))
+    return [snapshot for snapshot in in_time if (snapshot.cluster, snapshot.volume, snapshot.kind) == wanted]
 
 
 def _exists(findings: Findings, fill: Fill) -> bool:
@@ -152,8 +163,10 @@ def _no_backup(findings: Findings, cover: Cover) -> str:
         others = f", only of {', '.join(sorted(clusters))}" if clusters else ""
         return f"repository {cover.repository} has no backup of cluster {cluster}{others}. Check its address"
     sets = () if cover.is_own else sets_of(listing, cluster, cover.stack)
+    sets = [backup for backup in sets if is_by(backup, findings.at_s)]
+    when = f" up to {time_text(findings.at_s)}" if findings.at_s else ""
     why = f": {sets[-1].fault or 'the last set of its stack lacks it'}" if sets else ""
-    return f"repository {cover.repository} has no usable backup of volume {cover.volume}{why}"
+    return f"repository {cover.repository} has no usable backup of volume {cover.volume}{when}{why}"
 
 
 def _places(findings: Findings, sources: Mapping[str, Fill]) -> tuple[dict[str, str], list[str]]:
@@ -200,9 +213,9 @@ def found_nodes(findings: Findings) -> Iterator[tuple[str, Node]]:
             yield volume, nodes[0]
 
 
-def recorded_images(fills: Sequence[Fill], workloads: Sequence[WorkloadSpec]) -> dict[str, str]:
+def recorded_images(sets: Sequence[BackupSet], workloads: Sequence[WorkloadSpec]) -> dict[str, str]:
     """By workload, the digest that its set has recorded for the tag that its file names."""
-    recorded = {name: image for fill in fills if fill.backup for name, image in fill.backup.images.items()}
+    recorded = {name: image for backup in sets for name, image in backup.images.items()}
     pairs = ((workload, recorded.get(workload.name, "")) for workload in workloads if "@" not in workload.image)
     return {workload.name: image for workload, image in pairs if "@" in image and is_of_tag(image, workload.image)}
 
@@ -231,14 +244,14 @@ def fill_lines(fill: Fill, findings: Findings, now_s: float) -> Iterator[str]:
 
 def fill_warnings(fill: Fill, findings: Findings) -> Iterator[str]:
     """The reasons why the data may differ from the user's expectation."""
-    if any(begun.id != fill.id and begun.nodes.keys() & fill.nodes for begun in findings.begun):
+    if not findings.at_s and any(begun.id != fill.id and begun.nodes.keys() & fill.nodes for begun in findings.begun):
         yield f"the backup that an earlier run chose for {', '.join(fill.nodes)} is gone, so it takes the newest"
     if fill.backup is None:
         [volume] = fill.nodes
         if len({snapshot.origin for snapshot in _singles(findings, fill.repository, volume)}) > 1:
             yield f"several Swarms named {findings.cluster} have backed up volume {volume}. This takes the newest"
         return
-    yield from passed_over(findings.listings[fill.repository], fill.backup)
+    yield from passed_over(findings.listings[fill.repository], fill.backup, findings.at_s, is_rebuild=True)
     if others := [part.volume for part in fill.backup.parts if part.volume not in fill.nodes]:
         yield f"the set of stack {fill.stack} does not fill {', '.join(others)}, so its volumes may not match"
     for workload in services_of(fill.stack, findings.workloads).values():

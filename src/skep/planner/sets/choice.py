@@ -3,7 +3,7 @@
 from skep.model.backup_sets import BackupSet
 from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.restic import Listing
+from skep.model.restic import Listing, Snapshot
 from skep.model.sizes import size_text
 from skep.planner.backups.reports import ID_SHOWN
 
@@ -15,7 +15,7 @@ def sets_of(listing: Listing, cluster: str, stack: str) -> list[BackupSet]:
 
 def newest_set(listing: Listing, cluster: str, stack: str, at_s: float = 0.0) -> BackupSet | None:
     """The newest whole set, up to `at_s` if given. Those of an earlier Swarm count only if this one has none."""
-    whole = [backup for backup in sets_of(listing, cluster, stack) if backup.is_whole and _is_by(backup, at_s)]
+    whole = [backup for backup in sets_of(listing, cluster, stack) if backup.is_whole and is_by(backup, at_s)]
     return ([backup for backup in whole if backup.origin == listing.origin] or whole)[-1] if whole else None
 
 
@@ -33,7 +33,7 @@ def chosen_set(
             raise NotFoundError(f"{missing}: see `skep stack backups {stack}`")
         return _whole(named[0])
     own = sets_of(listing, cluster, stack)
-    if in_time := [backup for backup in own if _is_by(backup, at_s)]:
+    if in_time := [backup for backup in own if is_by(backup, at_s)]:
         return _whole(newest_set(listing, cluster, stack, at_s) or in_time[-1])
     if own:
         raise NotFoundError(f"{missing} up to {time_text(at_s)}. The oldest is of {time_text(own[0].time_s)}")
@@ -43,22 +43,22 @@ def chosen_set(
     raise NotFoundError(missing)
 
 
-def passed_over(listing: Listing, chosen: BackupSet, at_s: float = 0.0) -> list[str]:
+def passed_over(listing: Listing, chosen: BackupSet, at_s: float = 0.0, *, is_rebuild: bool = False) -> list[str]:
     """Warnings for a set that was not chosen by its ID: newer broken ones, and the last of each earlier Swarm."""
-    others = [backup for backup in sets_of(listing, chosen.cluster, chosen.stack) if _is_by(backup, at_s)]
+    others = [backup for backup in sets_of(listing, chosen.cluster, chosen.stack) if is_by(backup, at_s)]
     broken = [_unusable(backup) for backup in others if backup.time_s > chosen.time_s and not backup.is_whole]
     if listing.unread:
         broken.append(f"restic cannot read {listing.unread} of the repository's snapshots, so a newer backup may exist")
     return broken + [
         f"this passes over the backups of stack {last.stack} from before cluster {last.cluster} was rebuilt, or from a "
         f"namesake. Their last is of {time_text(last.time_s)} and has {size_text(last.size_bytes)}, against "
-        f"{size_text(chosen.size_bytes)}. To take it, run {_command(last)}"
+        f"{size_text(chosen.size_bytes)}. To take it, run {_command(last, is_rebuild=is_rebuild)}"
         for origin, last in {backup.origin: backup for backup in others if backup.is_whole}.items()
         if origin not in (chosen.origin, listing.origin)
     ]
 
 
-def _is_by(backup: BackupSet, at_s: float) -> bool:
+def is_by(backup: BackupSet | Snapshot, at_s: float) -> bool:
     """A time is given in whole seconds."""
     return not at_s or int(backup.time_s) <= at_s
 
@@ -73,5 +73,7 @@ def _unusable(backup: BackupSet) -> str:
     return f"the backup of stack {backup.stack} of {time_text(backup.time_s)} cannot be restored: {backup.fault}"
 
 
-def _command(backup: BackupSet) -> str:
+def _command(backup: BackupSet, *, is_rebuild: bool = False) -> str:
+    if is_rebuild:
+        return f"`skep install --restore --at {time_text(backup.time_s)}`"
     return f"`skep stack restore {backup.stack} --at {backup.id[:ID_SHOWN]}`"

@@ -51,7 +51,7 @@ def held_pins(new: NewVolume, search: BackupSearch | None, kept: tuple[str, ...]
     start = "start all its new volumes empty" if kept[1:] else "start empty"
     restore = f"it with `skep volume restore {volume} --from {new.repository} --node {node} --wait`"
     if search.stack:
-        restore = f"its stack with `skep stack restore {search.stack} --wait`, or a site with `skep install --restore`"
+        restore = f"its stack with `skep stack restore {search.stack} --wait`"
     trouble = waiting(
         empty_start(new, search),
         f"Restore {restore}. Or {start}, which deletes nothing: `skep volume pin {volume} {node} --force`. "

@@ -630,6 +630,7 @@ export interface RebuildBody {
   files: Array<FileBody>;
   stacks: Array<string>;
   startEmpty?: Array<string>;
+  atSeconds?: number | null;
 }
 
 export interface RebuildView {
