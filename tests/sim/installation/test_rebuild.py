@@ -229,9 +229,11 @@ def test_a_failed_restore_starts_nothing_and_repeats_with_its_set(admin: Admin, 
     admin.restic.repositories[REPOSITORY.url] = copy.deepcopy(saved[0])
     failures = admin.site.sim.world.databases.failures
     failures["load"] = (1, "out of memory")
-    with pytest.raises(Failure, match=r"(?s)out of memory.*stack shop has not restored shop_uploads"):
+    admin.write("admin", "shop")
+    with pytest.raises(Failure, match=r"(?s)out of memory.*stack shop has not restored shop_uploads") as failure:
         admin.rebuild()
-    assert admin.rows() == {}
+    assert admin.rows() == {} and not admin.site.site.swarm.services.find("admin_web")
+    assert "it needs stack shop" in str(failure.value)
     failures.clear()
     admin.restic.repositories[REPOSITORY.url] = copy.deepcopy(saved[1])
     admin.rebuild()

@@ -140,8 +140,10 @@ class RebuildGate:
         """An application would crash for as long as the restore of its database's stack takes."""
         documents = {found.key.name: found for found in await self.catalog.list(Kind.STACK) if not found.fault}
         needs = needs_of([stack_of(found.spec) for found in documents.values()])
-        first = [name for name in needs.get(stack, ()) if stack not in needs[name] and _is_deploying(documents[name])]
-        for name in sorted(first):
+        first = sorted(name for name in needs.get(stack, ()) if stack not in needs[name])
+        if held := next((name for name in first if current_deploy(documents[name]).held), None):
+            return Gated(failure=f"no service was started: it needs stack {held}, which has not come back")
+        for name in (name for name in first if _is_deploying(documents[name])):
             written = (
                 workload.history[0].when_s for workload in (await OwnedWorkloads(self.catalog).of(name)).values()
             )
