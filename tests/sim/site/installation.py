@@ -68,6 +68,8 @@ class Disk(MemoryStore):
 class Installation(Fleet):
     """`rows` are the acknowledged ones. `status` is that of `URL` while the shop and the database run."""
 
+    has_wiki = False
+
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         sim, self.rows, self.restic = self.sim, list[int](), self.sim.world.restic
@@ -93,6 +95,7 @@ class Installation(Fleet):
 
     async def deploy_wiki(self, image: str = "web:1") -> None:
         """A stack with a dump, whose backups and drills are due with those of `db`."""
+        self.has_wiki = True
         files = {"/wiki.yml": WIKI_FILE.replace("web:1", image).encode(), "/.env": b""}
         contents = read_stack(["/wiki.yml"], "wiki", Host(files.__getitem__, {}, "/")).contents
         await self.core.commands.apply(request(StackSpec("wiki", contents)), ANN)

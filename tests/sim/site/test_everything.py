@@ -56,6 +56,10 @@ class Mischief:
 
     def commands(self) -> dict[str, Callable[[], Awaitable[object]]]:
         site, core, choose = self.site, self.site.core, self.random.choice
+        of_wiki = {
+            "release the wiki": lambda: site.deploy_wiki(choose(["web:1", "web:2"])),
+            **{f"wiki: {kind}": partial(site.transfer_wiki, kind) for kind in StackTransferKind},
+        }
         return {
             "release": lambda: site.site.apply(choose([WEB, SAVED_DB, JOB]) | {"Env": [f"A={self.random.random()}"]}),
             "roll back": lambda: core.commands.rollback(Key.parse(f"workload/{choose(['web', 'db'])}"), None, ANN),
@@ -66,8 +70,7 @@ class Mischief:
             "back up": lambda: site.transfer(TransferKind.BACKUP),
             "restore": lambda: site.transfer(TransferKind.RESTORE, force=True),
             "move": lambda: site.transfer(TransferKind.MOVE, node=choose([D, E])),
-            "release the wiki": lambda: site.deploy_wiki(choose(["web:1", "web:2"])),
-            **{f"wiki: {kind}": partial(site.transfer_wiki, kind) for kind in StackTransferKind},
+            **(of_wiki if site.has_wiki else {}),
             "drain": lambda: core.nodes.drain(choose(HOSTS), CLUSTER, ANN, move_data=True),
             "activate": self.activate,
             "patch": site.start,
@@ -124,7 +127,8 @@ class Mischief:
             await site.cancel(force=True)
         await self.activate()
         await site.site.apply(WEB, SAVED_DB, JOB)
-        await site.deploy_wiki()
+        if site.has_wiki:
+            await site.deploy_wiki()
         damaged = {problem.name for problem in await site.needs_you() if problem.reason == "VolumeDamaged"}
         if VOLUME in damaged:
             await site.transfer(TransferKind.RESTORE, force=True)
@@ -151,7 +155,7 @@ async def undone(site: Installation) -> set[str]:
     sealed_s = max((seal.time_s for seal in site.restic.repository.tagged("skep.seal")), default=0)
     proof = site.core.stack_transfers.records.of("wiki").last_proof
     has_happened = {
-        "wiki": proof and now_s - min(sealed_s, proof.ended_s) < 3 * BACKUP_S,
+        "wiki": not site.has_wiki or (proof and now_s - min(sealed_s, proof.ended_s) < 3 * BACKUP_S),
         "job": now_s - max(runs, default=0) < 3 * JOB_S,
         VOLUME: now_s - max(backups, default=0) < 3 * BACKUP_S,
         CLUSTER: round and round.round.state is RoundState.SUCCEEDED and now_s - round.round.created_s < 2 * ROUND_S,
@@ -165,7 +169,8 @@ def test_all_work_happens_or_is_told_and_no_row_is_lost(seed: int) -> None:
         random = Random(seed)
         mischief = Mischief(site, random)
         await site.site.apply(patched_workers())
-        await site.deploy_wiki()
+        if seed % 4 >= 2:  # its backups and drills make a run much longer
+            await site.deploy_wiki()
         for turn in range(40):
             if turn % 9 == 0:
                 await mischief.save_the_store()
