@@ -58,9 +58,13 @@ def test_a_set_goes_as_one_with_its_seal_first(ages: Any, keep: Keep | None, spa
 
 def test_a_pass_that_no_seal_names_goes_unless_it_may_be_needed() -> None:
     found = listing({2: LATER, 1: BROKEN, 0: {}})
-    passes = [replace(found.snapshots[0], id=id, part_of=SetName("shop", id)) for id in (*"abc", "failed", "running")]
+    ids, history = (
+        (*"abc", "failed", "running", "good", "unknown"),
+        [transfer("failed", state="failed"), transfer("good")],
+    )
+    passes = [replace(found.snapshots[0], id=id, part_of=SetName("shop", id)) for id in ids]
     found = replace(found, snapshots=(*found.snapshots, *passes, replace(passes[3], id="foreign", origin="lost")))
-    assert surplus(found, Retention("prod", "shop", None, ("c", "running")), NOW_S) == ["c", "failed"]
+    assert surplus(found, Retention("prod", "shop", None, ("c", "running"), history), NOW_S) == ["c", "failed"]
 
 
 def transfer(id: str, kind: str = "backup", state: str = "succeeded") -> StackTransfer:

@@ -62,7 +62,7 @@ class SetRetention:
             keep = None
         read = {cargo.snapshot for stored in self.transfers.unfinished() for cargo in stored.cargo}
         spared = needed_sets(before, record, covered.policy) | spared_sets(document) | read
-        return Retention(covered.cluster, covered.name, keep, spared)
+        return Retention(covered.cluster, covered.name, keep, spared, record.transfers)
 
 
 def _previous_keep(document: SpecDocument) -> Keep | None:

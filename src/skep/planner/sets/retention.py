@@ -3,14 +3,14 @@
 `restic forget` cannot decide: it would count broken sets and those of releases, and forget good ones in their place.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from skep.model.backup_policy import MANUAL_DAYS, Keep, StackPolicy
 from skep.model.backup_sets import BackupSet, SetReason
-from skep.model.restic import Listing
-from skep.model.stack_transfers import StackTransferKind, StackTransferRecord
+from skep.model.restic import Listing, Snapshot
+from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.transfers import TransferState
 
 _MANUAL_S = (MANUAL_DAYS + 1) * 86_400.0
@@ -21,15 +21,17 @@ _PERIODS = {"hourly": "%Y %j %H", "daily": "%Y %j", "weekly": "%G %V", "monthly"
 
 @dataclass(frozen=True, slots=True)
 class Retention:
-    """The rules for a stack. Without `keep`, only the parts that no seal names go.
+    """The rules for a stack. Without `keep`, only first passes and the parts of failed backups go.
 
     spared: the IDs of sets that stay, or of any of their parts.
+    transfers: those that the stack's history still has.
     """
 
     cluster: str
     stack: str
     keep: Keep | None
     spared: Collection[str] = ()
+    transfers: Sequence[StackTransfer] = ()
 
 
 def needed_sets(before: StackTransferRecord, now: StackTransferRecord, policy: StackPolicy) -> set[str]:
@@ -49,17 +51,32 @@ def surplus(listing: Listing, rules: Retention, now_s: float) -> list[str]:
     """The IDs to forget, seals first. Any prefix of them is safe, and the next retention finds the rest."""
     own = rules.cluster, listing.origin, rules.stack
     sets = [backup for backup in listing.sets if (backup.cluster, backup.origin, backup.stack) == own]
-    readable = [backup for backup in reversed(sets) if backup.is_readable]
+    parts = [
+        (part.part_of.id, part)
+        for part in listing.snapshots
+        if part.part_of and (part.cluster, part.origin, part.part_of.stack) == own
+    ]
+    sealed = {backup.id for backup in listing.sets}
+    sets += _unsealed({id: part for id, part in parts if id not in sealed}, rules)
+    readable = sorted((backup for backup in reversed(sets) if backup.is_readable), key=lambda backup: -backup.time_s)
     kept = {backup.id for backup in _kept(readable, rules, now_s)}
     named = {part.snapshot for backup in readable if backup.id in kept for part in backup.parts}
-    unsettled = {*rules.spared, *(backup.id for backup in listing.sets)} - {backup.id for backup in readable}
+    unsettled = {*rules.spared, *sealed} - {backup.id for backup in readable}
     unsettled |= kept & {backup.id for backup in readable if backup.missing}  # another pass may be all that is left
     return [seal for backup in readable if backup.id not in kept for seal in backup.seals] + [
-        snapshot.id
-        for snapshot in listing.snapshots
-        if snapshot.part_of and (snapshot.cluster, snapshot.origin, snapshot.part_of.stack) == own
-        if snapshot.id not in named and snapshot.part_of.id not in unsettled
+        part.id for id, part in parts if part.id not in named and id not in unsettled
     ]
+
+
+def _unsealed(parts: Mapping[str, Snapshot], rules: Retention) -> Iterator[BackupSet]:
+    """Parts without a seal count as a broken set, unless their backup is known to have failed: a seal can be lost."""
+    backups = {transfer.set_id: transfer for transfer in rules.transfers if transfer.kind is StackTransferKind.BACKUP}
+    for id, part in parts.items():
+        if (known := backups.get(id)) is None:
+            yield BackupSet(id, rules.stack, part.time_s, reason=SetReason.SCHEDULE, missing=(part.volume,))
+        elif known.state is TransferState.SUCCEEDED:
+            reason = SetReason.SCHEDULE if known.due_s or known.release else SetReason.MANUAL
+            yield BackupSet(id, rules.stack, known.set_s, reason=reason, missing=(part.volume,))
 
 
 def _kept(newest_first: Sequence[BackupSet], rules: Retention, now_s: float) -> Iterator[BackupSet]:
