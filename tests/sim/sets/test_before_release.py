@@ -93,6 +93,16 @@ async def test_only_another_image_takes_a_set(app: Application) -> None:
     assert [transfer.release for transfer in backups(app)] == [3]
 
 
+@with_application
+async def test_the_plan_names_a_volume_that_joins_too_late_for_the_set(app: Application) -> None:
+    app.file["volumes"]["uploads"] = {"x-skep": {"backup": {"to": "offsite"}}}
+    await opened(app)
+    app.file["volumes"]["uploads"] = {}
+    plan = await app.deploy()
+    assert [*app.sealed()[0]] == [DATA]
+    assert "`skep volume backup shop_uploads --wait`" in str(plan.notes)
+
+
 def test_a_failed_backup_holds_the_deploy_until_a_retry() -> None:
     async def body(app: Application) -> None:
         await opened(app)

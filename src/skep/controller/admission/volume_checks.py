@@ -25,7 +25,14 @@ from skep.model.views import ChangeView, PlanView, StackPlanView
 from skep.model.volumes import VolumeSite, backup_policies, kept_volumes
 from skep.planner.backups.policy_checks import ClusterFacts, access_fault, policy_faults, policy_notes
 from skep.planner.explain.object_problems import listing
-from skep.planner.sets.policy_checks import leaving_notes, promise_of, set_faults, set_notes
+from skep.planner.sets.policy_checks import (
+    displaced_notes,
+    joining_notes,
+    leaving_notes,
+    promise_of,
+    set_faults,
+    set_notes,
+)
 from skep.planner.volumes.checks import (
     Writer,
     live_writer,
@@ -164,7 +171,7 @@ class VolumeChecks:
         """What each object's plan says about data. It repeats nothing that was true of the stored spec."""
         found, read = {}, await self._clusters(requests)
         for one, cluster in read:
-            found[one.key] = self._policy_notes(one, cluster, _beside(cluster, read))
+            found[one.key] = await self._policy_notes(one, cluster, _beside(cluster, read))
             found[one.key] += await self._access_notes(one, cluster) if found[one.key] else ()
             if not cluster.pins_volumes:
                 continue
@@ -185,7 +192,9 @@ class VolumeChecks:
             found[one.key] = (*filter(None, dict.fromkeys(notes)), *found[one.key])
         return found
 
-    def _policy_notes(self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]) -> tuple[str, ...]:
+    async def _policy_notes(
+        self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]
+    ) -> tuple[str, ...]:
         names = (*request.pruned, *(spec.name for spec in request.workloads))
         specs = (*request.workloads, *(cluster.stored[name] for name in names if name in cluster.stored))
         volumes = {mount.source for spec in specs for mount in spec.mounts}
@@ -194,8 +203,12 @@ class VolumeChecks:
         old, new = promise_of(stack, request.earlier, before, pins), promise_of(stack, request.contents, after, pins)
         members = [member.volume for member in new.data.members] if new else []
         sizes = {volume: self.pins.transfers.of(cluster.name, volume).size_bytes for volume in members}
+        sets = await self.pins.set_policies(cluster.name)
+        others = {volume: owner for volume, (owner, _) in sets.items() if volume in volumes and owner != stack}
         return (
             *policy_notes(volumes, before, after, now_s, members),
+            *(displaced_notes(others, after, await self.pins.stored(cluster.name)) if others else ()),
+            *(joining_notes(new, before) if new else ()),
             *(leaving_notes(stack, old, new, after) if old else ()),
             *(set_notes(stack, new, sizes, now_s) if new and new != old else ()),
         )

@@ -146,6 +146,24 @@ def _stop_notes(stack: str, promise: SetPromise, sizes: Mapping[str, int | None]
         yield from (stops, *stop_notes(cargo, stop_s, len(promise.stops), 0.0))
 
 
+def joining_notes(new: SetPromise, before: Sequence[WorkloadSpec]) -> Iterator[str]:
+    """The backup before a release takes the stack as it runs, so it lacks the volumes that still have a policy."""
+    joining = backup_policies(before).keys() & {member.volume for member in new.data.members}
+    for volume in sorted(joining) if new.policy.before_release else ():
+        yield (
+            f"warning: `before_release` covers volume {volume} only after this deploy. If that changes an image, first "
+            f"run `skep volume backup {volume} --wait`"
+        )
+
+
+def displaced_notes(stacks: Mapping[str, str], after: Sequence[WorkloadSpec], pins: Mapping[str, Pin]) -> Iterator[str]:
+    """Name the volumes that a deploy takes out of other stacks' sets. `stacks` has the present stack of each."""
+    for volume, stack in sorted(stacks.items()):
+        for outsider in members_of(stack, None, after, pins).outside:
+            if outsider.source == volume:
+                yield f"warning: stack {stack} no longer backs up volume {volume}: {outsider.reason.text}"
+
+
 def leaving_notes(stack: str, old: SetPromise, new: SetPromise | None, specs: Sequence[WorkloadSpec]) -> Iterator[str]:
     """Name what the stack's sets no longer cover."""
     if new is None:
