@@ -105,7 +105,8 @@ class StackTransfers:
         if active := self.records.of(stack.name).active:
             return f"{subject_of(active)} was running"
         if request.kind is DRILL:
-            is_first = isinstance(error, NotFoundError) and not self.records.document(stack.name).last_good
+            good = self.records.document(stack.name).last_good
+            is_first = isinstance(error, NotFoundError) and not (good and good.repository == stack.policy.to)
             return "the stack had no backup yet" if is_first else ""
         volumes = [member.volume for member in stack.members]
         if holder := of_volumes.holder(stack.cluster, volumes, stack.name):
