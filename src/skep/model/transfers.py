@@ -275,6 +275,7 @@ class Cargo:
     is_read: the whole `snapshot` of a restore was read. `is_read_back` says the same of `saved`.
     fill: the state of the target's copy. It is `partial` from before the first write until the pin names it.
     is_done: the present step has nothing more to do for it.
+    awaits: the command that loads its dump, if it only follows another volume. Until then, it counts as partial.
 
     The other fields are for the volumes of a stack:
 
@@ -308,6 +309,7 @@ class Cargo:
     is_dump: bool = False
     scratch: str = ""
     has_fallback: bool = False
+    awaits: str = ""
 
     @property
     def loads_in_place(self) -> bool:

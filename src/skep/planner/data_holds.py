@@ -75,7 +75,10 @@ def _explain_pins(members: Sequence[Member], noun: str, way_to_room: str) -> str
     volume = _only({volume for one in members for volume in one.volumes})
     ways = [_way_to_move([one for one in members if one.healthy], way_to_room)]
     if sick := {volume for one in members if not one.healthy for volume in one.volumes}:
-        ways.append(f"If it is beyond repair, restore a backup: `skep volume restore {_only(sick)} --node NODE`")
+        ways.append(
+            f"If it is beyond repair, restore a backup: `skep volume restore {_only(sick)} --node NODE`, or "
+            "`skep stack restore STACK --node NODE` if its stack is backed up as one"
+        )
     ways.append(
         f"To give the data up, run `skep volume rm {volume} --force`, or start without it on another node: "
         f"`skep volume pin {volume} NODE --force`"

@@ -125,6 +125,29 @@ async def test_a_seal_that_cannot_be_read_for_a_while_keeps_its_parts(app):
     assert (await app.problems(60), kept(app)) == ({}, [old, new])
 
 
+@with_application
+async def test_the_parts_of_a_lost_seal_stay_as_long_as_their_set_would(app):
+    app.policy["keep"] = {"last": 2}
+    await app.open()
+    old, repository = await scheduled(app), app.restic.repository
+    repository.snapshots.remove(*repository.tagged("skep.seal"))
+    newer = [await scheduled(app)]
+    assert len(repository.tagged(SET_TAG + old)) == 2
+    newer.append(await scheduled(app))
+    assert kept(app) == newer
+
+
+@with_application
+async def test_a_due_drill_waits_for_the_first_set_in_a_new_repository(app):
+    app.sim.repositories["other"] = replace(app.sim.repositories["offsite"], name="other", url="rest:http://other/")
+    await app.restart()
+    await app.open()
+    await scheduled(app)
+    app.policy["to"] = "other"
+    await app.open()
+    assert (await app.start(DRILL, due_s=app.sim.clock.wall_s())).state == "skipped"
+
+
 @pytest.mark.parametrize("is_marked", [True, False])
 def test_a_restored_keep_waits_for_a_deploy_and_a_check(is_marked):
     async def test(app):
@@ -213,6 +236,22 @@ async def test_the_advice_brings_back_a_dump_and_a_volume_with_its_own_policy(ap
         await app.plan(RESTORE, node=node)
     await app.core.lifecycle.carry_out("stop", app.spec().key, (), Caller("ann"))
     await app.sim.clock.sleep(15)
-    assert "Before any start" in (await alone(app, TransferKind.RESTORE, "shop_log", node)).warning
+    assert "skep stack restore shop" in (await alone(app, TransferKind.RESTORE, "shop_log", node)).warning
+    await app.restart()
+    await app.core.lifecycle.carry_out("start", app.spec().key, (), Caller("ann"))
+    problems = await app.problems(30)
+    assert not app.serving(DATA)
+    assert "`skep stack restore shop --at " in problems["VolumeDamaged"].error
     await app.do(RESTORE, force=True)
-    assert app.content(DATA).rows == app.sealed()[0][DATA].rows
+    await app.sim.clock.sleep(15)
+    rows = app.sealed()[0][DATA].rows
+    assert (app.content(DATA).rows[: len(rows)], len(app.serving(DATA))) == (rows, 1)
+
+
+@with_application
+async def test_a_plan_names_the_volume_that_it_takes_out_of_another_stacks_set(app):
+    app.web["volumes"] = ["uploads:/up:ro"]
+    await app.open()
+    writer = {"image": "web:1", "volumes": [f"{UPLOADS}:/up"]}
+    app.name, app.file = "blog", {"services": {"web": writer}, "volumes": {UPLOADS: {"external": True}}}
+    assert "stack shop no longer backs up volume shop_uploads" in str((await app.send()).notes)

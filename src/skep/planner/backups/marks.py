@@ -52,7 +52,9 @@ def due_marks(stored: StoredTransfer, specs: Sequence[WorkloadSpec]) -> dict[tup
     is_moving = transfer.step is Step.PIN and not stored.outcome
     for cargo in stored.cargo:
         target_id, _ = stored.target_of(cargo)
-        if cargo.fill:
+        if cargo.awaits and is_moving:
+            states[target_id, cargo.volume] = CopyState.PARTIAL
+        elif cargo.fill and not cargo.awaits:
             states[target_id, cargo.volume] = CopyState.WHOLE if cargo.fill in _COMPLETE else CopyState.PARTIAL
         elif transfer.step is Step.START and cargo.home_id == target_id and not cargo.was_partial:
             states[target_id, cargo.volume] = CopyState.WHOLE  # from now on, its saved data is outdated
@@ -112,7 +114,7 @@ def _is_outdated(stored: StoredTransfer, cargo: Cargo, node: Node) -> bool:
         return False
     if mark.transfer_ms != _stamp(transfer) or node.id != stored.target_of(cargo)[0]:
         return mark.transfer_ms > _stamp(transfer)
-    if not cargo.fill:
+    if not (cargo.fill or cargo.awaits):
         return not stored.outcome
     return mark.state is not CopyState.PARTIAL and cargo.fill not in _COMPLETE
 

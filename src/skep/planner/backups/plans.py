@@ -40,7 +40,7 @@ from skep.model.volumes import (
     without_pins,
 )
 from skep.planner.backups.policy_checks import why_unsuited
-from skep.planner.backups.records import mounted
+from skep.planner.backups.records import mounted, unloaded
 from skep.planner.backups.reports import ID_SHOWN, describe_step, subject_of
 from skep.planner.backups.sight import Sight, stopped_services
 from skep.planner.backups.steps import is_live, is_worth_saving, steps_of, unmanaged_refusal
@@ -401,6 +401,9 @@ def with_snapshots(
     chosen = [None if found in dumps else found for found in chosen]
     of_sets = [_note_on_part(snapshot, snapshot.part_of) for snapshot in chosen if snapshot and snapshot.part_of]
     cargo = tuple(_with_snapshot(one, found) if found else one for one, found in zip(stored.cargo, chosen, strict=True))
+    moved = {item.volume for item in cargo if item.home_id != transfer.target_id}
+    loads = {dump.volume: _restore_command(dump) for dump in dumps if dump.volume in moved}
+    cargo = tuple(replace(item, awaits=loads.get(item.volume, "")) for item in cargo)
     size = sum(one.size_bytes or 0 for one in cargo)
     transfer = replace(
         transfer, repository=first.repository, snapshot=first.id, snapshot_s=first.time_s, size_bytes=size
@@ -410,9 +413,7 @@ def with_snapshots(
         notes.append(f"another cluster named {first.cluster} took the snapshot, or this one before it was rebuilt")
     unnamed = () if request.snapshot else zip(chosen, listings, strict=True)
     passed = [note for found, listed in unnamed if found for note in _passed_over(found, listed)]
-    passed += (
-        f"the data of {dump.volume} is in a dump. Before any start, run {_restore_command(dump)}" for dump in dumps
-    )
+    passed += (unloaded(item) for item in cargo if item.awaits)
     notes += passed
     transfer = replace(transfer, warning="; ".join(passed))  # a script may never see the plan
     if any(snapshot and not _are_of_one_set(snapshot, first) for snapshot in chosen[1:]):
@@ -523,7 +524,7 @@ def with_space(
 def require_whole(stored: StoredTransfer) -> None:
     """A volume that a restore has no snapshot of is used as it is on the target."""
     target = stored.transfer.target
-    for one in (one for one in stored.cargo if not one.snapshot and one.was_partial and one.must_save):
+    for one in (one for one in stored.cargo if not (one.snapshot or one.awaits) and one.was_partial and one.must_save):
         raise RefusedError(
             f"volume {one.volume} has no backup, and its copy on {target} is incomplete. Choose another node, or "
             f"delete that copy with `skep volume rm {one.volume} --node {target}`"
@@ -601,7 +602,9 @@ def _losses(stored: StoredTransfer) -> Iterator[str]:
         has_backup = one.snapshot or one.is_dump
         if has_backup and one.must_save and Step.SAVE not in stored.steps:
             yield f"the present data of volume {volume} on {target} is not saved, so nothing can bring it back"
-        if not has_backup:
+        if one.awaits:
+            yield f"volume {volume} goes to {target} without its data"
+        elif not has_backup:
             copy = "its old copy" if one.must_save else "an empty volume"
             yield f"volume {volume} has no backup, and its services will run on {copy} on {target}"
         elif not is_live(stored, one):

@@ -58,7 +58,7 @@ def _on_volume(record: TransferRecord, topic: str, reason: str, cause: str, advi
 def _damage(record: TransferRecord) -> ProblemView | None:
     if not record.damage:
         return None
-    cause = "a failed restore has left it half-written, so its services stay stopped"
+    cause = "a restore has left it incomplete, so its services stay stopped"
     problem = _on_volume(record, "Change", "VolumeDamaged", cause, "Complete the restore, or undo it.")
     return replace(problem, error=record.damage)
 

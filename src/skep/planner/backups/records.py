@@ -49,6 +49,9 @@ def noted(stored: StoredTransfer, cargo: Cargo, document: StoredTransfers) -> St
         document = replace(document, damage="")
     elif cargo.fill == "pinned":
         document = pinned(document, target_id, OldCopy(cargo.home, cargo.home_id, stored.halted_s))
+        if cargo.awaits:
+            way_past = f"To start without it, run `skep volume pin {cargo.volume} --force`"
+            document = replace(document, damage=f"{unloaded(cargo)}. {way_past}", dependants=())
     if transfer.step is not Step.DONE:
         return document
     if cargo.size_bytes is not None and (cargo.fill == "pinned" or transfer.kind is not TransferKind.RESTORE):
@@ -58,6 +61,11 @@ def noted(stored: StoredTransfer, cargo: Cargo, document: StoredTransfers) -> St
     good = replace(transfer, state=TransferState.SUCCEEDED, volume=cargo.volume, size_bytes=cargo.size_bytes)
     good = replace(good, snapshot=cargo.snapshot, snapshot_s=cargo.snapshot_s)
     return replace(document, last_good=good, lost_with="")
+
+
+def unloaded(cargo: Cargo) -> str:
+    """Say that a volume waits for its dump."""
+    return f"the data of {cargo.volume} is in a dump, so its services stay stopped until you run {cargo.awaits}"
 
 
 def _damage(stored: StoredTransfer, cargo: Cargo) -> str:

@@ -380,7 +380,7 @@ def _pin_blocker(stored: StoredTransfer, facts: Facts) -> Wait | None:
 
 
 def _pin(stored: StoredTransfer, facts: Facts) -> Turn:
-    can_return = not stored.outcome and not any(is_live(stored, one) for one in stored.cargo)
+    can_return = not stored.outcome and not any(is_live(stored, one) or one.fill == "pinned" for one in stored.cargo)
     trouble = _home_trouble(stored, _seen(facts)) or _seen(facts).misfit
     if can_return and trouble:
         return failed(stored, trouble, facts.now_s)
@@ -389,7 +389,10 @@ def _pin(stored: StoredTransfer, facts: Facts) -> Turn:
     if due_pins(stored, facts):
         return Wait()
     if not stored.outcome:
+        must_hold = any(cargo.awaits and not cargo.fill for cargo in stored.cargo)
         stored = replace(stored, cargo=tuple(replace(one, fill="pinned") for one in stored.cargo))
+        if must_hold:  # the volume's document must hold its services before the stop ends
+            return stored
     return _next(stored, facts.now_s)
 
 
