@@ -70,6 +70,12 @@ def test_a_restore_sends_its_options_only_with_a_confirmation(shell: Shell, fron
     assert (sent.set_id, sent.node, sent.repository, sent.why) == ("5e7a0000", "w3", "old", "test")
 
 
+def test_a_confirmed_restore_takes_the_set_of_its_printed_plan(shell: Shell, front: FrontDouble) -> None:
+    front.stack_transfers.planned = replace(STACK_PLAN, set_id="5e7a1111")
+    shell.skep("stack", "restore", "shop", "--yes")
+    assert [sent.set_id for sent in front.stack_transfers.started] == ["5e7a1111"]
+
+
 def test_cancel_names_the_transfer_that_it_has_seen(shell: Shell, front: FrontDouble) -> None:
     front.stack_transfers.states = deque([RESTORE, RESTORE, replace(RESTORE, state=TransferState.CANCELLED)])
     assert (

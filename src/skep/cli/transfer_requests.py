@@ -77,7 +77,9 @@ class TransferRequests(ABC):
             flush()
         if asks:
             ask()
-            body |= {"force": has_losses, **(self.planned_source(plan) if kind == "restore" else {})}
+            body |= {"force": has_losses}
+        if kind == "restore" and (asks or (always_asks and self.form == "table")):
+            body |= self.planned_source(plan)
         started = self.client.post(self.path(kind), body, ASK_S)
         if wait or started["state"] == "skipped":
             self._report(self._follow(started, timeout_s))

@@ -5,13 +5,22 @@ from dataclasses import replace
 import pytest
 
 from skep.model.backup_policy import StackPolicy
-from skep.model.stack_transfers import Proof, StackPartView, StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.stack_transfers import (
+    Proof,
+    StackPartView,
+    StackTransfer,
+    StackTransferKind,
+    StackTransferRecord,
+    StoredStackTransfer,
+    StoredStackTransfers,
+)
 from skep.model.transfers import TransferState
 from skep.model.volume_views import VolumeView
 from skep.model.volumes import VolumeState
 from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.sets.due_times import schedules_of
 from skep.planner.sets.problems import stack_problems, with_stack
+from skep.planner.sets.records import with_change
 
 DAY = 86_400
 POLICY = StackPolicy("offsite", "@daily", drill="0 12 * * *")
@@ -76,3 +85,11 @@ def test_a_set_counts_only_for_its_parts_and_while_its_repository_exists() -> No
     assert shown("shop_new")[:3] == (0, None, False)
     record = replace(record, last_good=None, lost_backup=record.last_good)
     assert shown("shop_data") == (0, None, True, None)
+
+
+@pytest.mark.parametrize(("set_day", "proven"), [(1, "4"), (2, "5"), (3, "5")])
+def test_the_drill_of_an_older_set_replaces_no_proof(set_day: int, proven: str) -> None:
+    drill, proof, good = record_of(f"backup succeeded 3, drill succeeded 4 2, drill succeeded 5 {set_day}").transfers
+    running = StoredStackTransfer(replace(drill, state=TransferState.RUNNING))
+    document = StoredStackTransfers("shop", transfers=(running,), last_good=good, last_proof=proof)
+    assert with_change(document, StoredStackTransfer(drill)).last_proof.id == proven

@@ -57,7 +57,9 @@ def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) ->
     if not (before and before.transfer.is_active and transfer.state is TransferState.SUCCEEDED):
         return document
     if transfer.kind is StackTransferKind.DRILL:
-        return replace(document, last_proof=transfer)
+        proof = document.last_proof
+        is_older = proof and good and transfer.set_s < min(proof.set_s, good.set_s)
+        return document if is_older else replace(document, last_proof=transfer)
     is_news = transfer.kind is StackTransferKind.BACKUP or good is None or good.set_s < transfer.set_s
     return replace(document, last_good=transfer, lost_with="") if is_news else document
 
