@@ -120,8 +120,8 @@ def run(command: str, laptop: Laptop, outside: Internet) -> None:
         laptop.folder_name = Path(command.split()[1]).name
         return
     answers = {"skep secret set alerts": outside.alerts.url, "skep secret set backup-password": restic.PASSWORD}
-    if command in ("skep install", "skep install --restore"):
-        done = laptop.call(*IN_TERMINAL, command, text="yes\n")
+    if questions := {"skep install": 1, "skep install --restore": 2}.get(command):
+        done = laptop.call(*IN_TERMINAL, command, text="yes\n" * questions)
     else:
         done = laptop.call("sh", "-c", command, text=answers.get(command, ""))
     assert done.returncode == 0, done
