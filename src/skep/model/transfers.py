@@ -401,6 +401,7 @@ class StoredTransfer:
     queued: the workloads that wait for their turn: to stop while it `is_halted`, and to start after that. The last
         turn came at `turn_s`.
     is_loaded: the volumes that are loaded in place are complete, and nothing writes them.
+    is_outdated: it was given up, because the Swarm showed more progress than the store.
     """
 
     transfer: Transfer
@@ -427,6 +428,7 @@ class StoredTransfer:
     queued: tuple[str, ...] = ()
     turn_s: float = 0.0
     is_loaded: bool = False
+    is_outdated: bool = False
 
     @property
     def may_load(self) -> bool:

@@ -105,7 +105,7 @@ def unless_outdated(stored: StoredTransfer, nodes: Sequence[Node], now_s: float)
     if not any(_is_outdated(stored, cargo, node) for cargo in stored.cargo for node in nodes):
         return stored
     unknown = tuple(replace(cargo, fill="") for cargo in stored.cargo)
-    return abandoned(replace(stored, cargo=unknown), WENT_BACK, now_s)
+    return abandoned(replace(stored, cargo=unknown, is_outdated=True), WENT_BACK, now_s)
 
 
 def _is_outdated(stored: StoredTransfer, cargo: Cargo, node: Node) -> bool:

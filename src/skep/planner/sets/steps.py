@@ -99,7 +99,7 @@ def advance(stored: StoredStackTransfer, facts: Facts) -> Turn:
 def _is_outdated(stored: StoredStackTransfer, facts: Facts) -> bool:
     """Whether the marks show that a restore has gone on since this state. It would overwrite newer data."""
     if facts.inner:
-        return facts.inner.transfer.error == WENT_BACK
+        return facts.inner.is_outdated
     sight = facts.sight if stored.transfer.kind is RESTORE else None
     return sight is not None and sight.has_marks_after(stored.cargo, stored.transfer.created_s)
 
