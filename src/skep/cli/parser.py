@@ -40,7 +40,6 @@ COMMAND_HINTS = {
     "stack exec": "To run a command in a service, run `skep exec STACK_SERVICE`.",
     "stack scale": "To scale a service until the next deploy, run `skep workload scale STACK_SERVICE COUNT`.",
     "stack plan": "To preview a deploy, run `skep stack deploy --dry-run -c FILE NAME`.",
-    "stack wait": "To wait for a stack, run `skep wait stack/NAME`.",
 }
 """What to run instead of the commands that users know from docker and kubectl."""
 

@@ -128,6 +128,7 @@ def test_a_long_backup_is_no_failure_of_the_deploy() -> None:
         await app.sim.clock.sleep(700)
         assert "backing up" in await stated(app, "Preparing")
         assert await needs_you(app) == {}
+        assert "Preparing" in [problem.reason for problem in (await app.core.status.overview()).problems]
         await app.settle()
         assert image(app) == "web:2"
 

@@ -153,6 +153,7 @@ RULES = {
     ),
     "RolloutFailed": Rule(AT_ONCE, "skep paused a failed rollout", _FIX_RELEASE, _UNDO, ""),
     "DeployFailed": Rule(AT_ONCE, "the deploy of generation {generation} stopped", _FIX_RELEASE, _UNDO, ""),
+    "DeployHeld": Rule(AT_ONCE, "the deploy of generation {generation} is held", _FIX_AND_RETRY, _RETRY, ""),
     "ServiceFailed": Rule(AT_ONCE, "a service has failed", _FIX_AND_RETRY, _RETRY, ""),
     "ObjectMissing": Rule(AT_ONCE, "a network, config or secret is missing", "Fix the error.", next="skep retries"),
     "RollRefused": Rule(AT_ONCE, "the spec cannot be rolled out", "Fix the error.", next=""),
@@ -217,6 +218,7 @@ RULES = {
     "Stopping": Rule(WAITING_S, "its containers are stopping", next="skep waits for them to exit"),
     "Running": Rule(NEVER, "the job is running", command=_LOGS),
     "Repairing": Rule(WAITING_S, "{repair}"),
+    "Preparing": Rule(NEVER, "its deploy waits for a backup or restore", command="skep wait {kind}/{name}", next=""),
     "Updating": Rule(NEVER, "{change}", command="skep wait {kind}/{name}"),
 }
 """The reasons for a main problem. The first one that applies is taken, so causes come before their symptoms."""
@@ -260,9 +262,6 @@ _DEPLOY_AGAIN = replace(
     command="skep stack deploy -c FILE {name}",
 )
 """Replaces the rule for DeployFailed if a network, config or secret is missing."""
-
-_DEPLOY_HELD = Rule(AT_ONCE, "the deploy of generation {generation} is held", _FIX_AND_RETRY, _RETRY, "")
-"""Replaces it if the work before the deploy has failed, so that there is nothing to roll back."""
 
 SIDE_RULES = {
     "Paused": Rule(
@@ -372,7 +371,7 @@ def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
 
 def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
     """A failed deploy is a problem of the stack only if no failed workload explains it, and it is not stopped."""
-    own = {"SpecUnreadable", "LookFailed", "DeployedElsewhere", "StackRemoved", "ObjectMissing", "Held"}
+    own = {"SpecUnreadable", "LookFailed", "DeployedElsewhere", "StackRemoved", "ObjectMissing", "Held", "Preparing"}
     if not view.stopped and not any(one.life == "failed" and one.health != "unknown" for one in view.members):
         own |= {"DeployFailed", "ServiceFailed"}
     return next((reason for reason in RULES if reason in own and reason in stated), "")
@@ -390,7 +389,7 @@ def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule
         return _frequent_rule(facts.crashes)
     if reason == "CrashLooping":
         return _crash_rule(facts.release, stated[reason], _CRASH_CAUSES.get(cause) if cause else None)
-    closer = _DEPLOY_AGAIN if "ObjectMissing" in stated else _DEPLOY_HELD if "DeployHeld" in stated else None
+    closer = _DEPLOY_AGAIN if "ObjectMissing" in stated else RULES["DeployHeld"] if "DeployHeld" in stated else None
     return closer if closer and reason == "DeployFailed" else RULES[reason]
 
 

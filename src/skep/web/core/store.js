@@ -363,7 +363,7 @@ export function isHealthy(replica) {
 
 /** Whether a problem with this reason is only the normal course of a change. @param {string} reason */
 export function isRoutine(reason) {
-  return ["Pending", "Updating", "Removing", "Running", "Stopping"].includes(reason);
+  return ["Pending", "Preparing", "Updating", "Removing", "Running", "Stopping"].includes(reason);
 }
 
 /** Compare problems: most urgent first, then oldest first. @param {ProblemView} a @param {ProblemView} b */

@@ -22,6 +22,7 @@ BURST, WINDOW_S = 20, 60.0
 ROUTINE = frozenset(
     {
         "Pending",
+        "Preparing",
         "Updating",
         "Removing",
         "Running",
