@@ -64,7 +64,9 @@ class Bed(ABC):
         """Forget all that a server has in memory."""
         store = LeaderStore(MemoryStore())
         image, pause = HelperImage(store, self._image), SitePause(store, self.clock)
-        self.jobs = ResticJobs(Jobs(self._clusters, self._static, "skep"), self.repositories, image, pause, self.clock)
+        self.jobs = ResticJobs(
+            Jobs(self._clusters, self._static, "skep"), self.repositories, image, pause, self.clock, Random(0)
+        )
 
     async def begin(self) -> None:
         self.path, node_id = name(), (await self.engine.info()).node_id

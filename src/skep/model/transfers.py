@@ -336,7 +336,6 @@ class CargoRequest:
     node: str = ""
     stop_s: float = STOP_DEADLINE_S
     no_save: bool = False
-    force: bool = False
 
 
 @dataclass(frozen=True, slots=True)

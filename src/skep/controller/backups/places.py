@@ -105,16 +105,15 @@ class Places:
             return plans.route_on_engines(request, engines, await self.specs(cluster))
         return plans.route_on_swarm(request, *await self.survey(cluster, request.node))
 
-    async def survey(self, cluster: str, node: str, more: Sequence[WorkloadSpec] = ()) -> tuple[Survey, Node | None]:
-        """A Swarm as if it also had the workloads `more`, and its node with this name, if any is given."""
+    async def survey(self, cluster: str, node: str) -> tuple[Survey, Node | None]:
+        """A Swarm, and its node with this name, if any is given."""
         if cluster in self.pins.shared:
             raise RefusedError(f"the volumes of cluster {cluster} are on no node: its settings say shared_volumes")
         node_id = await self.find_node(node, cluster) if node else ""
         data = await self.read(cluster, None)
         if node_id and data.node(node_id) is None:
             raise NotFoundError(f"node {node} has just left the Swarm")
-        specs = {spec.name: spec for spec in (*await self.specs(cluster), *more)}
-        return survey_of(data, [*specs.values()], await self.pins.sites(cluster, data)), data.node(node_id)
+        return survey_of(data, await self.specs(cluster), await self.pins.sites(cluster, data)), data.node(node_id)
 
     def is_plain(self, cluster: str) -> bool:
         """Whether the cluster is known to consist of plain Engines."""

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from random import Random
 
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.runs.helper_image import HelperImage
@@ -16,12 +17,16 @@ from skep.model.restic import (
     HELPER_LABEL,
     TARGET_LABEL,
     VOLUME_LABEL,
+    Action,
     Backup,
     Cause,
     CopyVolume,
     Failure,
     Forget,
     JobState,
+    Listing,
+    ListSets,
+    ListSnapshots,
     Measure,
     Order,
     Outcome,
@@ -30,6 +35,7 @@ from skep.model.restic import (
     ReadOnly,
     Repository,
     Restore,
+    Space,
 )
 from skep.model.runs import Job, JobPart, RunState
 from skep.planner.backups import restic_output
@@ -37,6 +43,9 @@ from skep.planner.backups.policy_checks import access_fault
 from skep.planner.backups.restic_requests import Helper, container_body, read_volume, service_body
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.ports import Clock, Engine
+
+PROBE_S = 45.0
+"""Time for a job that a request waits for: the list of snapshots, or the size of a volume."""
 
 PROGRESS_S = 1.0
 """The least time between two reads of a running job's log."""
@@ -67,10 +76,16 @@ class ResticJobs:
     """UnavailableError and NotReadyError mean that the cluster cannot be seen now: repeat the step."""
 
     def __init__(
-        self, jobs: Jobs, repositories: Mapping[str, Repository], image: HelperImage, pause: SitePause, clock: Clock
+        self,
+        jobs: Jobs,
+        repositories: Mapping[str, Repository],
+        image: HelperImage,
+        pause: SitePause,
+        clock: Clock,
+        rng: Random,
     ) -> None:
         self._jobs, self.repositories, self._image, self._clock = jobs, repositories, image, clock
-        self.pause = pause
+        self.pause, self._rng = pause, rng
         self._progress: dict[str, tuple[float, JobState]] = {}
         self._swept: set[tuple[str, str]] = set()
         self._passing: dict[str, Order] = {}
@@ -157,6 +172,22 @@ class ResticJobs:
         cause = Cause.NOT_STARTED if not state.has_started else Cause.UNREACHABLE if state.detail else Cause.OTHER
         detail = f": {state.detail}" if state.detail else ""
         return Failure(cause, f"restic did not {'end' if state.has_started else 'start'} within {limit_s:g} s{detail}")
+
+    async def measure(self, cluster: str, node: str, volume: str) -> Space | Failure:
+        outcome = await self._look(cluster, node, "", Measure(volume), PROBE_S)
+        assert isinstance(outcome, Space | Failure)
+        return outcome
+
+    async def listing(
+        self, cluster: str, node: str, repository: str, action: ListSnapshots | ListSets, limit_s: float = PROBE_S
+    ) -> Listing | Failure:
+        outcome = await self._look(cluster, node, repository, action, limit_s)
+        assert isinstance(outcome, Listing | Failure)
+        return outcome
+
+    async def _look(self, cluster: str, node: str, repository: str, action: Action, limit_s: float) -> Outcome:
+        name = f"skep-look-{self._rng.getrandbits(48):012x}"
+        return await self.run(Order(name, cluster, node, repository, action), limit_s)
 
     def is_pruning(self, repository: str) -> bool:
         return any(order.repository == repository and order.action == Prune() for order in self._passing.values())

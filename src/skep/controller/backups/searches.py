@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
-from random import Random
 
 from skep.controller.backups.places import Places
 from skep.controller.backups.restic_jobs import ResticJobs
@@ -12,7 +11,7 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.model.backup_policy import full_name
 from skep.model.backup_sets import BackupSet
 from skep.model.engine import Node
-from skep.model.restic import Failure, JobState, Listing, ListSnapshots, Order, Repository
+from skep.model.restic import JobState, ListSnapshots, Order, Repository
 from skep.model.transfers import BackupSearch
 from skep.planner.volumes.first_use import (
     NewVolume,
@@ -32,8 +31,8 @@ SEARCH_S = 120.0
 class BackupSearches:
     """A deploy's search runs in the background, and its result is stored. That of `skep volume pin` is neither."""
 
-    def __init__(self, places: Places, jobs: ResticJobs, supervisor: Supervisor, rng: Random) -> None:
-        self._places, self._records, self._jobs, self._rng = places, places.pins.transfers, jobs, rng
+    def __init__(self, places: Places, jobs: ResticJobs, supervisor: Supervisor) -> None:
+        self._places, self._records, self._jobs = places, places.pins.transfers, jobs
         self._tasks = KeyedTasks(supervisor, "searches for backups", self._step)
 
     def start(self, new: NewVolume) -> None:
@@ -51,10 +50,9 @@ class BackupSearches:
     async def _search(self, new: NewVolume) -> BackupSearch:
         if known := known_search(new, self._records.document(new.cluster, new.volume)):
             return known
-        name = f"skep-look-{self._rng.getrandbits(48):012x}"
-        order = Order(name, new.cluster, new.node.id, new.repository, ListSnapshots(new.volume))
-        outcome = await self._jobs.run(order, SEARCH_S)
-        assert isinstance(outcome, Listing | Failure)
+        outcome = await self._jobs.listing(
+            new.cluster, new.node.id, new.repository, ListSnapshots(new.volume), SEARCH_S
+        )
         return search_of(new, outcome)
 
     async def note(self, _: Repository, order: Order, state: JobState) -> None:

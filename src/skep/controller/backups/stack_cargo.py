@@ -4,14 +4,11 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from random import Random
 
 from skep.controller.backups.places import Places
 from skep.controller.backups.restic_jobs import ResticJobs
-from skep.controller.backups.transfers import PROBE_S
 from skep.model.errors import RefusedError
-from skep.model.restic import Failure, Measure, Order, Space
-from skep.model.spec import WorkloadSpec
+from skep.model.restic import Failure, Space
 from skep.model.transfers import (
     Cargo,
     CargoPlan,
@@ -33,19 +30,19 @@ from skep.ports import Clock
 class StackCargo:
     """The transfer is stored with its first volume, and found by its cluster, stack and ID."""
 
-    def __init__(self, places: Places, jobs: ResticJobs, clock: Clock, rng: Random) -> None:
-        self._places, self._jobs, self._clock, self._rng = places, jobs, clock, rng
+    def __init__(self, places: Places, jobs: ResticJobs, clock: Clock) -> None:
+        self._places, self._jobs, self._clock = places, jobs, clock
         self.records = places.pins.transfers
 
     # --- Plans
 
-    async def plan(self, request: CargoRequest, specs: Sequence[WorkloadSpec] = ()) -> CargoPlan:
+    async def plan(self, request: CargoRequest) -> CargoPlan:
         """Choose the nodes, and measure. Raises RefusedError with a line for each refusal.
 
-        `specs` are the workloads of a stack that is not stored yet. A backup leaves out volumes that never had data.
+        A backup leaves out volumes that never had data.
         """
         self._require_idle(request.cluster, (item.volume for item in request.cargo), request.stack)
-        request, notes = await self._routed(request, specs)
+        request, notes = await self._routed(request)
         records = self._records_of(request)
         stored = stack_cargo.new_transfer(request, records, self._clock.wall_s())
         sight = await self._places.sight(stored)
@@ -65,10 +62,10 @@ class StackCargo:
         stored, free, notes = stack_cargo.with_space(stored, spaces)
         return CargoPlan(stack_cargo.plan_view(stored, sight, [*of_mounts, *notes]), stored.cargo, free)
 
-    async def _routed(self, request: CargoRequest, specs: Sequence[WorkloadSpec]) -> tuple[CargoRequest, list[str]]:
+    async def _routed(self, request: CargoRequest) -> tuple[CargoRequest, list[str]]:
         cluster, volumes = request.cluster, [item.volume for item in request.cargo]
         await self._places.marks.recall(cluster)
-        survey, named = await self._places.survey(cluster, request.node, specs)
+        survey, named = await self._places.survey(cluster, request.node)
         looks = (self._places.pins.look_for(cluster, volume, survey.data.nodes) for volume in volumes)
         seen = dict(zip(volumes, await asyncio.gather(*looks), strict=True))
         request, unused = replace(request, cargo=stack_cargo.with_homes(request.cargo, survey)), []
@@ -98,10 +95,7 @@ class StackCargo:
 
     async def _measure(self, cluster: str, cargo: Sequence[Cargo]) -> dict[str, Space | Failure]:
         async def measure(item: Cargo) -> tuple[str, Space | Failure]:
-            name, node = f"skep-look-{self._rng.getrandbits(48):012x}", item.target_id or item.home_id
-            outcome = await self._jobs.run(Order(name, cluster, node, "", Measure(item.volume)), PROBE_S)
-            assert isinstance(outcome, Space | Failure)
-            return item.volume, outcome
+            return item.volume, await self._jobs.measure(cluster, item.target_id or item.home_id, item.volume)
 
         return dict(await asyncio.gather(*map(measure, cargo)))
 

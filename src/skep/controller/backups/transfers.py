@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from random import Random
 
 from skep.controller.backups.places import Places
 from skep.controller.backups.restic_jobs import ResticJobs
@@ -13,7 +12,7 @@ from skep.controller.repository.revisions import attribution
 from skep.model import restic
 from skep.model.backup_policy import BackupPolicy
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
-from skep.model.restic import Cause, Failure, Listing, Order, SnapshotKind, Space
+from skep.model.restic import Cause, Failure, Listing, SnapshotKind, Space
 from skep.model.spec import Mount
 from skep.model.transfers import (
     Reservation,
@@ -38,9 +37,6 @@ from skep.planner.backups.sight import Sight
 from skep.planner.volumes.pins import linked
 from skep.ports import Clock
 
-PROBE_S = 45.0
-"""Time for a job that a request waits for: the list of snapshots, or the size of a volume."""
-
 _Listings = dict[str, Listing | Failure]
 """The snapshots of one volume, by repository."""
 
@@ -48,8 +44,8 @@ _Listings = dict[str, Listing | Failure]
 class Transfers:
     """An empty `cluster` stands for the one that has the volume."""
 
-    def __init__(self, places: Places, jobs: ResticJobs, event_log: EventLog, clock: Clock, rng: Random) -> None:
-        self._places, self._jobs, self._event_log, self._clock, self._rng = places, jobs, event_log, clock, rng
+    def __init__(self, places: Places, jobs: ResticJobs, event_log: EventLog, clock: Clock) -> None:
+        self._places, self._jobs, self._event_log, self._clock = places, jobs, event_log, clock
         self.records, self._observations = places.pins.transfers, places.observations
         self._changed = asyncio.Event()
         self.records.listeners.append(self._note_change)
@@ -139,18 +135,11 @@ class Transfers:
 
     async def _measure(self, stored: StoredTransfer, node: str) -> Sequence[Space | Failure]:
         transfer = stored.transfer
-        actions = map(restic.Measure, transfer.volumes)
-        outcomes = await asyncio.gather(*(self._run(transfer.cluster, node, "", one) for one in actions))
-        return [one for one in outcomes if isinstance(one, Space | Failure)]
+        return await asyncio.gather(*(self._jobs.measure(transfer.cluster, node, name) for name in transfer.volumes))
 
     async def _snapshots(self, cluster: str, repository: str, volume: str, node: str = "") -> Listing | Failure:
-        outcome = await self._run(cluster, node, repository, restic.ListSnapshots(volume))
-        assert isinstance(outcome, Listing | Failure)
+        outcome = await self._jobs.listing(cluster, node, repository, restic.ListSnapshots(volume))
         return Listing(()) if isinstance(outcome, Failure) and outcome.cause is Cause.NO_REPOSITORY else outcome
-
-    async def _run(self, cluster: str, node: str, repository: str, action: restic.Action) -> restic.Outcome:
-        name = f"skep-look-{self._rng.getrandbits(48):012x}"
-        return await self._jobs.run(Order(name, cluster, node, repository, action), PROBE_S)
 
     # --- Starting and cancelling
 

@@ -42,10 +42,10 @@ class BackupFeature(Feature):
             core.marks,
             Stops(core.mounts, core.previous_logs.save),
         )
-        self.jobs = jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock)
+        self.jobs = jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock, world.rng)
         self._driver = Driver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)
-        self.stack_cargo = StackCargo(places, jobs, clock, world.rng)
-        self.transfers = Transfers(places, jobs, events, clock, world.rng)
+        self.stack_cargo = StackCargo(places, jobs, clock)
+        self.transfers = Transfers(places, jobs, events, clock)
         self.policies = policies = Policies(core.catalog, core.topology, core.pins)
         holds = core.maintenance_holds
         self._repositories = repositories = Documents(core.store, UPKEEP_PATH, UpkeepRecord)
@@ -64,7 +64,7 @@ class BackupFeature(Feature):
             holds.excuses,
             core.pause,
         )
-        self.searches = BackupSearches(places, jobs, core.supervisor, world.rng)
+        self.searches = BackupSearches(places, jobs, core.supervisor)
         jobs.listeners.append(self.searches.note)
         core.pins.search = self.searches.start
         self.last_good = core.status.monitor.last_backups = self._problems.last_good

@@ -45,7 +45,6 @@ class InstallationFeature(Feature):
             core.stack_records,
             backups.jobs,
             clock,
-            world.rng,
         )
         self.gate = RebuildGate(
             rebuilds, core.catalog, world.clusters, core.pins, backups.transfers, sets.transfers, clock

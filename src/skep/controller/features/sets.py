@@ -18,7 +18,7 @@ class SetFeature(Feature):
     def __init__(self, core: Core, backups: BackupFeature) -> None:
         records, clock, supervisor = core.stack_records, core.clock, core.supervisor
         self._is_shared = core.options.host is not None
-        plans = StackPlans(records, backups.places, backups.policies, backups.stack_cargo, backups.jobs, core.world.rng)
+        plans = StackPlans(records, backups.places, backups.policies, backups.stack_cargo, backups.jobs)
         apps = AppJobs(
             core.jobs, core.catalog, core.client_logins, core.helper_image, clock, engine_of=core.node_engines.if_known
         )

@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from random import Random
 
 from skep.controller.backups.marks import Marks
 from skep.controller.backups.restic_jobs import ResticJobs
@@ -22,7 +21,7 @@ from skep.model.engine import Node, PinnedImage
 from skep.model.errors import RefusedError
 from skep.model.lookups import LookupFailure, RegistryError
 from skep.model.rebuild import Rebuild, RebuildView
-from skep.model.restic import Cause, Failure, Listing, ListSnapshots, Order
+from skep.model.restic import Cause, Failure, Listing, ListSnapshots
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
 from skep.model.stack_transfers import StackTransferKind
 from skep.model.state import ServiceImage
@@ -60,7 +59,6 @@ class Rebuilds:
     records: StackTransferRecords
     restic: ResticJobs
     clock: Clock
-    rng: Random
     _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def prepare(
@@ -191,11 +189,9 @@ class Rebuilds:
         """Not all nodes may reach the repository, or have its folder."""
         failure = Failure(Cause.NOT_STARTED, "no node is ready to run restic")
         for node in filter(is_open, nodes):
-            name = f"skep-look-{self.rng.getrandbits(48):012x}"
-            outcome = await self.restic.run(Order(name, self.cluster, node.id, repository, ListSnapshots()), SEARCH_S)
+            outcome = await self.restic.listing(self.cluster, node.id, repository, ListSnapshots(), SEARCH_S)
             if isinstance(outcome, Listing):
                 return outcome
-            assert isinstance(outcome, Failure)
             failure = outcome
         return failure
 

@@ -34,6 +34,7 @@ from skep.model.restic import (
 from skep.model.stack_objects import ClusterObject
 from skep.planner.backups.new_secrets import change_of, deciding_node, is_absent, is_moved, left_behind
 from skep.planner.backups.problems import REPOSITORY
+from skep.planner.backups.reports import noun_and_name
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.ports import Clock, Secrets
 
@@ -154,7 +155,7 @@ class RepositoryDeliveries:
         until_s = self.clock.monotonic_s() + TRANSFERS_S
         while busy := next((use for use in self.transfers.in_use() if use.repository == name), None):
             if self.clock.monotonic_s() >= until_s:
-                subject = f"stack {busy.stack}" if busy.stack else f"volume {busy.volume}"
+                subject = " ".join(noun_and_name(busy))
                 raise RefusedError(f"{subject} is being copied. Run `skep install` again afterwards")
             await self.clock.sleep(1.0)
 

@@ -2,20 +2,18 @@
 
 import asyncio
 from dataclasses import dataclass, replace
-from random import Random
 
 from skep.controller.backups.places import Places
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.stack_cargo import StackCargo
-from skep.controller.backups.transfers import PROBE_S
 from skep.controller.repository.revisions import must_not_run
 from skep.controller.repository.stack_history import current_deploy
 from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.model.app_jobs import scratch_name
 from skep.model.backup_sets import BackupSet
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError, did_you_mean
-from skep.model.restic import Action, Cause, Failure, Listing, ListSets, Measure, Order, Outcome, Space
+from skep.model.restic import Cause, Failure, Listing, ListSets, Space
 from skep.model.spec import Key, Kind
 from skep.model.stack_transfers import StackTransferPlanView, StackTransferRequest, StoredStackTransfer
 from skep.planner.backups.members import CoveredStack
@@ -39,7 +37,6 @@ class StackPlans:
     policies: Policies
     cargo: StackCargo
     jobs: ResticJobs
-    rng: Random
 
     # --- Stacks
 
@@ -72,24 +69,11 @@ class StackPlans:
         data = await self.places.read(stack.cluster, [member.volume for member in stack.members])
         return StackSight(stack, data, revision, bool(document and _is_deploying(document, revision)), stopped)
 
-    # --- Jobs that only read
-
     async def listing(self, sight: StackSight, repository: str) -> Listing | Failure:
         """The job runs beside the volumes if it can, because a folder repository may be only there."""
         homes = (site_of(sight.data, member.volume).node for member in sight.stack.members)
         node = next((home.id for home in homes if home and not closed_why(home)), "")
-        outcome = await self._run(sight.stack.cluster, node, repository, ListSets(sight.stack.name))
-        assert isinstance(outcome, Listing | Failure)
-        return outcome
-
-    async def _measure(self, cluster: str, node: str, volume: str) -> Space | Failure:
-        outcome = await self._run(cluster, node, "", Measure(volume))
-        assert isinstance(outcome, Space | Failure)
-        return outcome
-
-    async def _run(self, cluster: str, node: str, repository: str, action: Action) -> Outcome:
-        name = f"skep-look-{self.rng.getrandbits(48):012x}"
-        return await self.jobs.run(Order(name, cluster, node, repository, action), PROBE_S)
+        return await self.jobs.listing(sight.stack.cluster, node, repository, ListSets(sight.stack.name))
 
     # --- Plans
 
@@ -100,7 +84,9 @@ class StackPlans:
         if request.kind is BACKUP:
             return await self._backup(stored, sight)
         backup, warnings = (known, []) if known else await self._choose(request, stored.transfer.repository, sight)
-        return await (self._drill if request.kind is DRILL else self._restore)(request, stored, sight, backup, warnings)
+        if request.kind is DRILL:
+            return await self._drill(request, stored, sight, backup)
+        return await self._restore(request, stored, sight, backup, warnings)
 
     async def _backup(self, stored: StoredStackTransfer, sight: StackSight) -> Planned:
         stack = sight.stack
@@ -108,7 +94,7 @@ class StackPlans:
             raise RefusedError(refusal)
         inner = await self.cargo.plan(plans.cargo_request(stored, stack, plans.backup_cargo(sight)))
         dumps = [item for item in inner.cargo if item.is_dump]
-        spaces = await asyncio.gather(*(self._measure(stack.cluster, item.home_id, item.volume) for item in dumps))
+        spaces = await asyncio.gather(*(self.jobs.measure(stack.cluster, item.home_id, item.volume) for item in dumps))
         measured = list(zip(dumps, spaces, strict=True))
         sizes = tuple((item.volume, space.size_bytes) for item, space in measured if isinstance(space, Space))
         stored = replace(plans.with_cargo(stored, stack, inner.cargo), volume_bytes=sizes, basis=sight.basis)
@@ -171,12 +157,7 @@ class StackPlans:
         return stored, plans.plan_view(stored, inner.view, [*warnings, *plans.restore_notes(stored, stack), *notes])
 
     async def _drill(
-        self,
-        request: StackTransferRequest,
-        stored: StoredStackTransfer,
-        sight: StackSight,
-        backup: BackupSet,
-        warnings: list[str],
+        self, request: StackTransferRequest, stored: StoredStackTransfer, sight: StackSight, backup: BackupSet
     ) -> Planned:
         stack, free, refusals = sight.stack, dict[str, int | Failure](), list[str]()
         node_id = await self.places.find_node(request.node, stack.cluster) if request.node else ""
@@ -185,9 +166,9 @@ class StackPlans:
                 sorted({item.target_id for item in cargo}.difference(free)),
                 scratch_name(stored.owner, "disk"),
             )
-            spaces = await asyncio.gather(*(self._measure(stack.cluster, node, absent) for node in nodes))
+            spaces = await asyncio.gather(*(self.jobs.measure(stack.cluster, node, absent) for node in nodes))
             free |= zip(nodes, map(plans.free_bytes, spaces), strict=True)
-            placed = plans.with_cargo(plans.with_set(stored, backup, warnings), stack, cargo, backup)
+            placed = plans.with_cargo(plans.with_set(stored, backup, ()), stack, cargo, backup)
             shortages, notes = plans.check_space(placed, plans.scratch_bytes(placed), free)
             if not shortages and not any(isinstance(free[item.target_id], Failure) for item in cargo):
                 changes = plans.image_notes(sight, backup)

@@ -26,11 +26,12 @@ from skep.model.stack_transfers import (
     StoredStackTransfers,
 )
 from skep.model.transfers import StoredTransfer, TransferState
-from skep.planner.backups.plans import new_id
+from skep.planner.backups.plans import busy_refusal, new_id, repository_for
 from skep.planner.backups.policy_checks import policy_text
+from skep.planner.backups.reports import subject_of
 from skep.planner.sets import plans, records, steps
 from skep.planner.sets.choice import sets_of
-from skep.planner.sets.reports import busy_refusal, event_of, subject_of
+from skep.planner.sets.reports import event_of
 from skep.planner.sets.sight import StackSight
 from skep.planner.sets.steps import BACKUP, DRILL
 from skep.planner.stacks.deploy import OPEN, Gated
@@ -65,7 +66,7 @@ class StackTransfers:
         self, request: StackTransferRequest, sight: StackSight, known: BackupSet | None = None
     ) -> Planned:
         self._require_idle(request.stack)
-        repository = plans.repository_for(request, sight.stack.policy.to, self._plans.jobs.repositories)
+        repository = repository_for(request, sight.stack.policy, self._plans.jobs.repositories)
         bare = plans.bare_transfer(request, sight.stack.cluster, repository, self._clock.wall_s())
         return await self._plans.prepare(bare, sight, known)
 
@@ -217,7 +218,7 @@ class StackTransfers:
             self._plans.jobs.repositories,
         )
         if repository:
-            plans.repository_for(StackTransferRequest(DRILL, stack, "", repository=repository), "", every)
+            repository_for(StackTransferRequest(DRILL, stack, "", repository=repository), None, every)
         good = (transfer for transfer in record.transfers if transfer.state is TransferState.SUCCEEDED)
         used = {covered.policy.to, *(transfer.repository for transfer in good)}.intersection(every)
         names = [repository] if repository else sorted(used or every)

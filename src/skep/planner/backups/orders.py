@@ -30,7 +30,7 @@ def new_job(stored: StoredTransfer, cargo: Cargo, serial: int) -> StoredJob:
 
 
 def set_of(stored: StoredTransfer) -> SetName | None:
-    """The set to which the transfer's snapshots belong. Its seal confirms them, or they are discarded with it."""
+    """The set to which the transfer's snapshots belong. They count once its seal names them."""
     transfer = stored.transfer
     return SetName(transfer.stack, stored.set_id) if transfer.stack and transfer.kind is TransferKind.BACKUP else None
 

@@ -18,7 +18,7 @@ from skep.model.runs import RUN_LABEL
 from skep.model.service_stop import without_stop
 from skep.model.sizes import size_text
 from skep.model.spec import WorkloadSpec
-from skep.model.stack_transfers import StackTransferRequest
+from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRequest
 from skep.model.transfers import (
     Cargo,
     Reservation,
@@ -41,7 +41,7 @@ from skep.model.volumes import (
 )
 from skep.planner.backups.policy_checks import why_unsuited
 from skep.planner.backups.records import mounted, unloaded
-from skep.planner.backups.reports import ID_SHOWN, describe_step, subject_of
+from skep.planner.backups.reports import ID_SHOWN, describe_step, noun_and_name, subject_of
 from skep.planner.backups.sight import Sight, stopped_services
 from skep.planner.backups.steps import is_live, is_worth_saving, steps_of, unmanaged_refusal
 from skep.planner.explain.object_problems import listing
@@ -67,7 +67,9 @@ class Route:
     refusals: tuple[str, ...] = ()
 
 
-def repository_for(request: TransferRequest, policy: BackupPolicy | None, known: Collection[str]) -> str:
+def repository_for(
+    request: TransferRequest | StackTransferRequest, policy: BackupPolicy | None, known: Collection[str]
+) -> str:
     """The named repository, or that of the policy, or the only one."""
     name = request.repository or (policy.to if policy else "")
     if name and name not in known:
@@ -75,10 +77,9 @@ def repository_for(request: TransferRequest, policy: BackupPolicy | None, known:
     if not known:
         raise RefusedError(f"a {request.kind} needs a repository. Add [repositories.NAME] to the server's settings")
     if not name and len(known) > 1:
-        flag = "--from" if request.kind is RESTORE else "--to"
-        raise RefusedError(
-            f"volume {request.volume} has no backup policy. Add {flag} with {' or '.join(sorted(known))}"
-        )
+        flag = "--to" if request.kind in (BACKUP, MOVE, StackTransferKind.BACKUP) else "--from"
+        owner = f"volume {request.volume}" if isinstance(request, TransferRequest) else f"stack {request.stack}"
+        raise RefusedError(f"{owner} has no backup policy. Add {flag} with {' or '.join(sorted(known))}")
     return name or min(known)
 
 
@@ -358,9 +359,9 @@ def was_partial(cargo: Cargo, target_id: str, record: TransferRecord) -> bool:
     return is_damaged or any(copy.node_id == target_id and not copy.is_whole for copy in record.old_copies)
 
 
-def busy_refusal(active: Transfer | Reservation) -> str:
-    """The refusal of any change to a volume that has this transfer."""
-    noun, name = ("stack", active.stack) if active.stack else ("volume", active.volume)
+def busy_refusal(active: Transfer | StackTransfer | Reservation) -> str:
+    """The refusal of any change to a volume or stack that has this transfer."""
+    noun, name = noun_and_name(active)
     return f"{subject_of(active)} is running. Run `skep {noun} wait {name}` or `skep {noun} cancel {name}` first"
 
 

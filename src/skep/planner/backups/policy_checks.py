@@ -55,12 +55,8 @@ def policy_faults(spec: WorkloadSpec, cluster: ClusterFacts, repositories: Colle
 
 def repository_fault(name: str, repositories: Collection[str], path: str) -> Fault:
     """The fault of a policy whose repository is unknown."""
-    return Fault(unknown_repository(name) + (did_you_mean(name, repositories) or _choices(repositories)), path)
-
-
-def unknown_repository(name: str) -> str:
-    """The start of the fault of a policy's `to`."""
-    return f"the server's settings have no [repositories.{name}]"
+    hint = did_you_mean(name, repositories) or _choices(repositories)
+    return Fault(f"the server's settings have no [repositories.{name}]{hint}", path)
 
 
 def _choices(repositories: Collection[str]) -> str:

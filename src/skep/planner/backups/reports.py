@@ -3,6 +3,7 @@
 from skep.model.durations import duration_text
 from skep.model.restic import Cause
 from skep.model.sizes import size_text
+from skep.model.stack_transfers import StackTransfer
 from skep.model.transfers import SAVING, Reservation, Step, StoredTransfer, Transfer, TransferKind, TransferState
 from skep.planner.explain.object_problems import listing
 
@@ -73,9 +74,16 @@ def undo_commands(stored: StoredTransfer) -> tuple[str, ...]:
     return (f"skep stack stop {stack} --wait", *commands, f"skep stack start {stack}") if commands else ()
 
 
-def subject_of(transfer: Transfer | Reservation) -> str:
+def noun_and_name(transfer: Transfer | StackTransfer | Reservation) -> tuple[str, str]:
+    """The word `stack` or `volume`, and its name."""
+    if isinstance(transfer, StackTransfer) or transfer.stack:
+        return "stack", transfer.stack
+    return "volume", transfer.volume
+
+
+def subject_of(transfer: Transfer | StackTransfer | Reservation) -> str:
     """`the move of volume shop_data`, or `the backup of stack shop`."""
-    return f"the {transfer.kind} of " + (f"stack {transfer.stack}" if transfer.stack else f"volume {transfer.volume}")
+    return f"the {transfer.kind} of {' '.join(noun_and_name(transfer))}"
 
 
 def _title(transfer: Transfer) -> str:

@@ -1,14 +1,14 @@
 """Turns a request into a stack transfer and its plan: the parts, a drill's nodes, the space, and the notes."""
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from skep.model.app_jobs import scratch_name
 from skep.model.backup_sets import BackupSet, Part, new_set_id
 from skep.model.durations import time_text
 from skep.model.engine import Node
-from skep.model.errors import NotFoundError, RefusedError, did_you_mean
+from skep.model.errors import RefusedError
 from skep.model.images import same_image
 from skep.model.restic import Failure, Listing, Space
 from skep.model.sizes import size_text
@@ -37,19 +37,6 @@ from skep.planner.volumes.sites import site_of
 
 HEADROOM = 1.25
 """Scratch data must fit this many times. A dump grows, a load writes a journal, and the live services write on."""
-
-
-def repository_for(request: StackTransferRequest, default: str, known: Collection[str]) -> str:
-    """The named repository, or that of the policy, or the only one."""
-    name = request.repository or default
-    if name and name not in known:
-        raise NotFoundError(f"the settings have no [repositories.{name}]{did_you_mean(name, known)}")
-    if not known:
-        raise RefusedError(f"a {request.kind} needs a repository. Add [repositories.NAME] to the server's settings")
-    if not name and len(known) > 1:
-        flag = "--to" if request.kind is BACKUP else "--from"
-        raise RefusedError(f"stack {request.stack} has no backup policy. Add {flag} with {' or '.join(sorted(known))}")
-    return name or min(known)
 
 
 def bare_transfer(request: StackTransferRequest, cluster: str, repository: str, now_s: float) -> StoredStackTransfer:
@@ -93,7 +80,6 @@ def cargo_request(stored: StoredStackTransfer, stack: CoveredStack, cargo: Seque
         request.node,
         stack.policy.stop_deadline_s,
         request.no_save or bool(request.fill),
-        request.force,
     )
 
 

@@ -17,8 +17,7 @@ from skep.planner.backups.problems import SHOWN_S
 from skep.planner.overdue import Recurrence, overdue_s
 from skep.planner.schedules import LATE_MAX_S
 from skep.planner.sets.due_times import turn_s
-
-BACKUP, RESTORE, DRILL = StackTransferKind.BACKUP, StackTransferKind.RESTORE, StackTransferKind.DRILL
+from skep.planner.sets.steps import BACKUP, DRILL, RESTORE
 
 OVERDUE = {BACKUP: "BackupOverdue", DRILL: "DrillOverdue"}
 _FAILED = {BACKUP: "BackupFailed", RESTORE: "RestoreFailed", DRILL: "DrillFailed"}

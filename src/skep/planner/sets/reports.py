@@ -4,7 +4,7 @@ from skep.model.durations import duration_text, time_text
 from skep.model.sizes import size_text
 from skep.model.stack_transfers import StackStep, StackTransfer, StoredStackTransfer, StoredStep
 from skep.model.transfers import TransferState
-from skep.planner.backups.reports import ID_SHOWN
+from skep.planner.backups.reports import ID_SHOWN, subject_of
 from skep.planner.explain.object_problems import listing
 
 _STEPS = {
@@ -38,17 +38,6 @@ def describe_step(stored: StoredStackTransfer, step: StoredStep, *, in_plan: boo
         node=next((part.node for part in transfer.parts if part.volume == step.volume), ""),
         repository=transfer.repository,
     )
-
-
-def subject_of(transfer: StackTransfer) -> str:
-    """`the drill of stack shop`."""
-    return f"the {transfer.kind} of stack {transfer.stack}"
-
-
-def busy_refusal(active: StackTransfer) -> str:
-    """The refusal of a second transfer."""
-    stack = active.stack
-    return f"{subject_of(active)} is running. Run `skep stack wait {stack}` or `skep stack cancel {stack}` first"
 
 
 def event_of(transfer: StackTransfer) -> tuple[str, str]:
