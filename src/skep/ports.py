@@ -11,6 +11,7 @@ from typing import Protocol, TypeGuard, TypeVar, runtime_checkable
 
 from skep.model.alerts import Message, Receiver, ReceiverAnswer
 from skep.model.cleaning import HeldImage
+from skep.model.commit import Commit
 from skep.model.engine import (
     Compute,
     Container,
@@ -726,6 +727,23 @@ class UrlProbes(Protocol):
     """Each call is one GET with a time limit, and a failure is a reply. No reply repeats the URL's query."""
 
     async def probe(self, check: UrlCheck) -> UrlReply: ...
+
+
+# --- Git
+
+
+class Source(Protocol):
+    """The git repository of an installation. Each call has a time limit, and no error repeats the login.
+
+    Both methods raise InvalidError for an impossible name of a branch, NotFoundError for a missing branch, and
+    UnavailableError for all that is no fault of a commit, including a refused login or host key.
+    """
+
+    async def head(self, branch: str) -> str:
+        """The full ID of the branch's newest commit. Fetches nothing."""
+
+    async def read(self, branch: str) -> Commit:
+        """The branch's newest commit, which may be newer than the last `head`. Raises CommitRefusedError."""
 
 
 # --- Optional interfaces

@@ -1,0 +1,76 @@
+"""A git repository that holds an installation's folder, and the stacks of one of its commits."""
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from skep.model.errors import Fault, InvalidError
+from skep.model.spec import StackSpec
+
+_NO_BRANCH = re.compile(r"^-|^HEAD$|[ ~^:?*\[\\]|\.\.|@\{|\.$|(^|/)(\.|/|$)|\.lock(/|$)")
+
+
+def branch_fault(name: str) -> str:
+    """Empty for a name that git allows for a branch."""
+    is_valid = name.isprintable() and len(name) <= 255 and not _NO_BRANCH.search(name)
+    return "" if is_valid else "must be the name of a branch, such as main"
+
+
+@dataclass(frozen=True, slots=True)
+class Remote:
+    """A repository and its login. The bytes are the contents of files, as users have saved them.
+
+    host_keys: the SSH server's public keys, each as `TYPE BASE64`. No other key is trusted.
+    ca: the authorities of an HTTPS server, in PEM. Empty for those of the system.
+    """
+
+    url: str
+    ssh_key: bytes = field(default=b"", repr=False)
+    host_keys: tuple[str, ...] = ()
+    username: str = ""
+    password: bytes = field(default=b"", repr=False)
+    ca: bytes = field(default=b"", repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class CommitInfo:
+    """`id` is the full hash. `author` (a name, which git does not verify) and `subject` are short printable lines."""
+
+    id: str
+    author: str = ""
+    subject: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class CommitStack:
+    """A stack that is ready to deploy. `mark` equals that of `skep install` for the same content.
+
+    file: relative to the installation's folder. locate: adds the file and line to a fault that a server has found.
+    """
+
+    file: str
+    spec: StackSpec = field(repr=False)
+    mark: str
+    warnings: tuple[Fault, ...] = ()
+    locate: Callable[[Fault], Fault] = field(default=lambda fault: fault, repr=False, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Commit:
+    """The installation's folder in a commit. A stack is removed only if neither `stacks` nor `unreadable` names it.
+
+    setup: keyed digests of the values in machines.yaml and skep.toml, by these names. Only `skep install` applies them.
+    """
+
+    info: CommitInfo
+    stacks: Mapping[str, CommitStack]
+    unreadable: Mapping[str, tuple[Fault, ...]] = field(default_factory=dict)
+    setup: Mapping[str, str] = field(default_factory=dict)
+
+
+class CommitRefusedError(InvalidError):
+    """The commit says nothing about the stacks: it is too large, or lacks this installation. Wait for the next one."""
+
+    def __init__(self, info: CommitInfo, faults: Sequence[Fault]) -> None:
+        super().__init__(tuple(faults))
+        self.info = info
