@@ -1,0 +1,148 @@
+"""The source: the branch of a git repository that delivers an installation's stacks.
+
+Times are wall times, or 0. The docstrings of views become OpenAPI descriptions, so they use the JSON field names.
+"""
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from skep.model.views import PlanView
+
+IMAGE_WAIT_S = 1800.0
+"""A stack waits this long for a missing image, since a push often comes before its build."""
+
+EARLIER_MAX = 20
+
+
+@dataclass(frozen=True, slots=True)
+class SourceOptions:
+    """`url` is shown to viewers, so it has no login. `path` is the folder in the repository, or empty for its root."""
+
+    url: str
+    branch: str = "main"
+    path: str = ""
+    interval_s: float = 120.0
+    prune: bool = False
+
+
+class SourceState(StrEnum):
+    """`synced`: skep has seen each stack of the commit succeed. `failed`: only a commit or a user changes that.
+
+    `syncing` includes the retries of stacks. `unreachable`: the last poll has failed, and is retried.
+    """
+
+    SYNCING = "syncing"
+    SYNCED = "synced"
+    FAILED = "failed"
+    UNREACHABLE = "unreachable"
+    PAUSED = "paused"
+
+
+class SyncState(StrEnum):
+    """The state of a stack in the source. `waiting`: for an image or the cluster, and retried.
+
+    `by-hand`: the commit's version has succeeded, and a user has changed or removed the stack since.
+    The last three are no longer in the commit. `orphaned` stays since pruning is off, and `held` since it is unsafe.
+    """
+
+    PENDING = "pending"
+    WAITING = "waiting"
+    DEPLOYING = "deploying"
+    SYNCED = "synced"
+    FAILED = "failed"
+    BY_HAND = "by-hand"
+    REMOVING = "removing"
+    ORPHANED = "orphaned"
+    HELD = "held"
+
+
+@dataclass(frozen=True, slots=True)
+class CommitView:
+    """`id` is the full hash. `author` and `subject` are the committer's own text, which nothing has verified."""
+
+    id: str
+    author: str = ""
+    subject: str = ""
+
+    @property
+    def short(self) -> str:
+        return self.id[:8]
+
+
+@dataclass(frozen=True, slots=True)
+class SourcePause:
+    """A pause of the source. Deploys that have begun go on."""
+
+    who: str
+    why: str
+    since_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class SourceStackView:
+    """A stack of the source. `commit` is the one that last changed it. `detail` explains the `state`."""
+
+    name: str
+    state: SyncState
+    commit: str
+    detail: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class SourceView:
+    """The `state` of the newest `commit` that skep has read, which is null at first. `detail` explains the state.
+
+    After a request to sync, the state is `syncing` until the branch has been read again.
+    `earlier` are the IDs of the last 20 commits that skep read before it, newest first.
+    `hasSynced`: the source has taken over the stacks, so `skep install` deploys none.
+    `needsInstall` names the commit's files that only `skep install` can deliver, and that differ from its last run.
+    `polledAtSeconds` is the time of this leader's last successful poll.
+    """
+
+    url: str
+    branch: str
+    path: str
+    interval_s: float
+    prune: bool
+    state: SourceState
+    detail: str = ""
+    commit: CommitView | None = None
+    earlier: tuple[str, ...] = ()
+    stacks: tuple[SourceStackView, ...] = ()
+    paused: SourcePause | None = None
+    has_synced: bool = False
+    needs_install: tuple[str, ...] = ()
+    polled_at_s: float = 0.0
+
+
+class SyncAction(StrEnum):
+    """`keep`: the stack differs from the commit, and stays. `fail`: its deploy or removal would not start now."""
+
+    DEPLOY = "deploy"
+    REMOVE = "remove"
+    UNCHANGED = "unchanged"
+    KEEP = "keep"
+    FAIL = "fail"
+
+
+@dataclass(frozen=True, slots=True)
+class SourceStackPlan:
+    """The effect of a sync on a stack. `plan` is null unless it is deployed or removed. `faults` explain `fail`."""
+
+    name: str
+    action: SyncAction
+    plan: PlanView | None = None
+    faults: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class SourcePlanView:
+    """The effects of a sync of `commit`. `hold` is the reason why none of them would happen, or empty."""
+
+    branch: str
+    commit: CommitView
+    stacks: tuple[SourceStackPlan, ...] = ()
+    hold: str = ""
+    needs_install: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
