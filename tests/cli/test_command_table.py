@@ -1,12 +1,13 @@
 """Every row of the command table can be parsed, and fits its function."""
 
+import re
 from inspect import signature
 
 import click
 import pytest
 
 from skep.cli import parser
-from skep.cli.command_table import COMMANDS, CONNECTION
+from skep.cli.command_table import COMMANDS, CONNECTION, SECTIONS
 from skep.cli.parameters import Command
 
 CLIENT_OPTIONS = {one.name for one in CONNECTION}
@@ -66,3 +67,22 @@ def test_words_for_the_parts_of_a_line_are_unique() -> None:
         names = [one.name for one in parameters]
         flags = [flag for one in parameters for flag in one.opts]
         assert (len(set(names)), len(set(flags))) == (len(names), len(flags))
+
+
+def _listed(path: list[str], capsys: pytest.CaptureFixture[str]) -> list[str]:
+    with pytest.raises(click.exceptions.Exit):
+        parser.read([*path, "--help"])
+    return re.findall(r"^  (\w\S*)  ", capsys.readouterr().out, re.MULTILINE)
+
+
+def test_help_begins_with_the_first_steps(capsys: pytest.CaptureFixture[str]) -> None:
+    assert _listed([], capsys)[:3] == ["init", "install", "status"]
+
+
+def test_help_lists_every_command_once(capsys: pytest.CaptureFixture[str]) -> None:
+    found = [
+        (first, *rest)
+        for first in _listed([], capsys)
+        for rest in (zip(_listed([first], capsys)) if first in SECTIONS else [()])
+    ]
+    assert sorted(found) == sorted(row.path for row in COMMANDS), "add the command to TASKS"

@@ -738,6 +738,21 @@ COMMANDS = (
     Command("completion", "completion:completion", [argument("shell", choices=("bash", "zsh", "fish"))], client=False),
 )
 
+TASKS = {
+    "First steps": ("init", "install", "status", "open"),
+    "Deploy and run services": ("stack", "secret", "workload", "job", "run"),
+    "Apply spec files": ("plan", "apply", "wait", "delete"),
+    "Watch and troubleshoot": ("top", "events", "logs", "exec", "doctor", "notify"),
+    "Keep and recover data": ("volume", "recover", "resume"),
+    "Manage hosts": ("node", "drain", "activate", "maintain", "cluster", "group", "uninstall"),
+    "Run skep's own server": (
+        *("serve", "systemd-unit", "config", "certs", "leader"),
+        *("backup", "restore", "store", "plugin", "image", "down"),
+    ),
+    "Other": ("version", "completion"),
+}
+"""The headings of `skep --help` and of the reference. The first word of every command is under exactly one."""
+
 SECTIONS = {
     "group": "Manage groups of machines.",
     "workload": "Manage workloads.",

@@ -5,7 +5,7 @@ from typing import Any, NoReturn
 import click
 
 import skep
-from skep.cli.command_table import ALIASES, COMMANDS, CONNECTION, SECTIONS
+from skep.cli.command_table import ALIASES, COMMANDS, CONNECTION, SECTIONS, TASKS
 from skep.cli.parameters import Command
 
 HELP_WORDS = {
@@ -65,6 +65,11 @@ def _help(row: Command) -> str:
     """The function's docstring. Placeholders are filled in for the commands that several kinds share."""
     text = row.load().__doc__ or ""
     return text.format(kind=row.path[0], command=row.path[-1], **HELP_WORDS[row.path[0]]) if row.fixed else text
+
+
+def summary(command: click.Command) -> str:
+    """The first line of a command's help."""
+    return (command.help or "").partition("\n")[0]
 
 
 def _stack_option_hint(command: str, option: str) -> str:
@@ -171,13 +176,18 @@ class TableGroup(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         cmd_name = ALIASES.get(" ".join((*self._path, cmd_name)), cmd_name)
-        row = self._rows.get(cmd_name)
-        if row is None:
-            return None
-        path = (*self._path, cmd_name)
-        if row.path == path:
-            return TableCommand(row)
-        return TableGroup(path, name=cmd_name, help=SECTIONS[cmd_name])
+        return self._command(cmd_name) if cmd_name in self._rows else None
+
+    def _command(self, name: str) -> click.Command:
+        row, path = self._rows[name], (*self._path, name)
+        return TableCommand(row) if row.path == path else TableGroup(path, name=name, help=SECTIONS[name])
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the commands by task, in one column. Click would cut long summaries off."""
+        width = max(map(len, self._rows))
+        for heading, names in ({"Commands": tuple(self._rows)} if self._path else TASKS).items():
+            with formatter.section(heading):
+                formatter.write_dl([(name.ljust(width), summary(self._command(name))) for name in names])
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
