@@ -65,6 +65,9 @@ find_python() {
   die "Python 3.11 or newer was not found as python3. Install it (apt-get install python3), and run this again."
 }
 
+# need_ensurepip PYTHON: Debian ships this part of venv as a package of its own.
+need_ensurepip() { "$1" -c 'import ensurepip' 2>/dev/null || need_packages "python$(python_version "$1")-venv"; }
+
 # make_venv PYTHON FOLDER LOCK: installs the locked dependencies and skep (editable), unless they are up to date.
 # Compiles bytecode, which makes the server's imports three times faster.
 make_venv() {
@@ -76,7 +79,7 @@ make_venv() {
   fi
   say "Installing $lock into ${folder#"$root"/}"
   rm -f "$folder/stamp"
-  "$python" -c 'import ensurepip' 2>/dev/null || need_packages "python$(python_version "$python")-venv"
+  need_ensurepip "$python"
   # After an upgrade of the system, the folder's python may be a newer one that finds none of its packages.
   "$folder/bin/pip" --version >/dev/null 2>&1 || "$python" -m venv --clear "$folder"
   "$folder/bin/pip" install -qq --disable-pip-version-check --require-hashes -r requirements-uv.lock ||

@@ -64,7 +64,7 @@ def test_groups_with_a_possessive_quantifier_are_atomic() -> None:
 
 def test_locks_name_no_hosts() -> None:
     locks = [*ROOT.glob("requirements*.lock"), *ROOT.glob("src/**/*.lock")]
-    assert len(locks) == 4
+    assert len(locks) == 5
     assert _told(house.lock_faults(locks)) == ""
 
 
