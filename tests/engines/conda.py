@@ -8,7 +8,7 @@ from tests.engines.cache import cached
 from tests.engines.host import EngineMissingError
 from tests.engines.newer import BUILD_WITHIN_S
 
-VERSIONS = {"docker-compose": "5.5.1", "rclone": "1.73.3", "traefik": "3.7.1"}
+VERSIONS = {"docker-compose": "5.5.1", "gitea": "1.25.5", "rclone": "1.73.3", "traefik": "3.7.1"}
 """Debian's rclone is too old to serve S3."""
 
 
