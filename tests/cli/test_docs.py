@@ -1,4 +1,4 @@
-"""docs/cli.md lists every command and column, and docs/troubleshooting.md every state and reason."""
+"""docs/cli.md lists every command and column, and docs/reference/problems.md every state and reason."""
 
 from pathlib import Path
 
@@ -15,7 +15,7 @@ from tests.cli.shell import GOLDEN
 
 DOCS = Path(__file__).parents[2] / "docs"
 PAGE = (DOCS / "cli.md").read_text()
-TROUBLESHOOTING = (DOCS / "troubleshooting.md").read_text()
+PROBLEMS = (DOCS / "reference/problems.md").read_text()
 
 
 def test_every_command_is_described() -> None:
@@ -55,11 +55,11 @@ def test_the_columns_that_are_printed_are_listed(name: str) -> None:
 
 def test_every_state_is_explained() -> None:
     for word in ("Ready", "Pending", "Progressing", "Removing", *(word for _, _, word in PROBLEM_STATES)):
-        assert f"| {word} |" in TROUBLESHOOTING
+        assert f"| {word} |" in PROBLEMS
 
 
 def test_every_condition_and_every_reason_of_the_planner_is_explained() -> None:
-    rows = [line for line in TROUBLESHOOTING.splitlines() if line.count("|") == 5]
+    rows = [line for line in PROBLEMS.splitlines() if line.count("|") == 5]
     told = {line.split("|")[1].split()[0] for line in rows if line.split("|")[1].split()}
     assert [kind.value for kind in ConditionType if kind.value not in told] == []
     reasons = " ".join(line.split("|")[2] for line in rows)

@@ -1,4 +1,4 @@
-"""Posts a message as JSON, signed as in Standard Webhooks, and sends heartbeats. docs/alerts.md has the format."""
+"""Posts signed JSON, as in Standard Webhooks, and sends heartbeats. docs/reference/alerts.md has the format."""
 
 import base64
 import hmac

@@ -494,7 +494,7 @@ TLS files from all sources are merged by name.
 |---|---|
 | Docker Engine 20.10, 26.1 and 28.5 | Tested. 26.1 and 28.5 are tested with the containerd image store too. |
 | Other versions from 20.10 on | Supported. Engine 29 is handled as its source says; no test runs it. |
-| Docker Engine before 20.10 | Refused, except behind a [classic Swarm](workloads.md#on-a-classic-swarm). |
+| Docker Engine before 20.10 | Refused, except behind a [classic Swarm](reference/workloads.md#on-a-classic-swarm). |
 | Podman | Refused. Its list of containers does not show their health. |
 
 | Endpoint | Connection |

@@ -29,7 +29,7 @@ def view(*reasons: str, **fields: Any) -> KeyView:
 
 
 def documented_reasons() -> set[str]:
-    text = (Path(__file__).parents[3] / "docs/troubleshooting.md").read_text()
+    text = (Path(__file__).parents[3] / "docs/reference/problems.md").read_text()
     section = text.partition("\n## Conditions and reasons")[2].partition("\n## ")[0]
     cells = re.findall(r"^\| [^|]+ \| ([^|]+) \|", section, re.MULTILINE)
     return {reason for cell in cells for reason in cell.split(", ")} - {"Reason"}

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from skep.model.installation import Database, HostState, Membership, Stamp, StoreKind
 from skep.planner.installation.survey import Survey, addresses, is_manager, is_split, named, platform_of
 
-_MOVE_STATE = "Remove it. To keep its state, use `skep backup` and `skep restore`, as docs/installation.md shows"
+_MOVE_STATE = "Remove it. To keep its state, use `skep backup` and `skep restore` (docs/reference/install.md)"
 _GIVE_UP = "To give up a host's store, run `systemctl disable --now skep` there, and rename /opt/skep and /var/lib/skep"
 _TABLES = ("clusters.", "notify.", "repositories.")
 
