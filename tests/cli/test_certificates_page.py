@@ -17,7 +17,9 @@ import pytest
 from tests.conditions import until
 from tests.engines.host import host_engine
 
-PAGE = (Path(__file__).parent.parent.parent / "docs" / "certificates.md").read_text()
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = (DOCS / "certificates.md").read_text()
+REFERENCE = (DOCS / "reference/access.md").read_text()
 BLOCKS = re.findall(r"^```sh ?(\w*)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 """Where each is run (empty for here, else with a server or as its user), and its commands."""
 BOTH, RENEWED, NEW = (script for _, script in BLOCKS[8:11])
@@ -94,7 +96,7 @@ def test_the_commands_work_as_printed(home: Path) -> None:
 def test_modes_are_as_printed(home: Path, file: str) -> None:
     run(home, BLOCKS[0][1])
     mode = (home / ".local/state/skep/certs" / file).stat().st_mode & 0o777
-    (row,) = [line for line in PAGE.splitlines() if f"`{file.replace('node-1', 'NAME')}` |" in line]
+    (row,) = [line for line in REFERENCE.splitlines() if f"`{file.replace('node-1', 'NAME')}` |" in line]
     assert row.endswith(f"| {mode:04o} |")
 
 
