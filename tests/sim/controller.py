@@ -22,6 +22,7 @@ from skep.model.errors import StaleTermError
 from skep.model.installed import Installed
 from skep.model.leadership import Host
 from skep.model.restic import Repository
+from skep.model.source import SourceOptions
 from skep.model.views import Caller, KeyView
 from skep.plugins.flavors.combo import ComboFlavor
 from skep.plugins.flavors.swarm import SwarmFlavor
@@ -33,6 +34,7 @@ from skep.store.memory import MemoryStore
 from tests.fakes.host_control import System
 from tests.fakes.kernel import Faults
 from tests.fakes.senders import FakeSenders
+from tests.fakes.source import FakeSource
 from tests.fakes.url_probes import FakeUrlProbes
 from tests.sim.faults import Gate, GatedClock, GatedEngines, GatedStore, gated_host_control, gated_instances
 from tests.sim.loop import SimClock
@@ -115,6 +117,8 @@ class Simulation:
     clean_images: frozenset[str] = frozenset()
     host: Host | None = None
     installed: Installed | None = None
+    source: SourceOptions | None = None
+    git: FakeSource = field(default_factory=FakeSource)
     ask_server: AskServer = no_other_server
     senders: FakeSenders = field(default_factory=FakeSenders)
     url_probes: FakeUrlProbes = field(default_factory=FakeUrlProbes)
@@ -156,6 +160,7 @@ class Simulation:
             host_control=gated_host_control(self.world, self.systems, gate),
             mark_of_login=self._mark_of_login,
             ask_server=self.ask_server,
+            source=self.git,
         )
         return ControlPlane(
             ports,
@@ -169,6 +174,7 @@ class Simulation:
                 clean_images=self.clean_images,
                 host=self.host,
                 installed=self.installed,
+                source=self.source,
             ),
         )
 

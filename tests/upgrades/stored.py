@@ -27,6 +27,7 @@ from skep.model.nodes import DataDrain
 from skep.model.rebuild import Rebuild
 from skep.model.runs import StoredRuns
 from skep.model.schedules import ScheduleStart
+from skep.model.source import SourceRecord
 from skep.model.spec import Key, Kind
 from skep.model.stack_transfers import StoredStackTransfers
 from skep.model.state import AdoptedContainers, ClusterState, Event, Record
@@ -65,6 +66,7 @@ KINDS: Mapping[str, type | None] = {
     documents.UPKEEP_PATH: UpkeepRecord,
     documents.CHECKUPS_PATH: CheckupRecord,
     documents.URLS_PATH: UrlRecord,
+    documents.SOURCES_PATH: SourceRecord,
     documents.MAINTENANCE_PATH: Maintenance,
     documents.DATA_DRAINS_PATH: DataDrain,
     documents.OUTBOXES_PATH: Outbox,

@@ -22,10 +22,13 @@ from skep.controller.features.maintenance import MaintenanceFeature
 from skep.controller.features.objects import Objects
 from skep.controller.features.pause import PauseFeature
 from skep.controller.features.sets import SetFeature
+from skep.controller.features.source import SourceFeature
 from skep.controller.features.urls import UrlFeature
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler, WorkerPool
 from skep.controller.repository.records import RecordRepository
+from skep.controller.source.source import Source
+from skep.controller.source.standings import StackObserver
 from skep.controller.stacks.before_release import ReleaseBackups
 from skep.controller.stacks.deliveries import Deliveries
 from skep.model.errors import RefusedError
@@ -75,6 +78,15 @@ class ControlPlane:
         self.commands, self.dry_runs, self.lifecycle = objects.commands, objects.dry_runs, objects.lifecycle
         self.stacks, self.service_changes, self.clusters = objects.stacks, objects.service_changes, objects.clusters
         self.deliveries = Deliveries(core.catalog, core.observations, backups.restored_keeps)
+        self.source = self._add_source()
+
+    def _add_source(self) -> Source | None:
+        if not (self.installation and self._options.source):
+            return None
+        observer = StackObserver(self.deliveries, self.status, self.urls)
+        feature = SourceFeature(self._core, self._objects, self.installation.servers, observer)
+        self._features += (feature,)
+        return feature.source
 
     async def _node_id(self, name: str, cluster: str) -> str:
         return (await self.nodes.find_alive(name, cluster)).id

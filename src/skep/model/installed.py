@@ -35,11 +35,13 @@ class ExpectedServers:
     """The servers after the last complete install. `settings` are the digests by address.
 
     `installingSinceSeconds`: the wall time at which a later install last announced itself, or 0.
+    `setup`: the digests of the folder's machines.yaml and skep.toml, for the comparison with the source's commits.
     """
 
     build: str = ""
     settings: Mapping[str, str] = field(default_factory=dict)
     installing_since_s: float = 0.0
+    setup: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

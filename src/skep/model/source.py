@@ -3,9 +3,11 @@
 Times are wall times, or 0. The docstrings of views become OpenAPI descriptions, so they use the JSON field names.
 """
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from enum import StrEnum
 
+from skep.model.commit import CommitInfo
 from skep.model.views import PlanView
 
 IMAGE_WAIT_S = 1800.0
@@ -57,19 +59,6 @@ class SyncState(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class CommitView:
-    """`id` is the full hash. `author` and `subject` are the committer's own text, which nothing has verified."""
-
-    id: str
-    author: str = ""
-    subject: str = ""
-
-    @property
-    def short(self) -> str:
-        return self.id[:8]
-
-
-@dataclass(frozen=True, slots=True)
 class SourcePause:
     """A pause of the source. Deploys that have begun go on."""
 
@@ -106,7 +95,7 @@ class SourceView:
     prune: bool
     state: SourceState
     detail: str = ""
-    commit: CommitView | None = None
+    commit: CommitInfo | None = None
     earlier: tuple[str, ...] = ()
     stacks: tuple[SourceStackView, ...] = ()
     paused: SourcePause | None = None
@@ -141,8 +130,60 @@ class SourcePlanView:
     """The effects of a sync of `commit`. `hold` is the reason why none of them would happen, or empty."""
 
     branch: str
-    commit: CommitView
+    commit: CommitInfo
     stacks: tuple[SourceStackPlan, ...] = ()
     hold: str = ""
     needs_install: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+
+
+# --- The stored state
+
+
+@dataclass(frozen=True, slots=True)
+class StackSync:
+    """The way of a stack to the content with `mark`, which is empty if `commit` lacks the stack or cannot read it.
+
+    generation: of the stack when the commit came, or 0. A later change by hand wins over a commit that waits.
+    is_sent: the stack has had this content. is_by_hand: a user has changed the stack since the commit.
+    since_s: the start of the wait for an image, or for the URLs once it is sent.
+    uid: of the stack that the source has deployed. No other one is pruned.
+    undone: the commit that skep has rolled back, until the next deploy.
+    commits: of the versions in the stack's history, by the hash of their contents.
+    """
+
+    state: SyncState
+    commit: CommitInfo
+    mark: str = ""
+    detail: str = ""
+    generation: int = 0
+    is_sent: bool = False
+    is_by_hand: bool = False
+    since_s: float = 0.0
+    uid: str = ""
+    undone: str = ""
+    commits: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class SourceRecord:
+    """All that the next leader needs. With a `refusal` or `held` removals, the `stacks` are those of earlier commits.
+
+    requests, served: count users' requests for a poll, and those that a poll has followed.
+    retries: a user has asked to try the failed stacks again.
+    outage: the error of the last poll. Polls have failed since `outage_s`.
+    """
+
+    commit: CommitInfo | None = None
+    earlier: tuple[str, ...] = ()
+    refusal: str = ""
+    held: tuple[str, ...] = ()
+    stacks: Mapping[str, StackSync] = field(default_factory=dict)
+    has_synced: bool = False
+    needs_install: tuple[str, ...] = ()
+    paused: SourcePause | None = None
+    requests: int = 0
+    served: int = 0
+    retries: bool = False
+    outage: str = ""
+    outage_s: float = 0.0

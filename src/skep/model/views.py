@@ -74,6 +74,7 @@ class KeyView:
     `stack` names the stack that a workload belongs to, if any.
     `build` is the start of the digest or ID of the `image` that runs. `previousBuild` is that of an earlier release
     that still runs. Both are empty if no such replica runs, or if its build is unknown.
+    `commit` is the full ID of the source's commit whose version a stack has now, or empty.
     """
 
     key: str
@@ -106,6 +107,7 @@ class KeyView:
     previous_build: str = ""
     schedule: ScheduleView | None = None
     url: UrlView | None = None
+    commit: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,6 +26,7 @@ from skep.model.overview import ProblemView
 from skep.model.rebuild import Rebuild
 from skep.model.runs import StoredRuns
 from skep.model.schedules import ScheduleStart
+from skep.model.source import SourceRecord
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
 from skep.model.stack_transfers import StoredStackTransfers
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
@@ -262,6 +263,9 @@ DOCTOR_SCHEDULES_PATH = "doctor-schedule/"
 CHECKUPS_PATH = "checkup/"
 """Followed by the name of a cluster that has such a schedule. The document is its `CheckupRecord`."""
 
+SOURCES_PATH = "source/"
+"""Followed by the name of an installation that has a source. The document is its `SourceRecord`."""
+
 URLS_PATH = "url/"
 """Followed by the name of a workload that has a URL. The document is its `UrlRecord`."""
 
@@ -370,6 +374,7 @@ Document = (
     | AdoptedContainers
     | CheckupRecord
     | UrlRecord
+    | SourceRecord
     | ClusterState
     | HelperDigest
     | Event

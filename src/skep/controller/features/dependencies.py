@@ -17,6 +17,7 @@ from skep.model.images import ImageName
 from skep.model.installed import Installed, ServerReply
 from skep.model.leadership import Host
 from skep.model.restic import HELPER_IMAGE, Repository
+from skep.model.source import SourceOptions
 from skep.model.state import Limits
 from skep.model.urls import UrlCheck, UrlFault, UrlReply
 from skep.model.views import (
@@ -34,6 +35,7 @@ from skep.ports import (
     Plugins,
     Secrets,
     Senders,
+    Source,
     Store,
     UrlProbes,
     no_fence,
@@ -53,6 +55,7 @@ class Options:
     doctor: the schedules of checkups, by cluster.
     helper_images: the images of skep's own containers, besides `backup_image`.
     installed: this server, if `skep install` has set it up.
+    source: the branch that an installed server follows. It needs `Dependencies.source`.
     """
 
     controller: str = "skep"
@@ -75,6 +78,7 @@ class Options:
     clean_images: frozenset[str] = frozenset()
     helper_images: tuple[str, ...] = ()
     installed: Installed | None = None
+    source: SourceOptions | None = None
     limits: Limits = field(default_factory=Limits)
 
 
@@ -155,3 +159,4 @@ class Dependencies:
     host_control: HostControl | None = None
     log_files: LogFiles | None = None
     ask_server: AskServer = no_other_server
+    source: Source | None = None

@@ -41,23 +41,24 @@ class InstalledServers:
         self._documents = Documents(store, EXPECTED_SERVERS_PATH, ExpectedServers, is_disposable=True)
         self._first_install = ExpectedServers(installing_since_s=clock.wall_s())
         self.alarm = Alarm(clock)
-        self._documents.listeners.append(self.alarm.ring)
+        self.listeners = self._documents.listeners
+        self.listeners.append(self.alarm.ring)
 
     async def announce(self) -> ExpectedServers:
         """Begin no new problem until `expect`, or until the install counts as interrupted."""
-        return await self.expect(replace(await self._expected(), installing_since_s=self._clock.wall_s()))
+        return await self.expect(replace(await self.expected(), installing_since_s=self._clock.wall_s()))
 
     async def expect(self, expected: ExpectedServers) -> ExpectedServers:
         await self._documents.put(self._own.name, expected)
         return expected
 
-    async def _expected(self) -> ExpectedServers:
+    async def expected(self) -> ExpectedServers:
         return await self._documents.get(self._own.name) or self._first_install
 
     async def step(self) -> float:
         """Returns the wall time of the next look."""
         managers = [node for node in self._monitor.nodes if node.group == self._own.name]
-        asked, expected = list(filter(self._must_serve, managers)), await self._expected()
+        asked, expected = list(filter(self._must_serve, managers)), await self.expected()
         replies = await asyncio.gather(*(self._reply(node.machine) for node in asked))
         found = (server_problem(node, reply, expected) for node, reply in zip(asked, replies, strict=True))
         is_excused = is_installing(expected, self._clock.wall_s())

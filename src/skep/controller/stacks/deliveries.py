@@ -36,8 +36,11 @@ class Deliveries:
 
     async def views(self) -> tuple[DeliveryView, ...]:
         """The deliveries of the stacks that have one."""
-        found = ((document, _view(document)) for document in await self.catalog.list(Kind.STACK))
-        return tuple(replace(view, restored=self._awaits_files(document)) for document, view in found if view)
+        return tuple(filter(None, map(self.view, await self.catalog.list(Kind.STACK))))
+
+    def view(self, document: SpecDocument) -> DeliveryView | None:
+        view = _view(document)
+        return view and replace(view, restored=self._awaits_files(document))
 
     def _awaits_files(self, document: SpecDocument) -> bool:
         spec = stack_of(document.spec)

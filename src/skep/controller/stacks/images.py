@@ -1,7 +1,7 @@
 """Looks up the tags of a stack's services for one request, and collects the lookups that failed."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 
 from skep.controller.loop.observations import Observations
@@ -94,9 +94,15 @@ class StackImages:
 
     async def faults(self, survey: Survey) -> list[Fault]:
         """The services that a deploy would break with a missing tag, or for which `--resolve` cannot be followed."""
-        messages = await asyncio.gather(*(self._fault(survey, one) for one in survey.workloads))
-        paths = (f"services.{origin_of(one).service}.image" for one in survey.workloads)
-        return [Fault(message, path) for message, path in zip(messages, paths, strict=True) if message]
+        return await _faults(survey, self._fault)
+
+    async def missing(self, survey: Survey) -> list[Fault]:
+        """The services whose new image only a registry can provide, and none does now."""
+        return await _faults(survey, self._absence)
+
+    async def _absence(self, survey: Survey, spec: WorkloadSpec) -> str:
+        found = (await self.choose(survey, spec, resolve=False)).unresolved
+        return found.message if found and (found.needs_registry or not found.is_held) else ""
 
     async def _fault(self, survey: Survey, spec: WorkloadSpec) -> str:
         live = survey.services.get(spec.name)
@@ -115,6 +121,12 @@ class StackImages:
                 "image or correct the tag. If the nodes already have it, use --resolve-image never"
             )
         return resolve_fault(found) if self.options.resolve else ""
+
+
+async def _faults(survey: Survey, check: Callable[[Survey, WorkloadSpec], Awaitable[str]]) -> list[Fault]:
+    messages = await asyncio.gather(*(check(survey, one) for one in survey.workloads))
+    paths = (f"services.{origin_of(one).service}.image" for one in survey.workloads)
+    return [Fault(message, path) for message, path in zip(messages, paths, strict=True) if message]
 
 
 async def _is_one_engine(survey: Survey) -> bool:

@@ -93,13 +93,13 @@ class StackRequests:
         owned = sorted(one.key.name for one in (await OwnedWorkloads(self.catalog).of(stack)).values())
         return [one for one in owned if one in only or not only]
 
-    async def _survey(self, spec: StackSpec, request: Sequence[Spec]) -> Survey:
+    async def survey(self, spec: StackSpec, request: Sequence[Spec]) -> Survey:
         return await self.surveyor.survey(spec, await self.surveyor.locate(spec, request), request)
 
     async def admit(self, spec: StackSpec, request: Sequence[Spec], *, adopt: bool) -> Survey:
         """Survey the stack. Raises InvalidError with all reasons why it cannot be deployed."""
         try:
-            survey = await self._survey(spec, request)
+            survey = await self.survey(spec, request)
         except RefusedError as error:
             raise InvalidError([Fault(str(error))]) from None
         if faults := list(stack_faults(survey, adopt=adopt)):
@@ -110,6 +110,10 @@ class StackRequests:
         """The faults that only the registries can show."""
         return await self._images(options).faults(survey)
 
+    async def missing_images(self, survey: Survey) -> list[Fault]:
+        """The new images that no registry provides now."""
+        return await self._images(PLAIN).missing(survey)
+
     def _images(self, options: ApplyOptions) -> StackImages:
         return replace(self.services.images, options=options, failed={})
 
@@ -118,7 +122,7 @@ class StackRequests:
         outside = await self.outside_deploy(document)
         target = rollback_target(with_revision(document, outside) if outside else document, to)
         spec, deploy = restored(document, target, await OwnedWorkloads(self.catalog).of(document.key.name))
-        survey = replace(await self._survey(spec, [spec]), rollback=deploy)
+        survey = replace(await self.survey(spec, [spec]), rollback=deploy)
         if faults := [*stack_faults(survey, adopt=False), *await self._data_faults(survey)]:
             heading = (
                 f"cannot roll back {spec.key} to generation {deploy.restores}. Fix this, or deploy from the files:"
@@ -136,7 +140,7 @@ class StackRequests:
         Only harm to data stops an automatic one, which otherwise restores as much as it can.
         """
         spec = stack_of(document.spec)
-        survey = replace(await self._survey(spec, [spec]), rollback=current_deploy(document))
+        survey = replace(await self.survey(spec, [spec]), rollback=current_deploy(document))
         if survey.unreachable:
             raise NotReadyError(survey.unreachable)
         faults = () if is_automatic(document) else stack_faults(survey, adopt=False)
@@ -145,7 +149,7 @@ class StackRequests:
     async def admit_retry(self, spec: StackSpec, rollback: Deploy | None) -> None:
         """Raise RefusedError if repeating the newest deploy would harm data."""
         if any(one.mounts for one in workloads_of(spec, "")):
-            await self._require_safe_retry(replace(await self._survey(spec, [spec]), rollback=rollback))
+            await self._require_safe_retry(replace(await self.survey(spec, [spec]), rollback=rollback))
 
     async def _require_safe_retry(self, survey: Survey) -> None:
         if faults := await self._data_faults(survey):
@@ -161,7 +165,7 @@ class StackRequests:
         """Return the effects of retrying or resuming the newest deploy. A finished one has nothing to resume."""
         if not is_retry and current_deploy(document).succeeded:
             return StackPlanView()
-        survey = replace(await self._survey(spec, [spec]), rollback=rollback)
+        survey = replace(await self.survey(spec, [spec]), rollback=rollback)
         if is_retry:
             await self._require_safe_retry(survey)
         plan = await self.plan(survey, ApplyOptions(resolve=rollback is None and spec.resolve_image == "always"))
@@ -169,10 +173,11 @@ class StackRequests:
 
     async def outside_deploy(self, document: SpecDocument) -> Revision | None:
         """Return another tool's deploy as a revision. Calls the cluster only if a workload reports such a deploy."""
-        spec, taken_over = stack_of(document.spec), await self._taken_over(document.key.name)
-        return outside_revision(await self._survey(spec, [spec]), taken_over) if taken_over else None
+        spec, taken_over = stack_of(document.spec), await self.taken_over(document.key.name)
+        return outside_revision(await self.survey(spec, [spec]), taken_over) if taken_over else None
 
-    async def _taken_over(self, stack: str) -> list[str]:
+    async def taken_over(self, stack: str) -> list[str]:
+        """The names of the stack's services that another tool has deployed."""
         own = (await OwnedWorkloads(self.catalog).of(stack)).values()
         return [one.key.name for one in own if is_taken_over(one, await self.services.observations.record(one.key))]
 
@@ -199,7 +204,7 @@ class StackRequests:
             plan = await self.plan(survey, options)
             if plan.stack and plan.stack.backs_up and (refusal := self.pause.refusal(WAY_PAST)):
                 raise RefusedError(f"{spec.key} must be backed up before this release, but {refusal}")
-            outside = outside_revision(survey, await self._taken_over(spec.name))
+            outside = outside_revision(survey, await self.taken_over(spec.name))
             found = [
                 displaced(survey, one, await self.services.observations.record(one.key)) for one in joining(survey)
             ]
@@ -304,7 +309,7 @@ class StackRequests:
     async def needs_set(self, document: SpecDocument) -> bool:
         """Whether the stored deploy, which has not begun, changes an image. Raises NotReadyError if that is unknown."""
         spec, images = stack_of(document.spec), self._images(PLAIN)
-        survey = await self._survey(spec, [spec])
+        survey = await self.survey(spec, [spec])
         if survey.unreachable:
             raise NotReadyError(survey.unreachable)
         resolve = spec.resolve_image == "always" or document.resolve == document.generation
@@ -338,7 +343,7 @@ class StackRequests:
     ) -> tuple[ObjectPlanView, ...]:
         """New revisions may push the oldest ones out of the history, and so release their versions."""
         before = survey.before
-        if before and is_new and (outside := outside_revision(survey, await self._taken_over(survey.spec.name))):
+        if before and is_new and (outside := outside_revision(survey, await self.taken_over(survey.spec.name))):
             before = with_revision(before, outside)
         revision = Revision(before.generation + 1 if before else 1, "", 0.0, to_json(survey.spec))
         history = before.history if before and not is_new else await self.catalog.extended_history(before, revision)

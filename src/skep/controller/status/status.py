@@ -1,7 +1,7 @@
 """Answers the queries about objects, clusters, problems and events, from the store and the last reconciles."""
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol
 
@@ -53,6 +53,7 @@ class Status:
     ) -> None:
         self._schedules = schedules
         self.url_of: Callable[[Key], UrlView | None] = lambda key: None
+        self.commit_of: Callable[[SpecDocument], Awaitable[str]] | None = None
         self._store, self._catalog, self._observations, self._kinds = store, catalog, observations, kinds
         self._event_log, self._engines, self._secrets, self._wakeups = event_log, engines, secrets, wakeups
         self._clusters, self._static, self._clock = sources.clusters, sources.static, sources.clock
@@ -81,6 +82,8 @@ class Status:
         return await self._completed(view, document), at_s
 
     async def _completed(self, view: KeyView, document: SpecDocument) -> KeyView:
+        if self.commit_of and document.key.kind is Kind.STACK:
+            view = replace(view, commit=await self.commit_of(document))
         schedule, url = await self._schedules.of(document), self.url_of(document.key)
         return replace(view, schedule=schedule, url=url) if schedule or url else view
 

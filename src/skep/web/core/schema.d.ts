@@ -174,6 +174,7 @@ export interface DescriptionView {
   previousBuild: string;
   schedule: ScheduleView | null;
   url: UrlView | null;
+  commit: string;
   volumes: Array<VolumeView>;
 }
 
@@ -248,6 +249,7 @@ export interface ExpectedServers {
   build: string;
   settings: Record<string, string>;
   installingSinceSeconds: number;
+  setup: Record<string, string>;
 }
 
 export interface ExportView {
@@ -364,6 +366,7 @@ export interface KeyView {
   previousBuild: string;
   schedule: ScheduleView | null;
   url: UrlView | null;
+  commit: string;
 }
 
 export interface LeaderView {

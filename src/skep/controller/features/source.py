@@ -1,0 +1,61 @@
+"""Builds the parts that deploy an installation's stacks from git."""
+
+from contextlib import suppress
+from dataclasses import replace
+
+from skep.controller.features.core import Core, Feature
+from skep.controller.features.objects import Objects
+from skep.controller.installation.servers import InstalledServers
+from skep.controller.loop.alarm import Alarm
+from skep.controller.loop.reconciler import AUTHOR
+from skep.controller.loop.supervisor import Supervisor
+from skep.controller.source.changes import StackChanges
+from skep.controller.source.driver import SYNCS, SourceDriver, SourceParts
+from skep.controller.source.records import SourceRecords
+from skep.controller.source.source import Source
+from skep.controller.source.standings import StackObserver
+from skep.model.errors import RefusedError
+from skep.model.source import SourcePause
+from skep.model.spec import Kind
+from skep.planner.source.reports import advised, problems
+
+
+class SourceFeature(Feature):
+    """Only an installed server with `[source]` has it."""
+
+    def __init__(self, core: Core, objects: Objects, servers: InstalledServers, observer: StackObserver) -> None:
+        own, options, git = core.options.installed, core.options.source, core.world.source
+        assert own and options and git
+        self._core, self._servers = core, servers
+        self._records = records = SourceRecords(own.name, core.store, core.event_log)
+        changes = StackChanges(
+            objects.commands, objects.dry_runs, objects.stacks, core.mounts, core.repositories, options.prune
+        )
+        parts = SourceParts(options, git, records, observer, changes, servers.expected, core.pause, core.clock)
+        self._driver = SourceDriver(parts, core.supervisor)
+        self.source = Source(parts, self._driver)
+        core.status.commit_of = self.source.commit_of
+        core.status.monitor.advise = lambda problem: advised(own.name, records.known, problem)
+
+    async def begin(self, *, is_restored: bool) -> None:
+        """A restored record may lack a pause or a change by hand. The driver reports an unreadable one."""
+        with suppress(RefusedError):
+            await self._records.get()
+            if is_restored:
+                pause = SourcePause(AUTHOR, "its state was restored from a backup", self._core.clock.wall_s())
+                await self._records.change(lambda record: replace(record, paused=record.paused or pause, retries=True))
+
+    def start(self, supervisor: Supervisor) -> None:
+        alarm = Alarm(self._core.clock)
+        for listeners in (self._records.listeners, self._servers.listeners, self._core.pause.listeners):
+            listeners.append(alarm.ring)
+        self._core.catalog.listeners.append(lambda key, _: alarm.ring() if key.kind is Kind.STACK else None)
+        self._records.listeners.append(self._report)
+        supervisor.repeat(SYNCS, self._step, alarm)
+
+    async def _step(self) -> float:
+        self._report()  # time alone can hand an outage to the user
+        return await self._driver.step()
+
+    def _report(self, *_: object) -> None:
+        self._core.publish(SYNCS, [*problems(self._records.site, self._records.known, self._core.clock.wall_s())])

@@ -1,0 +1,1 @@
+"""Deploys from git. `source.py` serves requests, `driver.py` is the leader's task, and `planner/source/` decides."""

@@ -1,0 +1,145 @@
+"""Checks, plans and sends the deploys and removals of the source.
+
+Nobody reads a plan before a push goes live. So some things that a deploy by hand only warns of are obstacles here.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from skep.controller.commands.commands import Commands
+from skep.controller.commands.dry_runs import DryRuns
+from skep.controller.node_facts.mounts import RealMounts
+from skep.controller.repository.restic_repositories import ResticRepositories
+from skep.controller.stacks.requests import StackRequests
+from skep.controller.stacks.survey import Survey
+from skep.model.commit import CommitStack
+from skep.model.errors import (
+    ConflictError,
+    Fault,
+    InvalidError,
+    NotFoundError,
+    NotReadyError,
+    RefusedError,
+    RejectedError,
+    UnavailableError,
+)
+from skep.model.spec import Key, Kind, StackSpec
+from skep.model.views import ApplyOptions, Caller, DryRun, PlanView
+from skep.planner.source.progress import Blocked, Obstacle
+from skep.planner.stacks.delivery import held_back
+from skep.specs.hidden_values import HiddenValues
+from skep.specs.parse import SourceFile
+from skep.specs.stack import request_text
+
+_PASSING = (UnavailableError, NotReadyError, ConflictError, NotFoundError, TimeoutError)
+OBSTACLES = (*_PASSING, InvalidError, RefusedError, RejectedError)
+"""The errors that concern only the stacks of one request."""
+
+
+class _MissingImagesError(InvalidError):
+    """The images may still be pushed."""
+
+
+def blocked_by(error: Exception, stacks: Sequence[CommitStack] = ()) -> Blocked:
+    """Describe one of the OBSTACLES for viewers, with the places in the files of the request's `stacks`."""
+    texts = [str(error) or "no response"]
+    if isinstance(error, InvalidError):
+        by_file = {stack.file: stack for stack in stacks}
+        texts = [str(by_file[fault.file].locate(fault) if fault.file in by_file else fault) for fault in error.faults]
+    faults = tuple(map(HiddenValues.of(*(stack.spec for stack in stacks)).removed_from, texts))
+    if isinstance(error, _MissingImagesError):
+        return Blocked(Obstacle.IMAGE, faults)
+    return Blocked(Obstacle.CLUSTER if isinstance(error, _PASSING) else Obstacle.FAULT, faults)
+
+
+@dataclass(frozen=True, slots=True)
+class Checked:
+    """A stack that may be deployed, with the options of the source."""
+
+    name: str
+    mark: str
+    file: SourceFile
+    notes: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class StackChanges:
+    """Each method may raise the OBSTACLES."""
+
+    commands: Commands
+    dry_runs: DryRuns
+    requests: StackRequests
+    mounts: RealMounts
+    repositories: ResticRepositories
+    prune: bool
+
+    # --- Deploys
+
+    async def check(self, stacks: Sequence[CommitStack]) -> list[Checked]:
+        """Check the stacks of one request."""
+        specs, opened = [stack.spec for stack in stacks], self.repositories.access.known
+        unopened = {name: repository.network for name, repository in self.repositories.items() if name not in opened}
+        if held_back(specs, unopened):
+            raise RefusedError(
+                "a new volume could start empty although it has backups, because its repository has not opened. "
+                "Run `skep install`, and then `skep source sync`"
+            )
+        return [await self._check(stack, specs) for stack in stacks]
+
+    async def _check(self, stack: CommitStack, request: Sequence[StackSpec]) -> Checked:
+        survey = await self._survey(stack.spec, request)
+        if missing := await self.requests.missing_images(survey):
+            raise _MissingImagesError([replace(fault, file=stack.file) for fault in missing])
+        orphans = survey.orphans() if self.prune else []
+        losses = await self._losses(survey, orphans) if orphans else []
+        spec = replace(stack.spec, rollback_on_failure=True, prune=bool(orphans) and not losses)
+        notes = tuple(f"no service is pruned, because {loss}" for loss in losses)
+        return Checked(spec.name, stack.mark, SourceFile(stack.file, request_text(spec)), notes)
+
+    async def plan(self, stacks: Sequence[Checked]) -> tuple[PlanView, ...]:
+        return await self.dry_runs.plan([stack.file for stack in stacks], ApplyOptions(cached_images=True))
+
+    async def deploy(self, stacks: Sequence[Checked], by: Caller, generations: Mapping[str, int]) -> list[str]:
+        """Returns the notes about data. A change by hand since `generations` wins."""
+        options = ApplyOptions(
+            marks={stack.name: stack.mark for stack in stacks},
+            if_generations={str(Key(Kind.STACK, stack.name)): generations[stack.name] for stack in stacks},
+            cached_images=True,
+        )
+        changes = await self.commands.apply([stack.file for stack in stacks], by, options)
+        pairs = zip(stacks, changes, strict=True)
+        return [f"{change.key}: {note}" for stack, change in pairs for note in (*stack.notes, *change.notes)]
+
+    # --- Removals
+
+    async def check_removal(self, name: str) -> None:
+        """A stack without services would leave all that a removal takes as orphans."""
+        empty = StackSpec(name)
+        survey = await self._survey(empty, [empty])
+        if losses := await self._losses(survey, survey.orphans()):
+            raise InvalidError([Fault(loss) for loss in losses])
+
+    async def plan_removal(self, name: str) -> PlanView:
+        return (await self.dry_runs.of_command(Key(Kind.STACK, name), DryRun("delete")))[0]
+
+    async def remove(self, name: str, by: Caller) -> None:
+        await self.commands.delete(Key(Kind.STACK, name), by)
+
+    # --- The cluster
+
+    async def _survey(self, spec: StackSpec, request: Sequence[StackSpec]) -> Survey:
+        """Without the cluster, the content of a stored deploy's secrets would wait only in this leader's memory."""
+        survey = await self.requests.survey(spec, request)
+        if survey.unreachable:
+            raise UnavailableError(survey.unreachable)
+        return survey
+
+    async def _losses(self, survey: Survey, services: Collection[str]) -> list[str]:
+        """The reasons why no commit could undo the removal of these services."""
+        taken_over = await self.requests.taken_over(survey.spec.name)
+        foreign = (name for name in services if name in taken_over or not survey.own_workload(name))
+        losses = [f"another tool has deployed {name}" for name in foreign]
+        report = await self.mounts.look(survey.cluster.name, services)
+        losses += (f"{files.service} would lose the files in {files.place}" for files in report.files)
+        losses += (f"skep could not look into anonymous volumes: {why.message}" for why in report.unseen.values())
+        return [*dict.fromkeys(losses)]

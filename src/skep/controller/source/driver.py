@@ -1,0 +1,182 @@
+"""The leader's task: polls the branch, observes the stacks, stores their work, and then starts what is due.
+
+A deploy stores its mark together with its spec. So the next leader sees what was sent, even if the record does not.
+"""
+
+import math
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+
+from skep import ports
+from skep.controller.loop.reconciler import AUTHOR
+from skep.controller.loop.supervisor import Supervisor
+from skep.controller.repository.site_pause import SitePause
+from skep.controller.source.changes import OBSTACLES, StackChanges, blocked_by
+from skep.controller.source.records import SourceRecords
+from skep.controller.source.standings import StackObserver
+from skep.model.commit import Commit, CommitInfo, CommitRefusedError
+from skep.model.errors import NotFoundError, UnavailableError, shortened
+from skep.model.installed import ExpectedServers
+from skep.model.source import SourceOptions, SourcePause, SourceRecord, SyncState
+from skep.model.views import Caller
+from skep.planner.explain.installed_problems import is_installing
+from skep.planner.source import commits, progress
+from skep.planner.source.progress import ABSENT, BUSY, DETAIL_MAX, Blocked, Standings
+from skep.planner.source.reports import title
+
+SYNCS = "the deploys from git"
+"""The name of this work."""
+
+LOOK_S = 2.0
+"""The interval of steps while a stack is on its way."""
+
+RETRY_S = 30.0
+"""The interval of attempts while the git server, the cluster or an image is missing."""
+
+
+@dataclass(frozen=True, slots=True)
+class SourceParts:
+    """`installed` returns the result of the last install."""
+
+    options: SourceOptions
+    git: ports.Source
+    records: SourceRecords
+    observer: StackObserver
+    changes: StackChanges
+    installed: Callable[[], Awaitable[ExpectedServers]]
+    site_pause: SitePause
+    clock: ports.Clock
+
+    async def awaits_install(self, record: SourceRecord) -> bool:
+        """The first install deploys the stacks itself, and any install may change the settings that they need."""
+        installed = await self.installed()
+        return is_installing(installed, self.clock.wall_s()) or not (record.has_synced or installed.setup)
+
+    async def hold_rebuilt_site(self) -> None:
+        """The source stays paused after the site has resumed, since the branch may be ahead of the restored data."""
+        if self.site_pause.is_on:
+            await self.records.pause(SourcePause(AUTHOR, "the site was rebuilt from its backups", self.clock.wall_s()))
+
+
+class SourceDriver:
+    """A commit has the contents of secrets, so it stays in memory, and each leader reads it anew."""
+
+    def __init__(self, parts: SourceParts, supervisor: Supervisor) -> None:
+        self._parts, self._records, self._clock, self._supervisor = parts, parts.records, parts.clock, supervisor
+        self._newest: Commit | CommitRefusedError | None = None
+        self._outage, self._poll_s, self._retry_s = "", -math.inf, -math.inf
+        self._served = -1
+        self.polled_at_s = 0.0
+
+    async def step(self) -> float:
+        """Returns the wall time of the next step."""
+        await self._parts.hold_rebuilt_site()
+        record = await self._records.get()
+        is_active = not (record.paused or await self._parts.awaits_install(record))
+        if is_active and (record.requests != self._served or self._clock.monotonic_s() >= self._poll_s):
+            await self._poll(record)
+        record, standings = await self._catch_up(record, is_active)
+        if is_active and isinstance(self._newest, Commit) and record.commit == self._newest.info and not record.held:
+            await self._start_due(record, self._newest, standings)
+        wait_s = self._poll_s - self._clock.monotonic_s() if is_active else RETRY_S
+        is_busy = any(sync.state in BUSY for sync in record.stacks.values())
+        return self._clock.wall_s() + (min(wait_s, LOOK_S) if is_busy else wait_s)
+
+    # --- Observing
+
+    async def _poll(self, record: SourceRecord) -> None:
+        git, options = self._parts.git, self._parts.options
+        wait_s, outage = options.interval_s, ""
+        if record.requests != self._served:
+            self._newest, self._retry_s = None, -math.inf
+        try:
+            if self._newest is None or await git.head(options.branch) != self._newest.info.id:
+                self._newest = None  # an outdated commit starts nothing more
+                self._newest = await git.read(options.branch)
+        except CommitRefusedError as error:
+            self._newest = error
+        except (UnavailableError, NotFoundError) as error:
+            wait_s, outage = min(wait_s, RETRY_S), shortened(str(error), DETAIL_MAX)
+        self._outage, self._served, self._poll_s = outage, record.requests, self._clock.monotonic_s() + wait_s
+        self.polled_at_s = self.polled_at_s if outage else self._clock.wall_s()
+
+    async def _catch_up(self, record: SourceRecord, is_active: bool) -> tuple[SourceRecord, Standings]:
+        """Store the results of earlier work, and the work of the newest commit."""
+        observer, setup = self._parts.observer, (await self._parts.installed()).setup
+        standings = await observer.observe(
+            [name for name, sync in record.stacks.items() if sync.state is SyncState.DEPLOYING]
+        )
+        syncs = progress.followed(record.stacks, standings, self._clock.wall_s())
+        for name in (name for name, sync in syncs.items() if sync.state is SyncState.SYNCED):
+            if (delivery := standings[name].delivery) and not delivery.confirmed:
+                confirmed = await observer.deliveries.confirm(name, delivery.mark)
+                standings = {**standings, name: replace(standings[name], delivery=confirmed)}
+
+        def caught_up(stored: SourceRecord) -> SourceRecord:
+            stored = replace(stored, stacks=syncs)
+            is_current = is_active and not stored.paused and stored.requests == self._served
+            return self._with_poll(stored, standings, setup) if is_current else stored
+
+        return await self._records.change(caught_up), standings
+
+    def _with_poll(self, record: SourceRecord, standings: Standings, setup: Mapping[str, str]) -> SourceRecord:
+        since_s = (record.outage_s or self._clock.wall_s()) if self._outage else 0.0
+        record = replace(record, served=self._served, outage=self._outage, outage_s=since_s)
+        if isinstance(self._newest, Commit):
+            return commits.accepted(record, self._newest, standings, setup, prune=self._parts.options.prune)
+        return commits.refused(record, self._newest) if self._newest else record
+
+    # --- Acting
+
+    async def _start_due(self, record: SourceRecord, commit: Commit, standings: Standings) -> None:
+        """Even a bug in the work for one stack holds back no other."""
+        syncs, now_s = record.stacks, self._clock.monotonic_s()
+        requests = progress.next_requests(syncs, standings, [stack.spec for stack in commit.stacks.values()])
+        work = {request: partial(self._deploy, request, commit, standings) for request in requests}
+        work |= {(name,): partial(self._remove, name, standings) for name in progress.next_removals(syncs, standings)}
+        failing = {*self._supervisor.failing(SYNCS)} - {""}
+        for subject in failing - {names[0] for names in work}:
+            self._supervisor.forget(SYNCS, subject)
+        if retries := now_s >= self._retry_s:
+            self._retry_s = now_s + RETRY_S
+        for names, start in work.items():
+            if retries or not (syncs[names[0]].detail or names[0] in failing):
+                with self._supervisor.guard(SYNCS, names[0]):
+                    await start(_caller(syncs[names[0]].commit))
+
+    async def _deploy(self, names: tuple[str, ...], commit: Commit, standings: Standings, by: Caller) -> None:
+        changes, stacks = self._parts.changes, [commit.stacks[name] for name in names]
+        try:
+            checked = await changes.check(stacks)
+            if not await self._records.may_act():
+                return
+            notes = await changes.deploy(checked, by, {name: standings.get(name, ABSENT).generation for name in names})
+        except OBSTACLES as error:
+            await self._note(names, blocked_by(error, stacks))
+            return
+        await self._note(names, None)
+        for note in notes:
+            await self._records.announce("CommitNote", note)
+
+    async def _remove(self, name: str, standings: Standings, by: Caller) -> None:
+        blocked = None
+        try:
+            await self._parts.changes.check_removal(name)
+            if await self._records.may_act():
+                await self._parts.changes.remove(name, replace(by, if_generation=standings[name].generation))
+        except OBSTACLES as error:
+            blocked = blocked_by(error)
+        await self._note((name,), blocked)
+
+    async def _note(self, names: tuple[str, ...], blocked: Blocked | None) -> None:
+        def noted(record: SourceRecord) -> SourceRecord:
+            tried = {name: progress.attempted(record.stacks[name], blocked, self._clock.wall_s()) for name in names}
+            return replace(record, stacks={**record.stacks, **tried})
+
+        await self._records.change(noted)
+
+
+def _caller(commit: CommitInfo) -> Caller:
+    """Anyone who can push chooses the author, so it must not pass for the name of a certificate."""
+    return Caller(f"{commit.author} (git)", title(commit))

@@ -1,0 +1,95 @@
+"""Shows what `skep source sync` would do with a branch. It takes the driver's decisions, and stores nothing."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from skep.controller.source.changes import OBSTACLES, StackChanges, blocked_by
+from skep.controller.source.driver import SourceParts
+from skep.model.commit import Commit, CommitStack
+from skep.model.durations import duration_text
+from skep.model.source import IMAGE_WAIT_S, SourcePlanView, SourceStackPlan, StackSync, SyncAction, SyncState
+from skep.planner.source.commits import accepted, assigned
+from skep.planner.source.progress import DUE, GONE, Obstacle, Standings, Syncs, followed
+from skep.planner.source.reports import hold_text
+from skep.planner.stacks.delivery import needs_of
+
+_WAITS = {
+    Obstacle.IMAGE: (f"a sync waits up to {duration_text(IMAGE_WAIT_S)} for the images",),
+    Obstacle.CLUSTER: ("a sync waits for the cluster",),
+    Obstacle.FAULT: (),
+}
+
+
+async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
+    """Raises the errors of `ports.Source`."""
+    commit, prune, now_s = await parts.git.read(branch), parts.options.prune, parts.clock.wall_s()
+    record, standings = await parts.records.get(), await parts.observer.observe()
+    before = followed(record.stacks, standings, now_s)
+    after = accepted(replace(record, stacks=before), commit, standings, (await parts.installed()).setup, prune=prune)
+    syncs = followed(assigned(before, commit, standings, prune=prune, retries=True), standings, now_s)
+    needs = needs_of([stack.spec for name, stack in commit.stacks.items() if syncs[name].state in DUE])
+    plans = []
+    for name, sync in syncs.items():
+        if name in needs:
+            plan = await _deploy(
+                parts.changes, commit.stacks[name], [commit.stacks[other] for other in sorted(needs[name] - {name})]
+            )
+            warnings = (f"warning: {warning}" for warning in commit.stacks[name].warnings)
+            plans.append(replace(plan, notes=(*_history_notes(before.get(name), sync), *plan.notes, *warnings)))
+        elif sync.state is SyncState.REMOVING:
+            plans.append(await _removal(parts.changes, name))
+        else:
+            plans.append(_untouched(commit, name, sync))
+    notes = [*_rename_notes(syncs, standings)]
+    notes += ["the source is paused: nothing changes until `skep source resume`"] if record.paused else []
+    return SourcePlanView(branch, commit.info, tuple(plans), hold_text(after.held), after.needs_install, tuple(notes))
+
+
+async def _deploy(changes: StackChanges, stack: CommitStack, makers: Sequence[CommitStack]) -> SourceStackPlan:
+    """The makers of its networks join the request only if it fails alone, so that their faults do not become its."""
+    alone = await _first_of(changes, [stack])
+    return await _first_of(changes, [stack, *makers]) if alone.faults and makers else alone
+
+
+async def _first_of(changes: StackChanges, request: Sequence[CommitStack]) -> SourceStackPlan:
+    name = request[0].spec.name
+    try:
+        checked = await changes.check(request)
+        return SourceStackPlan(name, SyncAction.DEPLOY, (await changes.plan(checked))[0], notes=checked[0].notes)
+    except OBSTACLES as error:
+        blocked = blocked_by(error, request)
+        return SourceStackPlan(name, SyncAction.FAIL, faults=blocked.faults, notes=_WAITS[blocked.obstacle])
+
+
+async def _removal(changes: StackChanges, name: str) -> SourceStackPlan:
+    try:
+        await changes.check_removal(name)
+        return SourceStackPlan(name, SyncAction.REMOVE, await changes.plan_removal(name))
+    except OBSTACLES as error:
+        notes = ("the commit removes this stack",)
+        return SourceStackPlan(name, SyncAction.FAIL, faults=blocked_by(error).faults, notes=notes)
+
+
+def _untouched(commit: Commit, name: str, sync: StackSync) -> SourceStackPlan:
+    if name in commit.unreadable:
+        return SourceStackPlan(name, SyncAction.FAIL, faults=tuple(map(str, commit.unreadable[name])))
+    if sync.state is SyncState.SYNCED:
+        return SourceStackPlan(name, SyncAction.UNCHANGED)
+    return SourceStackPlan(name, SyncAction.KEEP, notes=(sync.detail,))
+
+
+def _history_notes(old: StackSync | None, new: StackSync) -> Iterator[str]:
+    if old and old.is_by_hand:
+        yield f"it was {old.detail}. The deploy undoes that"
+    if old and old.mark == new.mark and old.state in (SyncState.FAILED, SyncState.BY_HAND):
+        yield "its files have not changed, so only `skep source sync` deploys them"
+
+
+def _rename_notes(syncs: Syncs, standings: Standings) -> Iterator[str]:
+    gone = ", ".join(name for name, sync in syncs.items() if sync.state in GONE)
+    new = ", ".join(name for name, sync in syncs.items() if sync.state in DUE and name not in standings)
+    if gone and new:
+        yield (
+            f"warning: the branch adds {new}, and lacks {gone}. A renamed stack starts with empty volumes, and its "
+            "data stays in the old ones"
+        )

@@ -1,0 +1,95 @@
+"""Observes the stacks for the source. Success means the same as in the wait of `skep install`."""
+
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import takewhile
+
+from skep.controller.repository.stack_history import current_deploy, since_deletion
+from skep.controller.stacks.deliveries import Deliveries, contents_hash
+from skep.controller.status.status import Status
+from skep.controller.urls import Urls
+from skep.model.delivery import DeliveryView
+from skep.model.spec import Key, Kind
+from skep.model.state import ConditionType
+from skep.model.urls import UrlState
+from skep.model.views import KeyView
+from skep.planner.explain.messages import STOPPED
+from skep.planner.source.progress import Standing, Standings
+from skep.planner.stacks.deploy import ServiceState
+from skep.store.documents import SpecDocument
+
+_DIGITS = 16
+
+
+def version_of(spec: bytes) -> str:
+    """Identifies a stack's stored contents. Empty for a damaged text."""
+    with suppress(ValueError):
+        return contents_hash(spec)[:_DIGITS]
+    return ""
+
+
+@dataclass(frozen=True, slots=True)
+class StackObserver:
+    """Calls neither an engine nor a URL for a stack whose delivery is confirmed."""
+
+    deliveries: Deliveries
+    status: Status
+    urls: Urls
+
+    async def observe(self, awaited: Collection[str] = ()) -> Standings:
+        """The `awaited` stacks are reconciled first."""
+        await self.deliveries.observations.refresh(*(Key(Kind.STACK, name) for name in awaited))
+        documents = await self.deliveries.catalog.list(Kind.STACK)
+        views = await self.status.views_of(documents)
+        return {view.name: await self._observe(document, view) for document, view in zip(documents, views, strict=True)}
+
+    async def _observe(self, document: SpecDocument, view: KeyView) -> Standing:
+        if document.removed:
+            return Standing(document.uid)
+        delivery = self.deliveries.view(document)
+        standing = _with_rollout(_from_history(document, delivery), document, view)
+        if standing.is_rolled_out and delivery and not (delivery.confirmed or delivery.replaced):
+            return replace(standing, silent_urls=await self._silent_urls(view))
+        return standing
+
+    async def _silent_urls(self, view: KeyView) -> str:
+        urls = await self.urls.probe(
+            {row.id for row in view.members if row.wanted and row.life != ServiceState.ORPHANED}
+        )
+        return ", ".join(
+            url.url if url.state is UrlState.ANSWERING else f"{url.url} ({url.detail or url.state})"
+            for url in urls
+            if not (url.state is UrlState.ANSWERING and url.confirmed)
+        )
+
+
+def _from_history(document: SpecDocument, delivery: DeliveryView | None) -> Standing:
+    """A retry repeats the present contents, so the revision that has brought them tells who chose them."""
+    history = since_deletion(document)
+    versions = [version_of(revision.spec) for revision in history]
+    delivered = document.delivery.contents[:_DIGITS] if document.delivery else ""
+    standing = Standing(document.uid, document.generation, delivery, versions, delivered)
+    if not history:
+        return standing
+    index = len([*takewhile(lambda version: version == versions[0], versions)]) - 1
+    if not history[index].automatic:
+        standing = replace(standing, changed_in=history[index].generation)
+    if versions[0] == delivered:  # a rollback may have changed only the images
+        index = 0
+    is_undone = history[index].automatic and versions[index + 1 : index + 2] == [delivered]
+    return replace(standing, undone=history[index].why) if is_undone else standing
+
+
+def _with_rollout(standing: Standing, document: SpecDocument, view: KeyView) -> Standing:
+    conditions = view.conditions if view.observed_generation >= view.generation else ()
+    reasons = {condition.reason for condition in conditions}
+    failures = [found.message for found in conditions if found.type is ConditionType.PROGRESSING and not found.status]
+    failures += (f"service {name} has exited with an error" for name in current_deploy(document).failed_later)
+    return replace(
+        standing,
+        reasons=reasons,
+        failure=next(iter(failures), ""),
+        is_rolled_out=view.converged and not view.unproven_s,
+        remark="its stopped services have not run this version yet" if STOPPED in reasons else "",
+    )

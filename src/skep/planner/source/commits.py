@@ -1,0 +1,86 @@
+"""Turns a commit into work for each stack. `progress.py` follows that work."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from skep.model.commit import Commit, CommitInfo, CommitRefusedError
+from skep.model.errors import shortened
+from skep.model.source import EARLIER_MAX, SourceRecord, StackSync, SyncState
+from skep.planner.source.progress import ABSENT, DETAIL_MAX, GONE, Standing, Standings, Syncs, moved, reconsidered
+
+
+def refused(record: SourceRecord, error: CommitRefusedError) -> SourceRecord:
+    """The record after a commit that says nothing about the stacks."""
+    refusal = shortened("; ".join(map(str, error.faults)), DETAIL_MAX)
+    return replace(_at(record, error.info), refusal=refusal, held=(), needs_install=())
+
+
+def accepted(
+    record: SourceRecord, commit: Commit, standings: Standings, setup: Mapping[str, str], *, prune: bool
+) -> SourceRecord:
+    """The record with the work of a commit. `setup` has the digests of the last install. Repeats change nothing."""
+    held = _held_removals(record, commit, standings) if prune else ()
+    needs_install = tuple(sorted(file for file, digest in setup.items() if commit.setup.get(file) != digest))
+    after = replace(_at(record, commit.info), refusal="", held=held, needs_install=needs_install, has_synced=True)
+    if held:
+        return after
+    syncs = assigned(record.stacks, commit, standings, prune=prune, retries=record.retries)
+    is_news = (record.commit, record.needs_install) != (commit.info, needs_install)
+    return replace(after, stacks=reconsidered(syncs) if is_news else syncs)
+
+
+def _at(record: SourceRecord, commit: CommitInfo) -> SourceRecord:
+    known = (record.commit.id, *record.earlier) if record.commit else ()
+    return replace(
+        record, commit=commit, earlier=tuple(id for id in known if id != commit.id)[:EARLIER_MAX], retries=False
+    )
+
+
+def _own(syncs: Syncs, standings: Standings) -> set[str]:
+    """The stacks that the source has deployed."""
+    return {name for name in syncs.keys() & standings if syncs[name].uid == standings[name].uid}
+
+
+def _held_removals(record: SourceRecord, commit: Commit, standings: Standings) -> tuple[str, ...]:
+    """The removals, if they are more than half of the stacks. Removing one of them by hand releases no other."""
+    decided = {name for name, sync in record.stacks.items() if sync.state in (SyncState.REMOVING, SyncState.HELD)}
+    own = {name for name in _own(record.stacks, standings) - decided if standings[name].exists}
+    removed = own - {*commit.stacks, *commit.unreadable}
+    is_held = 2 * len(removed) > len(own) or (record.held and record.commit == commit.info)
+    return tuple(sorted(removed)) if is_held else ()
+
+
+def assigned(syncs: Syncs, commit: Commit, standings: Standings, *, prune: bool, retries: bool) -> Syncs:
+    """The work for the commit's stacks, and for those that it has removed."""
+    after, unknown = {}, StackSync(SyncState.PENDING, commit.info)
+    for name in sorted({*commit.stacks, *commit.unreadable, *_own(syncs, standings)}):
+        old, stack = syncs.get(name, unknown), standings.get(name, ABSENT)
+        new = replace(unknown, generation=stack.generation, uid=old.uid, undone=old.undone, commits=old.commits)
+        if name in commit.stacks:
+            new = replace(new, mark=commit.stacks[name].mark)
+            after[name] = _declared(old, new, stack, retries)
+        elif name in commit.unreadable:
+            new = moved(new, SyncState.FAILED, "; ".join(map(str, commit.unreadable[name])))
+            after[name] = old if (old.mark, old.detail) == (new.mark, new.detail) else new
+        else:
+            after[name] = _removed(old if old.state in GONE else replace(new, undone=""), prune, retries)
+    return after
+
+
+def _declared(old: StackSync, new: StackSync, stack: Standing, retries: bool) -> StackSync:
+    """Content that has failed is deployed again only on request, even if a later commit still has it."""
+    deploys = stack.verdict(new.mark).deploys
+    if old.mark == new.mark:
+        is_replaced = old.state is SyncState.BY_HAND and stack.exists
+        if not (retries and deploys) or is_replaced:
+            return old
+        new = replace(new, commit=old.commit)
+    state = SyncState.PENDING if deploys else SyncState.DEPLOYING  # `followed` finds the result of the earlier deploy
+    return replace(new, state=state, is_sent=not deploys)
+
+
+def _removed(sync: StackSync, prune: bool, retries: bool) -> StackSync:
+    if not prune:
+        return moved(sync, SyncState.ORPHANED, "no longer in the source, and stays because prune is off")
+    is_decided = sync.state is SyncState.REMOVING or (sync.state is SyncState.HELD and not retries)
+    return sync if is_decided else moved(sync, SyncState.REMOVING)

@@ -1,0 +1,158 @@
+"""Words the state of the source, its problems and its events."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from skep.model.commit import CommitInfo
+from skep.model.overview import Attention, ProblemView
+from skep.model.source import IMAGE_WAIT_S, SourceRecord, SourceState, StackSync, SyncState
+from skep.planner.explain.installed_problems import INSTALL, in_installation
+from skep.planner.explain.messages import EventText
+from skep.planner.explain.object_problems import listing
+from skep.planner.source.progress import BUSY, is_refused
+
+SOURCE = "source"
+"""The kind of its problems and events. Their subject is the installation."""
+
+OUTAGE_S = 900.0
+"""Polls may fail this long before they need a user. The stacks run on meanwhile."""
+
+_PUSH = "Push a correction, or run `skep source sync` to try again."
+_ADVICE = {
+    "StackRemoved": "Run `skep source sync` to deploy it again. Or remove the stack, and its folder in stacks/.",
+    "RetentionHeld": "{advice} `skep source sync` does that, except for a stack that was changed by hand.",
+    **dict.fromkeys(
+        ("RolloutFailed", "DeployFailed", "RevisionFailed", "RollFailed", "Unplaceable", "ProgressDeadlineExceeded"),
+        "{advice} To change a stack of the source, push a commit.",
+    ),
+}
+"""Replaces an installation's advice, since `skep install` deploys no more stacks."""
+
+
+def title(commit: CommitInfo) -> str:
+    """`commit 1a2b3c4d: Its subject`."""
+    return ": ".join(filter(None, (_short(commit.id), commit.subject)))
+
+
+def _short(commit: str) -> str:
+    return f"commit {commit[:8]}"
+
+
+def hold_text(held: Sequence[str]) -> str:
+    """Why a commit changes nothing, or "" without held removals."""
+    way = "If that is meant, remove them with `skep stack rm`, and the rest of the commit follows"
+    return f"the commit removes more than half of the source's stacks: {', '.join(held)}. {way}" if held else ""
+
+
+def state_of(record: SourceRecord) -> tuple[SourceState, str]:
+    """The state of the newest commit, and its explanation."""
+    if record.paused:
+        return SourceState.PAUSED, ": ".join(filter(None, (f"paused by {record.paused.who}", record.paused.why)))
+    if record.requests != record.served or not (record.commit or record.outage):
+        return SourceState.SYNCING, "reading the branch"
+    if record.outage:
+        return SourceState.UNREACHABLE, record.outage
+    return _result(record)
+
+
+def _result(record: SourceRecord) -> tuple[SourceState, str]:
+    if record.refusal or record.held:
+        return SourceState.FAILED, record.refusal or hold_text(record.held)
+    if busy := [name for name, sync in record.stacks.items() if sync.state in BUSY]:
+        return SourceState.SYNCING, f"waiting for {listing(busy)}"
+    if failed := [name for name, sync in record.stacks.items() if sync.state in (SyncState.FAILED, SyncState.HELD)]:
+        return SourceState.FAILED, f"{listing(failed)} did not succeed"
+    return SourceState.SYNCED, ""
+
+
+def events(before: SourceRecord, after: SourceRecord) -> Iterator[EventText]:
+    """A new commit, and its success. Failures and pauses have the events of their problems."""
+    if after.commit is None:
+        return
+    if is_new := after.commit != before.commit:
+        yield EventText("CommitRead", f"{title(after.commit)} (by {after.commit.author})")
+    if _result(after)[0] is SourceState.SYNCED and (is_new or _result(before)[0] is not SourceState.SYNCED):
+        yield EventText("CommitSynced", title(after.commit))
+
+
+# --- Problems
+
+
+def problems(site: str, record: SourceRecord, now_s: float) -> Iterator[ProblemView]:
+    """A failed deploy that was not rolled back has the problems of its stack, and none here."""
+    yield from _own_problems(site, record, now_s)
+    syncs = record.stacks.values()
+    failed = {sync.commit.id for sync in syncs if is_refused(sync)} | {sync.undone for sync in syncs if sync.undone}
+    yield from (_failure(site, record, commit) for commit in sorted(failed))
+    is_active = not (record.paused or record.refusal or record.held)
+    for name, sync in record.stacks.items():
+        if (problem := _stack_problem(site, name, sync)) and (is_active or sync.state is not SyncState.WAITING):
+            yield replace(problem, id=f"{problem.id}/{name}")
+
+
+def advised(site: str, record: SourceRecord, problem: ProblemView) -> ProblemView:
+    """Adapt any problem to the source. The rollbacks of one commit merge into one problem, and so into one alert."""
+    sync = record.stacks.get(problem.name) if problem.kind == "stack" else None
+    if sync and sync.undone and problem.reason == "RollFailed":
+        return _failure(site, record, sync.undone)
+    if record.has_synced and problem.reason in _ADVICE and problem.kind != "group":
+        return replace(problem, advice=_ADVICE[problem.reason].format(advice=problem.advice).strip())
+    return in_installation(problem)
+
+
+def _problem(site: str, reason: str, cause: str, advice: str, command: str = "skep source status") -> ProblemView:
+    id = f"{SOURCE}/{site}/{reason}"
+    return ProblemView(id, Attention.NEEDS_YOU, SOURCE, site, site, reason, cause, advice=advice, command=command)
+
+
+def _own_problems(site: str, record: SourceRecord, now_s: float) -> Iterator[ProblemView]:
+    if record.paused:
+        advice = "No push is deployed until you resume. `skep source plan` shows what would change."
+        problem = _problem(site, "SourcePaused", state_of(record)[1], advice, "skep source resume")
+        yield replace(problem, attention=Attention.ON_PURPOSE, since_s=record.paused.since_s)
+    elif record.outage:
+        advice = f"Check the git server. After a change of [source] or its login, run `{INSTALL}`."
+        problem = _problem(site, "SourceUnreachable", "skep cannot read the branch, so no push is deployed", advice)
+        attention = Attention.NEEDS_YOU if now_s - record.outage_s >= OUTAGE_S else Attention.UNDER_WAY
+        yield replace(problem, attention=attention, error=record.outage, since_s=record.outage_s, next="skep retries")
+    if record.commit and (error := record.refusal or hold_text(record.held)):
+        reason, cause = "CommitHeld" if record.held else "CommitRefused", f"{_short(record.commit.id)} changes no stack"
+        yield replace(_problem(site, reason, cause, "Push a correction."), error=error)
+    if record.needs_install:
+        cause = f"the branch differs from the last install in {' and '.join(record.needs_install)}"
+        advice = f"Pull the branch, and run `{INSTALL}`. If the installed version is the newer one, push that."
+        yield _problem(site, "InstallNeeded", cause, advice, INSTALL)
+
+
+def _failure(site: str, record: SourceRecord, commit: str) -> ProblemView:
+    errors = {
+        name: sync.detail if sync.commit.id == commit else "rolled back"
+        for name, sync in record.stacks.items()
+        if sync.undone == commit or (is_refused(sync) and sync.commit.id == commit)
+    }
+    problem = _problem(site, "CommitFailed", f"{_short(commit)} has failed for {listing([*errors])}", _PUSH)
+    first = next(iter(errors))
+    return replace(problem, id=f"{problem.id}/{commit}", error=f"{first}: {errors[first]}")
+
+
+def _stack_problem(site: str, name: str, sync: StackSync) -> ProblemView | None:
+    commit, remove = _short(sync.commit.id), f"skep stack rm {name}"
+    if sync.is_by_hand:
+        advice = "That stays until a commit changes this stack."
+        problem = _problem(site, "ChangedByHand", f"stack {name} was {sync.detail}", advice)
+        return replace(problem, attention=Attention.ON_PURPOSE)
+    match sync.state:
+        case SyncState.ORPHANED:
+            advice = "Remove the stack, or bring its folder back."
+            problem = _problem(site, "NotInSource", f"stack {name} is {sync.detail}", advice, remove)
+            return replace(problem, attention=Attention.ON_PURPOSE)
+        case SyncState.HELD:
+            advice = "Save what you need, and remove the stack by hand. `skep source sync` checks again."
+            problem = _problem(site, "PruneHeld", f"stack {name} stays, although {commit} removes it", advice, remove)
+            return replace(problem, error=sync.detail)
+        case SyncState.WAITING:
+            problem = _problem(site, "CommitWaiting", f"stack {name} cannot get {commit} yet", "")
+            problem = replace(problem, attention=Attention.UNDER_WAY, error=sync.detail, next="skep retries")
+            last_s = sync.since_s + IMAGE_WAIT_S
+            return replace(problem, then="the commit fails", then_at_s=last_s) if sync.since_s else problem
+    return None
