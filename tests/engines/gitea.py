@@ -86,9 +86,14 @@ class Gitea:
         force: bool = False,
     ) -> str:
         """Commit all files of the folder, and push them. Returns the commit's ID."""
-        made, url = commit(folder, subject, author), self.http_url.replace("//", f"//{self.username}:{_PASSWORD}@")
-        git(folder, "push", url, f"{'+' * force}HEAD:refs/heads/{branch}", wrapper=self._enter)
+        made = commit(folder, subject, author)
+        self.send(folder, f"{'+' * force}HEAD:refs/heads/{branch}")
         return made
+
+    def send(self, folder: Path, refspec: str) -> None:
+        """Push without a new commit."""
+        url = self.http_url.replace("//", f"//{self.username}:{_PASSWORD}@")
+        git(folder, "push", url, refspec, wrapper=self._enter)
 
     def reads(self) -> int:
         """The number of polls and fetches so far, over both protocols."""
@@ -96,6 +101,8 @@ class Gitea:
         return sum("completed GET" in line and "=git-upload-pack" in line for line in lines)
 
     def start(self) -> None:
+        if self._process:
+            return
         with (self._folder / "output").open("ab") as output:
             process = subprocess.Popen(
                 self._command("web"), cwd=self._folder, stdout=output, stderr=output, start_new_session=True

@@ -42,7 +42,7 @@ def test_the_sample_of_each_format_opens(number: int) -> None:
     assert [secrets.decrypt(path) for path in previous_files(folder, "password")] == [b"old"]
     assert read_settings(folder, secrets).server_files("192.0.2.11", is_shared=True).files
     assert len(read_stacks(folder, secrets)) == 1
-    assert secrets.digest(b"text") == "cc599c8a9a90903e0c230342532c0e8cd498401d3150220a53250e38b12c53d2"
+    assert secrets.key.digest(b"text") == "cc599c8a9a90903e0c230342532c0e8cd498401d3150220a53250e38b12c53d2"
 
 
 def test_the_commented_settings_are_valid(tmp_path: Path) -> None:

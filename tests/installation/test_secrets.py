@@ -125,7 +125,8 @@ def test_variables_name_the_key_and_errors_never_show_it(secrets: Secrets, key: 
     wrong = key_path(other.folder.marker, {"HOME": str(tmp_path / "other")}).read_text()
     text = key.read_text()
     for environ in ({"SKEP_AGE_KEY_FILE": str(key)}, {"SKEP_AGE_KEY": (wrong + text).replace("\n", " ")}):
-        assert Secrets.unlock(secrets.folder, environ).digest(b"") == secrets.digest(b"") != other.digest(b"")
+        key = Secrets.unlock(secrets.folder, environ).key
+        assert key.digest(b"") == secrets.key.digest(b"") != other.key.digest(b"")
     for environ in ({"SKEP_AGE_KEY": wrong}, {"SKEP_AGE_KEY": text[:-5]}, {"SKEP_AGE_KEY_FILE": text}):
         with pytest.raises(RefusedError, match="SKEP_AGE_KEY") as caught:
             Secrets.unlock(secrets.folder, environ)

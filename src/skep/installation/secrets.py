@@ -1,35 +1,32 @@
 """An installation's secrets, which are age files in its folder, and their key, which is outside it."""
 
-import hmac
 import os
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
-
-import pyrage
 
 from skep.installation.folder import PUBLIC_MODE, Folder, shown, writing
 from skep.installation.marker import Marker
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, did_you_mean
+from skep.model.folder import STORE_KEY, SUFFIX
 from skep.model.user_text import decode
+from skep.source.age_key import KEY_PATTERN, AgeKey
 from skep.system.files import lock_folder, unreadable, write_atomically
 
-STORE_KEY = "skep-store-key"
-"""The secret that encrypts the servers' store. Only `skep init` makes it."""
+__all__ = ["STORE_KEY", "SUFFIX"]
+
 STORE_KEY_BYTES = 32
 
 KEY_VARIABLE, KEY_FILE_VARIABLE = "SKEP_AGE_KEY", "SKEP_AGE_KEY_FILE"
-SUFFIX = ".age"
 
-_KEY = re.compile(r"AGE-SECRET-KEY-1[0-9A-Z]+")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
 
 def key_path(marker: Marker, environ: Mapping[str, str]) -> Path:
     """The file of the installation's key: SKEP_AGE_KEY_FILE, or else one in ~/.config/skep/keys."""
     named = environ.get(KEY_FILE_VARIABLE, "")
-    if _KEY.search(named):
+    if KEY_PATTERN.search(named):
         raise RefusedError(f"{KEY_FILE_VARIABLE} must name a file: the key itself goes into {KEY_VARIABLE}")
     config = environ.get("XDG_CONFIG_HOME") or f"{environ.get('HOME') or '~'}/.config"
     usual = f"{config}/skep/keys/{marker.name}-{marker.id}.key"
@@ -71,19 +68,16 @@ def _checked(name: str) -> str:
 class Secrets:
     """The secrets of a folder, with their key. All errors are SkepErrors, and none contains a value."""
 
-    def __init__(self, folder: Folder, identity: pyrage.x25519.Identity) -> None:
-        self.folder, self._identity = folder, identity
+    def __init__(self, folder: Folder, key: AgeKey) -> None:
+        self.folder, self.key = folder, key
 
     @classmethod
     def unlock(cls, folder: Folder, environ: Mapping[str, str] = os.environ) -> "Secrets":
-        """Raises RefusedError if the key is missing or wrong. A file may hold several keys, as for `age`."""
+        """Raises RefusedError if the key is missing or wrong."""
         marker = folder.marker
         source, text = _key_text(marker, environ)
-        for key in _KEY.findall(text):
-            with suppress(pyrage.IdentityError):
-                identity = pyrage.x25519.Identity.from_str(key)
-                if str(identity.to_public()) == marker.recipient:
-                    return cls(folder, identity)
+        if key := AgeKey.find(text, marker.recipient, marker.name):
+            return cls(folder, key)
         raise RefusedError(
             f"{source} does not hold the key of {marker.name}, whose public key is {marker.recipient}: "
             "use your copy of the file that `skep init` made"
@@ -103,21 +97,9 @@ class Secrets:
     def decrypt(self, path: Path) -> bytes:
         """The content of any age file, also an armored one. Raises RefusedError."""
         try:
-            return bytes(pyrage.decrypt(path.read_bytes(), [self._identity]))
+            return self.key.decrypt(path.read_bytes(), shown(path))
         except OSError as error:
-            if error.errno:
-                raise RefusedError(unreadable("secret", shown(path), error)) from error
-        except pyrage.DecryptError:
-            pass
-        raise RefusedError(
-            f"{shown(path)} is damaged, or is not encrypted for the key of {self.folder.marker.name}: "
-            "restore it from version control"
-        )
-
-    def digest(self, content: bytes) -> str:
-        """A hash in hex that may be stored in the open: without the key, nobody can test a guess of the content."""
-        key = hmac.digest(str(self._identity).encode(), b"skep digest", "sha256")
-        return hmac.digest(key, content, "sha256").hex()
+            raise RefusedError(unreadable("secret", shown(path), error)) from error
 
     def check_name(self, name: str, *, replace: bool) -> None:
         """Raise the error that `put` would raise for this name."""
@@ -133,7 +115,7 @@ class Secrets:
         with self._changing(name) as path:
             self.check_name(name, replace=replace)
             kept = self._keep(name) if path.exists() else None
-            write_atomically(path, pyrage.encrypt(value, [self._identity.to_public()]), sync=True, mode=PUBLIC_MODE)
+            write_atomically(path, self.key.encrypt(value), sync=True, mode=PUBLIC_MODE)
         return kept
 
     def remove(self, name: str) -> Path:

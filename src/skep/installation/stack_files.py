@@ -7,9 +7,12 @@ from functools import partial
 from pathlib import Path
 
 from skep.installation.folder import Folder
-from skep.installation.secrets import STORE_KEY, SUFFIX, Secrets
-from skep.model.errors import Fault, InvalidError, NotFoundError, SkepError, did_you_mean
-from skep.specs.compose.folder import OUTSIDE, STACKS, FolderFiles, FolderStack, read_folder_stack
+from skep.installation.secrets import Secrets
+from skep.model.errors import Fault, InvalidError, did_you_mean
+from skep.model.folder import SUFFIX
+from skep.source.age_key import stack_secret
+from skep.source.setup import setup_digests
+from skep.specs.compose.folder import OUTSIDE, FolderFiles, FolderStack, read_folder
 from skep.specs.compose.host import FILE_BYTES_MAX
 
 
@@ -20,19 +23,8 @@ def read_stacks(
 
     `repositories` are the names that backup policies may use. None leaves that check to the server.
     """
-    files = FolderFiles(
-        partial(_read, folder), lambda path: _secret(folder, folder.path / path, secrets), secrets.digest
-    )
-    stacks, faults = list[FolderStack](), list[Fault]()
-    for name in _entries(folder, STACKS) if os.path.lexists(folder.stacks_path) else ():
-        place = f"{STACKS}/{name}"
-        try:
-            if entries := _entries(folder, place):
-                stacks.append(read_folder_stack(name, entries, files, folder.marker.name))
-            elif name.endswith((".yaml", ".yml")):
-                faults.append(Fault(f"each stack needs a folder: move it to {STACKS}/NAME/compose.yaml", file=place))
-        except InvalidError as error:
-            faults += error.faults
+    stacks, unreadable = read_folder(_files(folder, secrets), folder.marker.name)
+    faults = [fault for found in unreadable.values() for fault in found]
     if repositories is not None:
         faults += (fault for stack in stacks for fault in _repository_faults(stack, repositories))
     if faults:
@@ -47,14 +39,18 @@ def _repository_faults(stack: FolderStack, repositories: Collection[str]) -> Ite
             yield stack.stack.locate(Fault(message, f"{path}.to"))
 
 
-def _entries(folder: Folder, place: str) -> list[str]:
-    """The names that are not hidden. A file has none."""
-    try:
-        return sorted(path.name for path in (folder.path / place).iterdir() if not path.name.startswith("."))
-    except NotADirectoryError:
-        return []
-    except OSError as error:
-        raise InvalidError([Fault(f"can't read {place}: {error.strerror}")]) from error
+def setup_of(folder: Folder, secrets: Secrets) -> dict[str, str]:
+    """Equals `Commit.setup` of a commit with the same machines and settings."""
+    return setup_digests(_files(folder, secrets))
+
+
+def _files(folder: Folder, secrets: Secrets) -> FolderFiles:
+    return FolderFiles(
+        partial(_read, folder),
+        lambda place: [path.name for path in (folder.path / place).iterdir()],
+        lambda path: _secret(folder, folder.path / path, secrets),
+        secrets.key.digest,
+    )
 
 
 def _read(folder: Folder, name: str) -> bytes:
@@ -80,10 +76,4 @@ def _secret(folder: Folder, path: Path, secrets: Secrets | None) -> bytes | None
     """The path decides, so that a damaged file is an error and never a value."""
     if path.suffix != SUFFIX or _real(path.parent) != _real(folder.secrets_path):
         return None
-    if path.stem == STORE_KEY:
-        raise PermissionError(errno.EACCES, "the store's key is only for skep's servers")
-    secrets = secrets or Secrets.unlock(folder)
-    try:
-        return secrets.get(path.stem)
-    except SkepError as error:
-        raise OSError(errno.ENOENT if isinstance(error, NotFoundError) else errno.EINVAL, str(error)) from error
+    return stack_secret(path.stem, (secrets or Secrets.unlock(folder)).get)

@@ -22,6 +22,11 @@ def decode(content: bytes, errors: str = "strict") -> str:
     return content.decode(encoding, errors).removeprefix("\ufeff")
 
 
+def plain(text: str) -> str:
+    """Reduce untrusted text to one line without control characters."""
+    return " ".join("".join(one if one.isprintable() else " " for one in text).split())
+
+
 def no_break_line(text: str) -> int:
     """The first line with a no-break space outside quotes and comments that touches no word on one side, or 0.
 

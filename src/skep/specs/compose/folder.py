@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 
 from skep.model.errors import Fault, InvalidError
+from skep.model.folder import STACKS
 from skep.model.spec import StackSpec
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import Stack, read_stack
@@ -13,7 +14,6 @@ from skep.specs.parse import SourceFile, parse
 from skep.specs.short_forms import name_fault
 from skep.specs.stack import request_text
 
-STACKS = "stacks"
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml", "stack.yaml", "stack.yml")
 OUTSIDE = "it is outside the installation's folder"
 
@@ -25,10 +25,12 @@ _ROOT = "/.installation"
 class FolderFiles:
     """A folder's content, by relative paths without `..`. `read` and `secret` are as in `Host`.
 
+    entries: the names in a folder. Raises like `read`.
     digest: a hash with the installation's key.
     """
 
     read: Callable[[str], bytes]
+    entries: Callable[[str], Collection[str]]
     secret: Callable[[str], bytes | None]
     digest: Callable[[bytes], str]
 
@@ -43,7 +45,34 @@ class FolderStack:
     mark: str
 
 
-def read_folder_stack(name: str, entries: Collection[str], files: FolderFiles, cluster: str) -> FolderStack:
+def read_folder(files: FolderFiles, cluster: str) -> tuple[list[FolderStack], dict[str, tuple[Fault, ...]]]:
+    """The valid stacks, and the faults of the others by name. Raises InvalidError if they cannot be listed."""
+    stacks, faults = list[FolderStack](), dict[str, tuple[Fault, ...]]()
+    names = _entries(files, STACKS) if STACKS in _entries(files, ".") else []
+    for name in names:
+        place, (stem, suffix) = f"{STACKS}/{name}", posixpath.splitext(name)
+        try:
+            if entries := _entries(files, place, may_be_file=True):
+                stacks.append(_read_stack(name, entries, files, cluster))
+            elif suffix in (".yaml", ".yml"):
+                fault = Fault(f"each stack needs a folder: move it to {STACKS}/NAME/compose.yaml", file=place)
+                faults[name if stem in names or stem in faults else stem] = (fault,)
+        except InvalidError as error:
+            faults[name] = error.faults
+    return stacks, faults
+
+
+def _entries(files: FolderFiles, place: str, *, may_be_file: bool = False) -> list[str]:
+    """The names that are not hidden."""
+    try:
+        return sorted(name for name in files.entries(place) if not name.startswith("."))
+    except OSError as error:
+        if may_be_file and isinstance(error, NotADirectoryError):
+            return []
+        raise InvalidError([Fault(f"can't read {place}: {error.strerror}")]) from error
+
+
+def _read_stack(name: str, entries: Collection[str], files: FolderFiles, cluster: str) -> FolderStack:
     """Read stacks/NAME, which has these entries. Raises InvalidError with all faults."""
     file = _stack_file(name, entries)
     host = Host(

@@ -10,6 +10,7 @@ from skep.specs.compose.report import DATA_BYTES, FILES, Place, Report
 
 STDIN = "-"
 FILE_BYTES_MAX = 1024 * 1024
+TOO_LARGE = "it is larger than 1 MiB"
 
 _AGE = re.compile(rb"(?:\xef\xbb\xbf)?\s*+(?:age-encryption\.org/v1|-----BEGIN AGE ENCRYPTED FILE-----)")
 _PASSED_ON = "is encrypted by age, and is deployed as it is; if that is intended, add `x-skep: {encrypted: true}`"
@@ -87,7 +88,7 @@ class Files:
         content = self._contents[path, decrypt]
         self._report.count(DATA_BYTES, len(content), place)
         if len(content) > FILE_BYTES_MAX:
-            self._report.error(place, f"{failed}: it is larger than 1 MiB")
+            self._report.error(place, f"{failed}: {TOO_LARGE}")
             return None
         if _AGE.match(content) and not encrypted:
             if is_text or self._host.is_folder or self._host.in_installation():

@@ -1,0 +1,17 @@
+"""The names in an installation's folder, and its format."""
+
+MARKER_FILE = "installation.json"
+MACHINES_FILE = "machines.yaml"
+STACKS, SECRETS = "stacks", "secrets"
+
+SUFFIX = ".age"
+"""Of a secret's file."""
+
+STORE_KEY = "skep-store-key"
+"""The secret that encrypts the servers' store. Only `skep init` makes it."""
+
+KIND = "skep-installation"
+"""Tells the marker from another program's file of that name."""
+
+FORMAT = 1
+"""Of the whole folder. Raise it if an older skep would misread the folder, or drop a new field of the marker."""

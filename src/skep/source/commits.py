@@ -1,0 +1,72 @@
+"""Reads the files of a commit into stacks, with the reader of `skep install`."""
+
+import json
+from collections.abc import Iterable
+from dataclasses import replace
+from functools import partial
+from pathlib import PurePosixPath
+
+from skep.model.commit import Commit, CommitInfo, CommitRefusedError, CommitStack
+from skep.model.errors import Fault, InvalidError, NotFoundError
+from skep.model.folder import FORMAT, KIND, MARKER_FILE, SECRETS, SUFFIX
+from skep.model.user_text import decode, plain
+from skep.source.age_key import AgeKey, stack_secret
+from skep.source.setup import setup_digests
+from skep.source.tree import Tree
+from skep.specs.compose.folder import FolderFiles, read_folder
+
+
+def read_commit(info: CommitInfo, tree: Tree, installation: str, age_key: str) -> Commit:
+    """`installation` is the ID that the marker must have. Raises CommitRefusedError."""
+    try:
+        cluster, key = _identify(tree, installation, age_key)
+        files = FolderFiles(tree.read, tree.entries, partial(_secret, tree, key), key.digest)
+        found, faults = read_folder(files, cluster)
+    except InvalidError as error:
+        raise CommitRefusedError(info, _printable(error.faults)) from error
+    stacks = {
+        one.spec.name: CommitStack(one.file, one.spec, one.mark, _printable(one.stack.warnings), one.stack.locate)
+        for one in found
+    }
+    unreadable = {name if name.isprintable() else ascii(name): _printable(faults[name]) for name in faults}
+    return Commit(info, stacks, unreadable, setup_digests(files))
+
+
+def _identify(tree: Tree, installation: str, age_key: str) -> tuple[str, AgeKey]:
+    """The installation's name and key."""
+    match _marker(tree):
+        case {"format": int(number)} if number > FORMAT:
+            why = f"has format {number}, and the servers read up to {FORMAT}: run `skep install` with a newer skep"
+        case {"kind": kind, "id": str(found), "name": str(name), "recipient": str(recipient)} if kind == KIND:
+            if found == installation and (key := AgeKey.find(age_key, recipient, name)):
+                return name, key
+            why = "has the ID or key of another installation. Check `url`, `branch` and `path` in [source]"
+        case _:
+            why = "is damaged: restore it from an earlier commit. In a merge, take the side with the higher serial"
+    raise InvalidError([Fault(why, file=MARKER_FILE)])
+
+
+def _marker(tree: Tree) -> object:
+    try:
+        return json.loads(decode(tree.read(MARKER_FILE)))
+    except OSError as error:
+        advice = "Commit the installation's folder, and set `path` in [source] to its place in the repository"
+        raise InvalidError([Fault(f"can't read {MARKER_FILE}: {error.strerror}. {advice}")]) from error
+    except (ValueError, RecursionError):
+        return None
+
+
+def _secret(tree: Tree, key: AgeKey, file: str) -> bytes | None:
+    def get(name: str) -> bytes:
+        try:
+            return key.decrypt(tree.read(file), file)
+        except FileNotFoundError:
+            raise NotFoundError(f"it is not in the commit: add it, after `skep secret set {name}`") from None
+
+    path = PurePosixPath(file)
+    is_secret = path.suffix == SUFFIX and tree.real(str(path.parent)) == tree.real(SECRETS)
+    return stack_secret(path.stem, get) if is_secret else None
+
+
+def _printable(faults: Iterable[Fault]) -> tuple[Fault, ...]:
+    return tuple(replace(one, message=plain(one.message), path=plain(one.path), file=plain(one.file)) for one in faults)

@@ -1,0 +1,102 @@
+"""Shows a folder of a commit as files, without a checkout. Links are followed in the listing, never on a disk."""
+
+import errno
+import os
+import posixpath
+import stat
+from collections import defaultdict
+from collections.abc import Callable, Mapping
+from functools import cache
+from typing import NamedTuple
+
+from skep.specs.compose.folder import OUTSIDE
+from skep.specs.compose.host import FILE_BYTES_MAX, TOO_LARGE
+
+LINKS_MAX, PATH_MAX = 40, 4096
+"""The links and characters in one path, as on Linux."""
+
+_SUBMODULE = 0o160000
+_LFS_POINTER = b"version https://git-lfs.github.com/spec/"
+
+
+class Entry(NamedTuple):
+    """A file, link, folder or submodule, with git's mode and object ID."""
+
+    mode: int
+    id: str = ""
+    size: int = 0
+
+
+class Tree:
+    """`listing` has the whole commit by path. The methods take paths relative to `folder`, and raise OSError."""
+
+    def __init__(self, listing: Mapping[str, Entry], folder: str, blob: Callable[[str], bytes]) -> None:
+        self._listing, self._folder, self._blob = {**listing, "": Entry(stat.S_IFDIR)}, folder, cache(blob)
+        self._children = defaultdict[str, list[str]](list)
+        for path in listing:
+            parent, _, name = path.rpartition("/")
+            self._children[parent].append(name)
+
+    def read(self, path: str) -> bytes:
+        entry = self._entry(self.real(path))
+        if stat.S_ISDIR(entry.mode):
+            raise _error(errno.EISDIR)
+        if (content := self._content(entry)).startswith(_LFS_POINTER):
+            raise OSError(errno.EINVAL, "it is in Git LFS, which skep does not fetch; commit the file itself")
+        return content
+
+    def entries(self, path: str) -> list[str]:
+        real = self.real(path)
+        if not stat.S_ISDIR(self._entry(real).mode):
+            raise _error(errno.ENOTDIR)
+        return self._children[real]
+
+    def real(self, path: str) -> str:
+        """The path in the repository, without links. It may be missing."""
+        root = self._follow([], self._folder)
+        parts = self._follow(root, path)
+        if parts[: len(root)] != root:
+            raise PermissionError(errno.EACCES, OUTSIDE)
+        return "/".join(parts)
+
+    def _follow(self, start: list[str], path: str) -> list[str]:
+        parts, left, links = start.copy(), _steps(path), 0
+        while left:
+            name = left.pop()
+            entry = self._listing.get("/".join((*parts, name)), Entry(0))
+            if name == "..":
+                if not parts:
+                    raise PermissionError(errno.EACCES, OUTSIDE)
+                parts.pop()
+            elif entry.mode == _SUBMODULE:
+                raise OSError(errno.EINVAL, f"{name} is a submodule, which skep does not fetch; commit its files")
+            elif not stat.S_ISLNK(entry.mode):
+                parts.append(name)
+            elif (links := links + 1) > LINKS_MAX:
+                raise _error(errno.ELOOP)
+            else:
+                left += _steps(self._content(entry).decode(errors="backslashreplace"))
+        return parts
+
+    def _entry(self, real: str) -> Entry:
+        if real not in self._listing:
+            raise _error(errno.ENOENT)
+        return self._listing[real]
+
+    def _content(self, entry: Entry) -> bytes:
+        if entry.size > FILE_BYTES_MAX:
+            raise OSError(errno.EFBIG, TOO_LARGE)
+        return self._blob(entry.id)
+
+
+def _steps(path: str) -> list[str]:
+    """The names in a path, last first."""
+    if posixpath.isabs(path):
+        raise PermissionError(errno.EACCES, OUTSIDE)
+    if len(path) > PATH_MAX:
+        raise _error(errno.ENAMETOOLONG)
+    return [name for name in reversed(path.split("/")) if name not in ("", ".")]
+
+
+def _error(number: int) -> OSError:
+    return OSError(number, os.strerror(number))
