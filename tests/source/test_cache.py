@@ -14,6 +14,8 @@ from tests.engines.git import commit, git
 from tests.engines.git_http import GitHttp
 from tests.source.checkout import Checkout, with_password
 
+pytestmark = pytest.mark.slow
+
 
 async def test_neither_history_nor_known_files_are_fetched(
     checkout: Checkout, server: GitHttp, source: GitSource

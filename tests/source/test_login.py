@@ -80,7 +80,6 @@ async def test_https_needs_the_authority_and_the_password(checkout: Checkout, mo
     with checkout.over_https() as remote:
         assert "certificate" in await failure(checkout.source(replace(remote, ca=b"")))
         assert "refused the login" in await failure(checkout.source(replace(remote, password=b"wrong")))
-        assert await checkout.source(replace(remote, username="", url=remote.url.replace("//", "//ann@"))).head("main")
 
 
 async def test_an_error_page_cannot_repeat_the_login(server: GitHttp, source: GitSource) -> None:

@@ -6,7 +6,6 @@ import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from urllib.parse import unquote, urlsplit
 
 from skep.model.commit import Remote
 from skep.model.errors import shortened
@@ -77,7 +76,7 @@ def _password(remote: Remote) -> str:
 
 def _basic(remote: Remote) -> str:
     """Most servers accept any user's name with a token."""
-    username = remote.username or unquote(urlsplit(remote.url).username or "git")
+    username = remote.username or "git"
     return base64.b64encode(f"{username}:{_password(remote)}".encode()).decode()
 
 
