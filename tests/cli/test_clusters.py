@@ -33,6 +33,7 @@ def _clusters(front: FrontDouble) -> None:
         ("cluster-describe-new", ("cluster", "describe", "new")),
         ("cluster-accept", ("cluster", "accept", "prod", "8x1k")),
         ("recover", ("recover", "managers")),
+        ("recover", ("recover", "managers", "--yes", "--dry-run")),
         ("recover-yes", ("recover", "managers", "--from", "10.20.0.12", "--yes")),
     ],
 )

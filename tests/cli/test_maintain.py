@@ -51,6 +51,12 @@ def test_a_stopped_round_shows_the_last_output_and_the_ways_on(shell: Shell, fro
     assert "--resume --force" in shell.skep("maintain", "prod").err
 
 
+def test_wait_follows_the_round_to_its_end(shell: Shell, front: FrontDouble) -> None:
+    front.maintenance.states = deque([ROUND, SECOND, STOPPED])
+    result = shell.skep("maintain", "prod", "--run", "true", "--wait")
+    assert (result.code, STOPPED.error in result.err) == (1, True)
+
+
 def test_a_dry_run_or_an_obstacle_starts_nothing(shell: Shell, front: FrontDouble) -> None:
     result = shell.skep("maintain", "prod", "--reboot", "always", "--dry-run")
     assert (result.code, result.out.splitlines()[-1]) == (0, "Nothing was changed.")
@@ -74,6 +80,7 @@ def test_only_the_one_who_cancels_gets_exit_code_0(shell: Shell, front: FrontDou
     [
         (("--resume", "--cancel"), "--resume cannot be combined with --cancel"),
         (("--cancel", "--run", "true", "--dry-run"), "--cancel cannot be combined with --run, --dry-run"),
+        (("--run", "true", "--wait", "-d"), "--detach cannot be combined with --wait"),
         (("--node", "a"), "there is nothing to do"),
         (("--reboot", "never"), "there is nothing to do"),
         (("--run", "", "--reboot", "always"), "the command of --run is empty"),

@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from ruamel.yaml import YAML
 
+from skep.cli.main import RUN_THERE
 from skep.model.state import Event
 from skep.settings import SETTINGS, load
 from skep.system.folders import state_dir
@@ -299,8 +300,7 @@ def test_a_command_that_there_is_not_is_told_with_what_may_be_meant(
 @pytest.mark.parametrize(
     ("line", "told"),
     [
-        ("apply -f web.yaml --dry-run", "`skep apply` has no --dry-run. Use `skep plan`."),
-        ("workload submit web --dry-run", "`skep workload submit` has no --dry-run. Use --pretend."),
+        ("certs ls --server x", f"`skep certs ls` has no --server. It works only on this host. {RUN_THERE}"),
         ("--server unix://s status", "`skep` has no --server. Put it after the command."),
     ],
 )

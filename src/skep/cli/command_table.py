@@ -115,7 +115,6 @@ SURVIVOR = option(
 )
 CONFIRMED = switch("confirmed", "--yes", help="Perform the recovery. [default: only show the plan]")
 ONCE = switch("once", "--once", help="Print the whole overview and exit.")
-PRETEND = switch("pretend", "--pretend", help="Show the plan and change nothing.")
 
 REPLICA = argument("name", metavar="NAME[.REPLICA]", completes="replica")
 PREVIOUS = switch("previous", "-p", "--previous", help="Show the output from before the last backup or stop.")
@@ -281,11 +280,11 @@ def _resource_commands(kind: str, named: str, removal: str) -> tuple[Command, ..
         ("describe", "describe", (name, OUTPUT)),
         ("inspect", "inspect", (name, OUTPUT_SPEC)),
         ("scale", "scale", (name, COUNT, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)),
-        ("retry", "retry", (name, WHY, *WAITS, OUTPUT)),
+        ("retry", "retry", (name, DRY_RUN, WHY, *WAITS, OUTPUT)),
         ("history", "history", (name, OUTPUT)),
-        ("pause", "pause", (name, WHY, OUTPUT)),
-        ("resume", "resume", (name, WHY, *WAITS, OUTPUT)),
-        ("rollback", "rollback", (name, TO, IF_GENERATION, WHY, *WAITS, OUTPUT)),
+        ("pause", "pause", (name, DRY_RUN, WHY, OUTPUT)),
+        ("resume", "resume", (name, DRY_RUN, WHY, *WAITS, OUTPUT)),
+        ("rollback", "rollback", (name, TO, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)),
         ("free", "free", (name, WHY, *WAITS, OUTPUT)),
         (removal, "delete", (name, CASCADE, *dissolve, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)),
     )
@@ -326,9 +325,9 @@ def _stack_commands() -> tuple[Command, ...]:
         Command("stack rollback", "stacks:rollback", [STACK, to, DRY_RUN, NO_PROGRESS, *changes]),
         *_lifecycle_commands("stack", STACK, services),
         *_stack_transfer_commands(),
-        Command("stack retry", "objects:retry", [STACK, WHY, *WAITS, OUTPUT], fixed=fixed),
-        Command("stack pause", "objects:pause", [STACK, WHY, OUTPUT], fixed=fixed),
-        Command("stack resume", "objects:resume", [STACK, WHY, *WAITS, OUTPUT], fixed=fixed),
+        Command("stack retry", "objects:retry", [STACK, DRY_RUN, WHY, *WAITS, OUTPUT], fixed=fixed),
+        Command("stack pause", "objects:pause", [STACK, DRY_RUN, WHY, OUTPUT], fixed=fixed),
+        Command("stack resume", "objects:resume", [STACK, DRY_RUN, WHY, *WAITS, OUTPUT], fixed=fixed),
         Command("stack free", "objects:free", [STACK, WHY, *WAITS, OUTPUT], fixed=fixed),
         Command("stack rm", "stacks:rm", [stacks, DRY_RUN, DETACH, *changes]),
     )
@@ -431,11 +430,12 @@ def _maintain_command() -> Command:
         nodes("nodes", "--node", "Maintain only this node. May be repeated."),
         nodes("ignore", "--ignore", "Go on without this node, even if it is down. May be repeated."),
         switch("force", "--force", help="Accept all outages. With --resume or --cancel, go past the present wait."),
-        limit("timeout_s", "--timeout", "Time for the command on one host. [default: 1h]"),
+        limit("timeout_s", "--timeout", "Time for the command on one host, not for --wait. [default: 1h]"),
         limit("reboot_timeout_s", "--reboot-timeout", "Time for a host to return. [default: 15m]"),
         switch("resume", "--resume", help="Continue a stopped round."),
         switch("cancel", "--cancel", help="End the round, and activate the node that it has drained."),
         switch("detach", "-d", "--detach", help="Exit without following the round."),
+        switch("wait", "--wait", help="Follow the round to its end, without a time limit (the default)."),
     )
     return Command("maintain", "maintain:maintain", [*parameters, DRY_RUN, WHY_FOR_EVENT, OUTPUT])
 
@@ -549,7 +549,9 @@ COMMANDS = (
     Command("secret ls", "secrets:ls", [SECRETS_FOLDER, OUTPUT], client=False),
     Command("secret rm", "secrets:rm", [SECRET, SECRETS_FOLDER], client=False),
     Command(
-        "apply", "apply:apply", [FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, IF_GENERATION, WHY, *WAITS, OUTPUT]
+        "apply",
+        "apply:apply",
+        [FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT],
     ),
     Command(
         "plan", "apply:plan", [FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, OUTPUT], failure_code=PLAN_FAILED
@@ -615,11 +617,11 @@ COMMANDS = (
     Command(
         "group commit",
         "apply:commit",
-        [FILE, PRETEND, ADOPT, IF_GENERATION, WHY, *WAITS, OUTPUT],
+        [FILE, DRY_RUN, ADOPT, IF_GENERATION, WHY, *WAITS, OUTPUT],
         fixed={"kind": "group"},
     ),
     *_resource_commands("group", "ID", "destroy"),
-    Command("workload submit", "apply:submit", [*SUBMIT, PRETEND, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, OUTPUT]),
+    Command("workload submit", "apply:submit", [*SUBMIT, DRY_RUN, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, OUTPUT]),
     *_resource_commands("workload", "NAME", "rm"),
     *_lifecycle_commands("workload", argument("name", metavar="NAME", completes="workload")),
     Command("workload logs", "workload_logs:logs", [REPLICA, PREVIOUS, *LOG_OPTIONS]),
@@ -656,6 +658,7 @@ COMMANDS = (
         [
             argument("name", metavar="[CLUSTER]", completes="cluster", required=False),
             SURVIVOR,
+            DRY_RUN,
             CONFIRMED,
             WHY_FOR_EVENT,
             OUTPUT,

@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from skep.cli import parser
-from skep.cli.command_table import CONNECTION, DRY_RUN, PRETEND
+from skep.cli.command_table import CONNECTION
 from skep.cli.completion import COMPLETES
 from skep.cli.errors import Failure, texts_of
 from skep.cli.find_server import find_client
@@ -61,15 +61,10 @@ def _run(arguments: list[str]) -> int:
         return INTERNAL
 
 
-def _advice(flag: str, context: click.Context) -> str:
-    """For a flag of other commands, or "". Click goes by spelling, and would offer --prune for --dry-run."""
-    command = context.command
-    if flag == "--server":
-        is_early = isinstance(command, click.Group)
-        return "Put it after the command." if is_early else f"It works only on this host. {RUN_THERE}"
-    if flag in DRY_RUN.opts and command.name == "apply":
-        return "Use `skep plan`."
-    return "Use --pretend." if flag in DRY_RUN.opts and PRETEND in command.params else ""
+def _misplaced_server(context: click.Context) -> click.UsageError:
+    is_early = isinstance(context.command, click.Group)
+    advice = "Put it after the command." if is_early else f"It works only on this host. {RUN_THERE}"
+    return click.UsageError(f"`{context.command_path}` has no --server. {advice}", context)
 
 
 def _parse_and_run(arguments: list[str]) -> int:
@@ -80,8 +75,8 @@ def _parse_and_run(arguments: list[str]) -> int:
     except click.exceptions.Exit as error:
         return error.exit_code
     except click.ClickException as error:
-        if isinstance(error, click.NoSuchOption) and error.ctx and (advice := _advice(error.option_name, error.ctx)):
-            error = click.UsageError(f"`{error.ctx.command_path}` has no {error.option_name}. {advice}", error.ctx)
+        if isinstance(error, click.NoSuchOption) and error.ctx and error.option_name == "--server":
+            error = _misplaced_server(error.ctx)
         error.show()
         return error.exit_code
     except click.Abort:

@@ -184,7 +184,7 @@ def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
 def store(
     client: Client,
     body: dict[str, Any],
-    pretend: bool,
+    dry_run: bool,
     adopt: bool,
     if_generation: int | None,
     why: str,
@@ -193,8 +193,8 @@ def store(
     form: str,
     quiet: bool = False,
 ) -> None:
-    """Apply the body's files. With `pretend`, only print the plan."""
-    if pretend:
+    """Apply the body's files. With `dry_run`, only print the plan."""
+    if dry_run:
         show_plans(client, {**body, "adopt": adopt}, form)
         return
     changes = post_files(client, "/v1/apply", with_reason({**body, "adopt": adopt}, why, if_generation))

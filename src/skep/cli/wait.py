@@ -221,6 +221,12 @@ def goals(changes: Sequence[Mapping[str, Any]], count: bool = False) -> tuple[Go
     return tuple(Goal(one["key"], one["generation"], one["change"] in DELETIONS, count, own=True) for one in changes)
 
 
+def check_detach(detach: bool, wait: bool) -> None:
+    """Raise Failure if the flags contradict each other."""
+    if detach and wait:
+        raise Failure("--detach cannot be combined with --wait")
+
+
 def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bool = False) -> None:
     """Return once all goals are met. Raises Failure if a goal fails or the time runs out.
 

@@ -8,7 +8,7 @@ from skep.cli.api_requests import with_reason
 from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
 from skep.cli.errors import Failure, Refusal
-from skep.cli.spec_files import post_files, read_files, read_specs, show_plans, store
+from skep.cli.spec_files import read_files, read_specs, show_plans, store
 from skep.cli.stack_files import StackFlags
 
 NOTHING_TO_DELETE = "Nothing to delete: the objects in these files do not exist."
@@ -19,6 +19,7 @@ def apply(
     names: tuple[str, ...],
     adopt: bool,
     resolve: bool,
+    dry_run: bool,
     if_generation: int | None,
     why: str,
     wait: bool,
@@ -29,7 +30,8 @@ def apply(
     """Create or update groups, workloads and stacks from files.
 
     The files may contain groups and workloads in any order, or be Docker stack files. The command returns once the
-    specs are stored. Add --wait to wait until everything is ready.
+    specs are stored. Add --wait to wait until everything is ready. --dry-run prints the same as `skep plan`, but
+    exits 0 even if there are changes.
 
     \b
     Examples:
@@ -39,9 +41,8 @@ def apply(
       skep apply -f web.yaml --if-generation 4
       skep apply -f stack.yml --stack shop --adopt
     """
-    body = {"files": read_specs(names, StackFlags(**stack_flags)), "adopt": adopt, "resolve": resolve}
-    changes = post_files(client, "/v1/apply", with_reason(body, why, if_generation))
-    report_changes(client, changes, wait, timeout_s, form, summed=True)
+    body = {"files": read_specs(names, StackFlags(**stack_flags)), "resolve": resolve}
+    store(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
 
 
 def plan(client: Client, names: tuple[str, ...], adopt: bool, resolve: bool, form: str, **stack_flags: Any) -> int:
@@ -104,7 +105,7 @@ def commit(
     client: Client,
     kind: str,
     file: str,
-    pretend: bool,
+    dry_run: bool,
     adopt: bool,
     if_generation: int | None,
     why: str,
@@ -118,11 +119,11 @@ def commit(
 
     \b
     Examples:
-      skep group commit workers.json --pretend
+      skep group commit workers.json --dry-run
       skep group commit workers.json --wait
     """
     body = {"files": read_files([file]), "kind": kind}
-    store(client, body, pretend, adopt, if_generation, why, wait, timeout_s, form)
+    store(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
 
 
 # --- workload submit
@@ -151,7 +152,7 @@ def submit(
     cluster: str | None,
     environment: tuple[str, ...],
     ports: tuple[str, ...],
-    pretend: bool,
+    dry_run: bool,
     adopt: bool,
     resolve: bool,
     if_generation: int | None,
@@ -186,7 +187,7 @@ def submit(
     try:
         asked = {"resolve": True} if resolve else {}
         body = {"files": files, "kind": "workload", **asked}
-        store(client, body, pretend, adopt, if_generation, why, wait, timeout_s, form)
+        store(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
     except Refusal as error:
         raise Failure(with_option_names(str(error))) from error
 

@@ -97,7 +97,9 @@ RECOVER_S = 120.0
 """Managers without a leader block requests for up to 20 s, and the surviving manager must stop its tasks."""
 
 
-def recover(client: Client, name: str | None, manager: str, confirmed: bool, why: str, form: str) -> None:
+def recover(
+    client: Client, name: str | None, manager: str, dry_run: bool, confirmed: bool, why: str, form: str
+) -> None:
     """Recover a Swarm that has lost its quorum.
 
     A Swarm accepts no changes without a majority of its managers, though its containers keep running. If the lost
@@ -115,6 +117,7 @@ def recover(client: Client, name: str | None, manager: str, confirmed: bool, why
       skep recover managers
       skep recover managers --from 10.20.0.11 --yes
     """
+    confirmed = confirmed and not dry_run
     if client.installation and name in (None, client.installation):
         from skep.cli.install.recovery import recover_installation  # noqa: PLC0415 - asyncio and the hosts' scripts
 

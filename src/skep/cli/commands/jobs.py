@@ -13,6 +13,7 @@ from skep.cli.output import Table, emit, flush, moment, plain, show_whole
 from skep.cli.polling import poll
 from skep.cli.schedule_tables import jobs
 from skep.cli.tables import View
+from skep.cli.wait import check_detach
 from skep.model.durations import duration_text
 
 ACTIVE = ("starting", "running")
@@ -44,8 +45,7 @@ def run(client: Client, name: str, command: Sequence[str], detach: bool, wait: b
     """
     if not command:
         raise Failure(f"name a command, as in `skep run {name} -- app migrate`. For its own, use `skep job run {name}`")
-    if detach and wait:
-        raise Failure("--detach and --wait cannot be combined")
+    check_detach(detach, wait)
     started = _start(client, name, command, form, waits=not detach, **options)
     if started is None:
         return 0

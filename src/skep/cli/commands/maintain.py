@@ -9,7 +9,7 @@ from skep.cli.errors import Failure
 from skep.cli.output import INDENT, Table, emit, flush, moment, plain, say, show_whole, without_controls
 from skep.cli.polling import poll
 from skep.cli.tables import View
-from skep.cli.wait import PlainProgress
+from skep.cli.wait import PlainProgress, check_detach
 
 PLAN_S = 600.0
 """For a plan or a start, the server logs in to each host."""
@@ -32,7 +32,7 @@ _FLAGS = {
 _TAKES = {"resume": {"resume", "ignore", "force", "why"}, "cancel": {"cancel", "force", "why"}}
 
 
-def maintain(client: Client, name: str, detach: bool, form: str, **options: Any) -> None:
+def maintain(client: Client, name: str, detach: bool, wait: bool, form: str, **options: Any) -> None:
     """Patch and reboot a Swarm's hosts, one at a time.
 
     For each node, skep waits for its jobs, drains it, runs the command as root through SSH, reboots the host, activates
@@ -51,6 +51,7 @@ def maintain(client: Client, name: str, detach: bool, form: str, **options: Any)
       skep maintain prod
       skep maintain prod --resume --ignore worker-2
     """
+    check_detach(detach, wait)
     path, action = f"{path_of('cluster', name)}/maintenance", _action(options)
     if action == "start":
         round = _start(client, path, options, form)

@@ -13,7 +13,7 @@ from skep.cli.errors import Failure, Refusal
 from skep.cli.output import Table, emit, flush, plain, say, show_whole
 from skep.cli.polling import poll
 from skep.cli.tables import View
-from skep.cli.wait import PlainProgress
+from skep.cli.wait import PlainProgress, check_detach
 from skep.model.durations import duration_text
 
 OUTAGE_S_MAX = 60.0
@@ -73,8 +73,7 @@ def drain(
       skep drain worker-2 --move-data
       skep drain 10.20.0.12 --cluster production --timeout 5m
     """
-    if detach and wait:
-        raise Failure("--detach cannot be combined with --wait")
+    check_detach(detach, wait)
     body: View = {"cluster": cluster, "why": why, "force": force, "dryRun": dry_run}
     change = _request_drain(client, name, body, repository, move_data=move_data)
     node, effects = change["node"], change["effects"]

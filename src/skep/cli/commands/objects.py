@@ -78,14 +78,26 @@ def scale(
         report_changes(client, [client.post(path, body)], wait, timeout_s, form, count=True)
 
 
-def retry(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
+def _plan_or_change(
+    client: Client, path: str, dry_run: bool, why: str, wait: bool, timeout_s: float, form: str
+) -> None:
+    """A plan has a route of its own, so a server that lacks it cannot take it for the change."""
+    if dry_run:
+        report_plans([client.post(f"{path}/plan")], form)
+    else:
+        report_changes(client, [client.post(with_query(path, why))], wait, timeout_s, form)
+
+
+def retry(
+    client: Client, kind: str, name: str, dry_run: bool, why: str, wait: bool, timeout_s: float, form: str
+) -> None:
     """Retry a failed {kind} now and reset its back-off.
 
     \b
     Example:
       skep {kind} {command} {name} --wait
     """
-    report_changes(client, [client.post(with_query(path_of(kind, name) + "/retry", why))], wait, timeout_s, form)
+    _plan_or_change(client, path_of(kind, name) + "/retry", dry_run, why, wait, timeout_s, form)
 
 
 def history(client: Client, kind: str, name: str, form: str) -> None:
@@ -101,7 +113,7 @@ def history(client: Client, kind: str, name: str, form: str) -> None:
     emit(found, form, lambda: show(tables.history(found)))
 
 
-def pause(client: Client, kind: str, name: str, why: str, form: str) -> None:
+def pause(client: Client, kind: str, name: str, dry_run: bool, why: str, form: str) -> None:
     """Pause the rollouts of a {kind}.
 
     Failed {members} are still replaced, from the previous template, and you can still scale. Other changes wait until
@@ -111,18 +123,19 @@ def pause(client: Client, kind: str, name: str, why: str, form: str) -> None:
     Example:
       skep {kind} {command} {name} --why "the new version is slow"
     """
-    change = client.post(with_query(path_of(kind, name) + "/pause", why))
-    report_changes(client, [change], False, 0.0, form)
+    _plan_or_change(client, path_of(kind, name) + "/pause", dry_run, why, False, 0.0, form)
 
 
-def resume(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
+def resume(
+    client: Client, kind: str, name: str, dry_run: bool, why: str, wait: bool, timeout_s: float, form: str
+) -> None:
     """Resume the rollouts of a {kind}.
 
     \b
     Example:
       skep {kind} {command} {name} --wait
     """
-    report_changes(client, [client.post(with_query(path_of(kind, name) + "/resume", why))], wait, timeout_s, form)
+    _plan_or_change(client, path_of(kind, name) + "/resume", dry_run, why, wait, timeout_s, form)
 
 
 def rollback(
@@ -130,6 +143,7 @@ def rollback(
     kind: str,
     name: str,
     to: int | None,
+    dry_run: bool,
     if_generation: int | None,
     why: str,
     wait: bool,
@@ -143,12 +157,15 @@ def rollback(
 
     \b
     Examples:
+      skep {kind} {command} {name} --dry-run
       skep {kind} {command} {name} --wait
       skep {kind} {command} {name} --to 3 --why "revision 4 loses orders"
     """
-    body = with_reason({} if to is None else {"to": to}, why, if_generation)
-    change = client.post(path_of(kind, name) + "/rollback", body)
-    report_changes(client, [change], wait, timeout_s, form)
+    path, body = path_of(kind, name) + "/rollback", with_reason({} if to is None else {"to": to}, why, if_generation)
+    if dry_run:
+        report_plans([client.post(f"{path}/plan", body)], form)
+    else:
+        report_changes(client, [client.post(path, body)], wait, timeout_s, form)
 
 
 def free(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Any
 
 from skep.cli.client import Client
-from skep.cli.commands.stacks import check_detach
 from skep.cli.output import emit, plain
 from skep.cli.spec_files import read_stack, store
 from skep.cli.stack_files import StackFlags
 from skep.cli.values import split_commas
+from skep.cli.wait import check_detach
 from skep.system.folders import expanded
 
 

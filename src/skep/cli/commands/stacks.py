@@ -14,6 +14,7 @@ from skep.cli.last_output import last_outputs
 from skep.cli.output import emit, flush, plain, say, show, show_whole
 from skep.cli.spec_files import FILES_TIMEOUT_S
 from skep.cli.tables import View
+from skep.cli.wait import check_detach
 
 
 def name_unmanaged(client: Client) -> None:
@@ -202,12 +203,6 @@ def rm(
 def _removal_lines(client: Client, path: str) -> list[str]:
     plan = client.post(f"{path}/delete/plan", {})[0]["stack"]
     return [*(f"removes service {one['name']}" for one in plan["services"]), *plan["notes"]]
-
-
-def check_detach(detach: bool, wait: bool) -> None:
-    """Raise Failure if the flags contradict each other."""
-    if detach and wait:
-        raise Failure("--detach cannot be combined with --wait or --detach=false")
 
 
 def _path(stack: str, route: str, selected: tuple[str, ...]) -> str:
