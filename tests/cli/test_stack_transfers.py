@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from skep.cli.completion import offered
+from skep.model.errors import NotFoundError
 from skep.model.stack_transfers import Proof, SetView, StackBackupsView, StackPartView, StackTransfer, StackTransferKind
 from skep.model.transfers import TransferState
 from skep.model.volume_views import StackBackupSummary, VolumeListView
@@ -46,8 +47,9 @@ def test_a_wait_ends_with_the_result(shell: Shell, front: FrontDouble, ended: St
 @pytest.mark.parametrize(
     ("command", "last", "error"),
     [
-        ("wait shop", FAILED, "the backup of stack shop failed: the dump is empty"),
-        ("wait shop --timeout 0.2s", RESTORE, "run: skep stack wait shop t2"),
+        ("wait shop t2", FAILED, "the backup of stack shop failed: the dump is empty"),
+        ("wait shop t2 --timeout 0.2s", RESTORE, "run: skep stack wait shop t2"),
+        ("wait shop drill", BACKED_UP, "has no running or recent drill"),
         ("backup shop", replace(FAILED, state=TransferState.SKIPPED), "was skipped"),
         ("cancel shop", RESTORED, "no backup, restore or drill is running"),
         ("drill shop/web", RESTORE, "is not a stack's name"),
@@ -59,6 +61,35 @@ def test_only_a_success_exits_0(
     front.stack_transfers.states = deque([last])
     result = shell.skep("stack", *command.split())
     assert (result.code, error in result.err) == (1, True)
+
+
+@pytest.mark.parametrize(
+    ("words", "code", "told"),
+    [
+        ("", 2, "'backup|restore|drill|ID'. To wait for a deploy, run `skep wait stack/NAME`."),
+        ("deploy", 1, "To wait for a deploy, run `skep wait stack/shop`."),
+        ("restore", 1, "the restore of stack shop failed"),
+        ("drill", 0, "no drill is running. The last one is from 2027-01-15"),
+        ("backup --timeout 0.1s", 1, "run: skep stack wait shop t1"),
+    ],
+)
+def test_a_wait_reports_only_the_kind_that_it_names(
+    shell: Shell, front: FrontDouble, monkeypatch: pytest.MonkeyPatch, words: str, code: int, told: str
+) -> None:
+    backups = (replace(BACKED_UP, state=state) for state in (TransferState.SKIPPED, TransferState.RUNNING))
+    newest_first = (*backups, DRILLED, replace(FAILED, kind=StackTransferKind.RESTORE), RESTORED, BACKED_UP)
+    kept = {f"t{at}": replace(one, id=f"t{at}") for at, one in enumerate(newest_first)}
+
+    async def get(stack: str, id: str, wait_s: float = 0) -> StackTransfer:
+        if id not in kept:
+            raise NotFoundError(f"stack {stack} has no transfer {id}")
+        return kept[id]
+
+    monkeypatch.setattr(front.stack_transfers, "get", get)
+    front.stack_transfers.known = StackBackupsView("shop", "managers", transfers=tuple(kept.values()))
+    result = shell.skep("stack", "wait", "stack/shop", *words.split())
+    assert (result.code, told in result.err) == (code, True), result.err
+    assert all(front.stack_transfers.read_only_the_store)
 
 
 def test_a_restore_sends_its_options_only_with_a_confirmation(shell: Shell, front: FrontDouble) -> None:

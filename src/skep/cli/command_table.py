@@ -354,7 +354,6 @@ def _repository_option(*flags: str, default: str) -> click.Parameter:
     return option("repository", *flags, metavar="REPOSITORY", default="", completes="repository", help=text)
 
 
-TRANSFER = argument("transfer_id", metavar="[ID]", convert=given_name, required=False)
 REPLACES = (
     switch("confirmed", "--yes", "--force", help="Replace data without asking."),
     switch("no_save", "--no-save", help="Do not save the replaced data. There is then no way back."),
@@ -381,13 +380,14 @@ def _node_option(text: str) -> click.Parameter:
 def _stack_transfer_commands() -> tuple[Command, ...]:
     to, source = (_repository_option(flag, default="that of the stack's policy") for flag in ("--to", "--from"))
     at, spare = _at_option("set"), _node_option("Restore the volumes here that have no working node.")
+    awaited = argument("awaited", metavar="backup|restore|drill|ID", convert=given_name)
     changes = (WHY, DRY_RUN, WAITS[0], COPY_TIMEOUT, OUTPUT)
     rows = {
         "backup": (to, switch("confirmed", "--yes", help="Go ahead even if a dump may not fit on its node."), *changes),
         "backups": (source, OUTPUT),
         "restore": (at, spare, source, *REPLACES, *changes),
         "drill": (at, _node_option("Run the drill on this node."), source, *changes),
-        "wait": (TRANSFER, COPY_TIMEOUT, OUTPUT),
+        "wait": (awaited, COPY_TIMEOUT, OUTPUT),
         "cancel": changes,
     }
     return tuple(Command(f"stack {verb}", f"stack_transfers:{verb}", [STACK, *has]) for verb, has in rows.items())
@@ -403,6 +403,7 @@ def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
     )
     at, node = _at_option("snapshot"), _node_option("Restore on this node.")
     as_name = option("as_name", "--as", metavar="NAME", convert=given_name, help="Restore into a new volume.")
+    transfer = argument("transfer_id", metavar="[ID]", convert=given_name, required=False)
     target = argument("node", metavar="NODE", convert=node_name, completes="node")
     changes = (NODE_CLUSTER, WHY, DRY_RUN, WAITS[0], COPY_TIMEOUT, OUTPUT)
     return (
@@ -410,7 +411,7 @@ def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
         Command("volume history", "transfers:history", [volume, source, NODE_CLUSTER, OUTPUT]),
         Command("volume restore", "transfers:restore", [volume, at, node, as_name, source, *REPLACES, *changes]),
         Command("volume move", "transfers:move", [volume, target, to, *changes]),
-        Command("volume wait", "transfers:wait", [volume, TRANSFER, NODE_CLUSTER, COPY_TIMEOUT, OUTPUT]),
+        Command("volume wait", "transfers:wait", [volume, transfer, NODE_CLUSTER, COPY_TIMEOUT, OUTPUT]),
         Command("volume cancel", "transfers:cancel", [volume, *changes]),
     )
 

@@ -113,6 +113,10 @@ class TableCommand(click.Command):
             if self.row.path[0] == "stack" and (hint := _stack_option_hint(self.row.path[1], error.option_name)):
                 ctx.fail(f"{error.message} {hint}")
             raise
+        except click.MissingParameter as error:
+            if self.row.name == "stack wait":
+                error.message = "To wait for a deploy, run `skep wait stack/NAME`."
+            raise
 
     def _split(self, words: list[str]) -> tuple[list[str], dict[str, Any]]:
         """Separate this command's own words from those that it passes on, which are returned under their keyword."""

@@ -480,3 +480,8 @@ class StoredTransfers:
 
     def named(self, id: str) -> StoredTransfer | None:
         return next((one for one in self.transfers if one.transfer.id == id), None)
+
+
+def wait_command(noun: str, name: str, kind: str) -> str:
+    """The command that follows the running transfer of a `stack` or `volume`."""
+    return f"skep stack wait {name} {kind}" if noun == "stack" else f"skep volume wait {name}"

@@ -85,7 +85,7 @@ def test_a_drill_reaches_no_live_database_and_outlasts_a_crash(swarm: Swarm, sho
         swarm.exec(load, "touch", "/tmp/go")
     finally:
         swarm.skep.start()
-    swarm.skep.run("stack", "wait", "shop")
+    swarm.skep.run("stack", "wait", "shop", "drill")
     assert seen == (ways, [], [])
     eventually(swarm.remains, [])
 

@@ -134,7 +134,7 @@ def test_a_node_dies_in_a_restore_and_every_volume_returns_to_its_data(shop: Sho
     eventually(shop.step, "undo")
     assert shop.stack.tasks("running") == set()
     skep.apply(shop.swarm.groups)
-    assert "shop_data" in shop.run("wait", *WAIT[1:], code=1)
+    assert "shop_data" in shop.run("wait", "restore", *WAIT[1:], code=1)
     before, after = shop.restart()
     assert after == before > saved
 
@@ -154,7 +154,7 @@ def test_a_restore_goes_on_after_its_server_is_killed_in_the_load_and_in_the_cop
     with shop.overwriting():
         swarm.skep.kill()
         swarm.skep.start()
-    shop.run("wait", *WAIT[1:])
+    shop.run("wait", "restore", *WAIT[1:])
     notes = " ".join(sorted(shop.shell(shop.manager, "cat /tmp/shop; : >/tmp/shop").splitlines()))
     found = re.fullmatch(rf"end \d+ web (\d+) {uploads} worker", notes)
     assert found, notes

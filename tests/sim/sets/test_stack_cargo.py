@@ -326,7 +326,7 @@ async def test_a_reservation_keeps_commands_from_its_volumes_and_nodes(app):
         lambda: shop.core.volumes.remove(forced),
         lambda: shop.core.nodes.drain(app.db.id, "", Caller("ann")),
     ):
-        with pytest.raises(RefusedError, match="skep stack wait shop"):
+        with pytest.raises(RefusedError, match="skep stack wait shop drill`"):
             await command()
 
 

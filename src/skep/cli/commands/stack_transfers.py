@@ -6,8 +6,9 @@ from typing import Any
 from skep.cli import volume_tables
 from skep.cli.api_requests import quoted, stack_path
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import Failure, Refusal
 from skep.cli.output import emit, flush, moment, plain, show_whole
+from skep.cli.polling import reject_stale
 from skep.cli.transfer_requests import ASK_S, TransferRequests
 from skep.cli.volume_tables import View, proof_text, proof_verb, short_id
 from skep.model.sizes import size_text
@@ -72,17 +73,37 @@ def _source(at: Mapping[str, object] | None) -> dict[str, object]:
     return {"setId" if field == "snapshot" else field: value for field, value in (at or {}).items()}
 
 
-def wait(client: Client, name: str, transfer_id: str | None, timeout_s: float, form: str) -> None:
+def wait(client: Client, name: str, awaited: str, timeout_s: float, form: str) -> None:
     """Wait for a stack's backup, restore or drill.
 
-    Without ID, waits for the running one, or else reports the last one. Exits 1 unless it succeeds. To wait for a
-    deploy, use `skep wait stack/NAME`.
+    Name the kind, or the ID that its start printed. If none of that kind is running, the command reports the last one.
+    Exits 1 unless it succeeds. To wait for a deploy, use `skep wait stack/NAME`.
 
     \b
     Examples:
-      skep stack wait shop --timeout 2h
+      skep stack wait shop backup
+      skep stack wait shop restore --timeout 2h
     """
-    _Requests(client, name, form).wait(transfer_id, timeout_s)
+    name = name.removeprefix("stack/")
+    transfer_id = _newest_id(client, name, awaited) if awaited in {"backup", "restore", "drill"} else awaited
+    try:
+        _Requests(client, name, form).wait(transfer_id, timeout_s)
+    except Refusal as error:
+        if error.status != 404:
+            raise
+        raise Failure(f"{error}\nTo wait for a deploy, run `skep wait stack/{name}`.") from error
+
+
+def _newest_id(client: Client, name: str, kind: str) -> str:
+    """The running transfer of this kind, or else the last one. A skipped one can be newer than the running one."""
+    client.on_stale = reject_stale
+    found = [one for one in client.get(stack_path(name, "backups?stored=true"))["transfers"] if one["kind"] == kind]
+    if not found:
+        raise Failure(f"stack {name} has no running or recent {kind}: see `skep stack backups {name}`")
+    newest = next((one for one in found if one["state"] == "running"), found[0])
+    if newest["state"] != "running":
+        Failure(f"note: no {kind} is running. The last one is from {moment(newest['createdSeconds'])}").show()
+    return str(newest["id"])
 
 
 def cancel(client: Client, name: str, form: str, **options: Any) -> None:

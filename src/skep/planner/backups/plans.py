@@ -29,6 +29,7 @@ from skep.model.transfers import (
     TransferPlanView,
     TransferRecord,
     TransferRequest,
+    wait_command,
 )
 from skep.model.volumes import (
     VolumeState,
@@ -362,7 +363,8 @@ def was_partial(cargo: Cargo, target_id: str, record: TransferRecord) -> bool:
 def busy_refusal(active: Transfer | StackTransfer | Reservation) -> str:
     """The refusal of any change to a volume or stack that has this transfer."""
     noun, name = noun_and_name(active)
-    return f"{subject_of(active)} is running. Run `skep {noun} wait {name}` or `skep {noun} cancel {name}` first"
+    wait = wait_command(noun, name, active.kind)
+    return f"{subject_of(active)} is running. Run `{wait}` or `skep {noun} cancel {name}` first"
 
 
 def refusals(

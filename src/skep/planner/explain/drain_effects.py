@@ -17,7 +17,7 @@ from skep.model.service_drain import (
     written_mounts,
 )
 from skep.model.service_update import disturbs_others
-from skep.model.transfers import Reservation
+from skep.model.transfers import Reservation, wait_command
 from skep.model.views import DrainEffectView
 from skep.model.volumes import is_on_disk, local_volumes, mount_of, pins_of, volumes_on
 from skep.planner.explain.scheduler import Scheduler
@@ -106,7 +106,8 @@ def move_effects(move: DrainMove, services: Sequence[Service], tasks: Sequence[T
 def transfer_effect(transfer: Reservation) -> DrainEffectView:
     """The effect on a transfer that needs the node."""
     noun, name = ("stack", transfer.stack) if transfer.stack else ("volume", transfer.volume)
-    detail = f"the {transfer.kind} of this {noun} would fail; wait for it with `skep {noun} wait {name}`"
+    wait = wait_command(noun, name, transfer.kind)
+    detail = f"the {transfer.kind} of this {noun} would fail; wait for it with `{wait}`"
     return DrainEffectView(name, 0, 0, "stop", detail, needs_force=True)
 
 
