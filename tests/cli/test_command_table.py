@@ -85,4 +85,4 @@ def test_help_lists_every_command_once(capsys: pytest.CaptureFixture[str]) -> No
         for first in _listed([], capsys)
         for rest in (zip(_listed([first], capsys)) if first in SECTIONS else [()])
     ]
-    assert sorted(found) == sorted(row.path for row in COMMANDS), "add the command to TASKS"
+    assert sorted(found) == sorted(row.path for row in COMMANDS), "add the command to TASKS or STACK_TASKS"

@@ -1,4 +1,4 @@
-"""docs/cli.md lists every command and column, and docs/reference/problems.md every state and reason."""
+"""The manual lists every command, column, state and reason."""
 
 from pathlib import Path
 
@@ -11,6 +11,7 @@ from skep.cli.output import Table
 from skep.cli.tables import PROBLEM_STATES
 from skep.model.plan import NoteKind
 from skep.model.state import ConditionType
+from tests.cli import reference
 from tests.cli.shell import GOLDEN
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -18,8 +19,16 @@ PAGE = (DOCS / "cli.md").read_text()
 PROBLEMS = (DOCS / "reference/problems.md").read_text()
 
 
-def test_every_command_is_described() -> None:
-    assert [" ".join(row.path) for row in COMMANDS if f"`skep {' '.join(row.path)}" not in PAGE] == []
+def test_the_reference_is_current() -> None:
+    is_current = reference.PAGE.read_text(encoding="utf-8") == reference.page()
+    assert is_current, "run `python -m tests.cli.reference`"
+
+
+def test_the_reference_has_every_command_with_its_options() -> None:
+    sections = dict(text.split("\n", 1) for text in reference.page().split("# skep ")[1:])
+    flags = [(row.name, one.opts[0]) for row in COMMANDS for one in row.parameters if one.opts[0].startswith("-")]
+    assert [(name, flag) for name, flag in flags if f"`{flag}" not in sections[name]] == []
+    assert {row.name for row in COMMANDS} | {*", ".join(reference.GUIDES.values()).split(", ")} <= sections.keys()
 
 
 @pytest.mark.parametrize("columns", [tables.STATUS, tables.GROUPS, tables.WORKLOADS, tables.STACKS, tables.WIDE])

@@ -757,10 +757,18 @@ TASKS = {
 }
 """The headings of `skep --help` and of the reference. The first word of every command is under exactly one."""
 
+STACK_TASKS = {
+    "Deploy": ("deploy", "render", "history", "rollback", "retry", "pause", "resume"),
+    "Inspect": ("ls", "services", "ps", "describe", "logs", "inspect"),
+    "Back up and restore": ("backup", "backups", "restore", "drill", "wait", "cancel"),
+    "Stop and remove": ("restart", "stop", "start", "free", "rm"),
+}
+"""The headings of `skep stack --help`."""
+
 SECTIONS = {
     "group": "Manage groups of machines.",
-    "workload": "Manage workloads.",
-    "stack": "Deploy and manage stacks from Docker stack files.",
+    "workload": "Manage single services, on their own or in a stack.",
+    "stack": "Deploy, inspect, back up and restore Docker stacks.",
     "job": "Run jobs, and show their schedules, results and output.",
     "node": "List the nodes of Swarms.",
     "volume": "List, pin, back up, restore, move and remove local volumes.",

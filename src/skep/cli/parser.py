@@ -5,7 +5,7 @@ from typing import Any, NoReturn
 import click
 
 import skep
-from skep.cli.command_table import ALIASES, COMMANDS, CONNECTION, SECTIONS, TASKS
+from skep.cli.command_table import ALIASES, COMMANDS, CONNECTION, SECTIONS, STACK_TASKS, TASKS
 from skep.cli.parameters import Command
 
 HELP_WORDS = {
@@ -115,7 +115,8 @@ class TableCommand(click.Command):
             raise
         except click.MissingParameter as error:
             if self.row.name == "stack wait":
-                error.message = "To wait for a deploy, run `skep wait stack/NAME`."
+                hint = "To wait for a deploy, run `skep wait stack/NAME`."
+                raise click.MissingParameter(hint, ctx, error.param) from error
             raise
 
     def _split(self, words: list[str]) -> tuple[list[str], dict[str, Any]]:
@@ -189,7 +190,8 @@ class TableGroup(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the commands by task, in one column. Click would cut long summaries off."""
         width = max(map(len, self._rows))
-        for heading, names in ({"Commands": tuple(self._rows)} if self._path else TASKS).items():
+        tasks = {"": TASKS, "stack": STACK_TASKS}.get(" ".join(self._path), {"Commands": tuple(self._rows)})
+        for heading, names in tasks.items():
             with formatter.section(heading):
                 formatter.write_dl([(name.ljust(width), summary(self._command(name))) for name in names])
 
@@ -215,6 +217,8 @@ def _cli() -> None:
       skep init prod admin@192.0.2.11 admin@192.0.2.12 admin@192.0.2.13
       skep install prod
       skep status  # in the folder prod
+
+    `skep COMMAND --help` shows the options and examples of a command.
     """
 
 

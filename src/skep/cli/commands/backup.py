@@ -15,7 +15,9 @@ if TYPE_CHECKING:
 
 
 def back_up(file: str, form: str, **flags: Flag) -> None:
-    """Back up the store and the state directory to one file.
+    """Back up skep's own state, not your data, to one file.
+
+    Saves the store and the state directory. For the data in volumes, use `skep stack backup` or `skep volume backup`.
 
     Servers may keep running. The backup contains all specs, their history, private keys, certificates and settings.
     Only its owner can read it. An existing backup at FILE is replaced once the new one is complete.
@@ -39,7 +41,10 @@ def back_up(file: str, form: str, **flags: Flag) -> None:
 
 
 def restore(file: str, force: bool, form: str, **flags: Flag) -> None:
-    """Restore the store and the state directory from a backup.
+    """Restore skep's own state, not your data, from a backup.
+
+    Restores the store and the state directory. For the data in volumes, use `skep stack restore` or
+    `skep volume restore`.
 
     Stop all servers first. The store must be empty unless you pass --force. When skep starts again, containers and
     machines that match the restored specs keep running. Actions that were in progress are discarded.

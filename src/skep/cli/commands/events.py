@@ -30,7 +30,7 @@ def events(client: Client, follow: bool, since: tuple[int, float], form: str) ->
 
 
 def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form: str) -> None:
-    """Show skep's decisions and their reasons.
+    """Show skep's decisions. For containers, see `skep stack logs`.
 
     Prints one line per event, oldest first. KEY selects one object: group/ID, workload/NAME, stack/NAME,
     cluster/NAME, repository/NAME, or a unique name. For the output of containers, use `skep workload logs` or

@@ -30,10 +30,11 @@ OUTAGE_S = 120.0
 
 
 def run(client: Client, name: str, command: Sequence[str], detach: bool, wait: bool, form: str, **options: Any) -> int:
-    """Run a command once, with a service's image, variables, secrets and networks.
+    """Run a command once, in a new container of a service.
 
-    NAME is a workload, or a stack's service such as shop_web. The command gets a container of its own, without ports
-    and without input. skep prints its output, and Ctrl-C stops it. For a shell in a running replica, use `skep exec`.
+    NAME is a workload, or a stack's service such as shop_web. The command gets the service's image, variables, secrets
+    and networks, but no ports and no input. skep prints its output, and Ctrl-C stops it.
+    For a shell in a running replica, use `skep exec`.
 
     The exit code is the command's own, and 125 if it did not start or did not end by itself.
 

@@ -30,7 +30,7 @@ def serve(**flags: Flag) -> None:
 
 
 def down(form: str, **flags: Flag) -> None:
-    """Remove everything that this controller created.
+    """Destroy all that this controller created, including volumes.
 
     Removes its machines, networks, volumes, containers and services from this host's engine and from the clusters in
     the settings, and deletes all specs. Objects are found by their labels. Your own hosts are only freed. Stop all
