@@ -1,10 +1,10 @@
 """Simulated engines whose nodes have CPU and memory, and whose containers have logs and shells."""
 
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from dataclasses import replace
 
 from skep.controller.operations.node_engines import Replica
-from skep.model.engine import Compute, Node, Task
+from skep.model.engine import Compute, Container, Node, Task
 from skep.model.exec import ExecRequest
 from skep.model.logs import SECOND_NS, LogLine, LogOptions
 from tests.fakes.engine_calls import Filters
@@ -24,6 +24,8 @@ class ConsoleEngines:
     def __init__(self, world: World) -> None:
         self.world, self.logs = world, LogCluster()
         self.processes: list[EchoProcess] = []
+        self.uses: dict[str, Compute] = {}
+        """By container, if it differs from CONTAINER_USE."""
         self.make_process: Callable[[ExecRequest], EchoProcess] = EchoProcess
 
     def engine(self, endpoint: str) -> "ConsoleEngine":
@@ -53,8 +55,14 @@ class ConsoleEngine(AloneEngine):
         tasks = await super().tasks(filters)
         return [replace(one, container_id=one.id) if one.run and one.state in _STARTED else one for one in tasks]
 
+    async def containers(self, labels: Mapping[str, str]) -> Sequence[Container]:
+        """A full listing also has the containers of tasks."""
+        listed = await super().containers(labels)
+        ids = () if labels else self._engines.world.probes.anonymous_mounts(await self._reach())
+        return [*listed, *(Container(id, id, "", "running", {}, 0.0) for id in ids)]
+
     async def container_use(self, container: str) -> Compute:
-        return CONTAINER_USE
+        return self._engines.uses.get(container, CONTAINER_USE)
 
     def logs(self, id: str, options: LogOptions, *, task: bool = False) -> AsyncGenerator[list[LogLine]]:
         if id in self._engines.world.restic.logs:

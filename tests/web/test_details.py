@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
+from skep.model.engine import NO_COMPUTE
 from skep.model.overview import ReplicaState
 from tests.cli.top.overviews import healthy
 from tests.sim import stack_files
@@ -14,7 +15,7 @@ from tests.sim.controller import workload
 from tests.web.browser import ConsoleErrors, checked_page, visit
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.scripted import scripted_site
-from tests.web.site import UNPLACEABLE, Site
+from tests.web.site import UNPLACEABLE, WEB, Site
 
 pytestmark = pytest.mark.slow
 
@@ -123,3 +124,18 @@ def test_a_service_with_thousands_of_replicas_has_pages_and_a_filter(
         expect(names).to_have_text(["worker-1.5000", "worker-1.500"])
         expect(replicas).to_contain_text("4999 running, 1 dead")
         expect(search).to_be_focused()
+
+
+def test_a_service_follows_its_use_without_a_request(page: Page, site: Site) -> None:
+    site.apply(WEB | {"Resources": {"Limits": {"Memory": "400MiB"}}})
+    site.settle()
+    site.skip(120)
+    site.open(page, "#/service/web")
+    resources, requests = region(page, "Resources"), list[str]()
+    expect(resources).to_contain_text("CPU 0.2 cores, no limit Memory 200 of 400 MiB 50%")
+    expect(resources).to_contain_text("Together they use 0.6 cores and 600 MiB")
+    assert_usable_in_all_looks(page)
+    page.on("request", lambda request: requests.append(request.url))
+    site.engines.uses[site.call(site.core.replicas.running, "web")[0].container] = NO_COMPUTE
+    expect(resources).to_contain_text("≥ 200 of 400 MiB ≥ 50%The busiest replica, with only 2 of 3 measured")
+    assert not [url for url in requests if url.endswith("/v1/workloads/web")]

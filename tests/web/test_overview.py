@@ -11,7 +11,7 @@ from playwright.sync_api import Browser, Locator, Page, expect
 from skep.model.overview import Attention, NodeState, Overview, ReplicaState
 from skep.model.spec import Key, Kind
 from skep.model.views import Caller
-from tests.cli.top.overviews import EMPTY, EVENTS, PROBLEMS, UNMANAGED, healthy, node, troubled
+from tests.cli.top.overviews import EMPTY, EVENTS, PROBLEMS, UNMANAGED, healthy, measured, node, troubled
 from tests.web.browser import PHONE, ConsoleErrors, assert_accessible, checked_page, visit
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.scripted import ScriptedSite, in_stacks, scripted_site
@@ -67,12 +67,38 @@ def test_problems_come_first_and_the_matrix_locates_them(open_overview: Open) ->
     expect(row(page, "checkout")).to_contain_text("2.7.4 → 2.8.0")
     expect(cell(page, "checkout", "wkr-2").get_by_role("img")).to_have_accessible_name("1 missing")
     expect(cell(page, "files", "No node").get_by_role("img")).to_have_accessible_name("1 waiting")
-    expect(page.locator(".node-status")).to_have_text(["", "leader", "", "", "", "drained", "", "lost"])
+    expect(page.locator(".node-status")).to_have_text(["", "Swarm leader", "", "", "", "drained", "", "lost"])
     expect(page.locator(".node-load [data-key='wkr-4'] .long")).to_have_text(["2/4", "12/16 GiB", "70%", "15 GiB"])
     expect(page.locator(".recent-events li").first).to_contain_text("wkr-5 is lost")
     cell(page, "checkout", "wkr-2").locator(".replica").hover()
     expect(page.locator("#tooltip")).to_contain_text("checkout.5 missing on wkr-2")
     assert_usable_in_all_looks(page)
+
+
+def test_use_stands_beside_limits_and_unknown_is_never_zero(open_overview: Open) -> None:
+    overview = measured(healthy(workers=0))
+    page, site = open_overview(overview, "viewer")
+    for service, texts in {
+        "api": ["0.25 of 0.5", "500 of 512 MiB"],
+        "web": ["≥ 0.12 of 0.5", "≥ 90 of 512 MiB"],
+        "files": ["? of 0.5", "? of 512 MiB"],
+        "postgres": ["1.5", "3 GiB"],
+        "gateway": ["?", "?"],
+    }.items():
+        expect(row(page, service).locator(".use:visible")).to_have_text(texts)
+    expect(page.locator(".use .high")).to_have_text("500 of 512 MiB")
+    disks = page.locator(".node-load", has_text="Disk used").locator(".long, .unmeasured")
+    expect(disks).to_have_text(["?", "91%", "41%"])
+    site.show(replace(overview, uses=()))
+    expect(row(page, "postgres").locator(".use")).to_have_text(["?", "?"])
+    site.update(clusters=changed(overview.clusters, "prod", stale=True))
+    expect(disks).to_have_text(["?"] * 3)
+
+
+def test_a_routine_problem_leaves_no_row_behind(open_overview: Open) -> None:
+    page, site = open_overview(replace(SMALL, problems=(PROBLEMS[0], replace(PROBLEMS[2], routine=True))))
+    site.show(replace(SMALL, problems=()))
+    expect(page.locator(".problem.resolved .row")).to_have_text(["checkout"])
 
 
 def test_long_names_and_errors_fit_a_phone(open_overview: Open) -> None:

@@ -93,7 +93,7 @@ def test_the_page_explains_a_lost_store_and_leaves_a_dead_server(
 
         servers.portal.call(b.stop.set)
         expect(page).to_have_url(f"{servers.origins[0]}/#/machine/x")
-        expect(page.locator("#server")).to_have_text("a · leader")
+        expect(page.locator("#server")).to_have_text("a · skep leader")
 
 
 def test_only_listed_pages_may_ask_and_only_who_leads(servers: Servers) -> None:

@@ -70,6 +70,7 @@ class ProblemView:
     `advice` says what a user can do, and `command` is the command to start with.
     `remedy` is that command as fields, if it is one of the actions of a Remedy.
     `services` are the IDs of the services whose state it explains. `nodes` are the IDs of the nodes where it occurs.
+    `routine`: it is ordinary work or a user's own command, and needs nobody.
     """
 
     id: str
@@ -91,6 +92,7 @@ class ProblemView:
     services: tuple[str, ...] = ()
     nodes: tuple[str, ...] = ()
     remedy: Remedy | None = None
+    routine: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,6 +126,19 @@ class GroupSummary:
 
 
 @dataclass(frozen=True, slots=True)
+class DiskSummary:
+    """The fullest disk that holds a node's images, containers or volumes, as `df` showed it at `measuredSeconds`.
+
+    `percent` is the used share of its space, or of its inodes if that is higher (`ofInodes`).
+    """
+
+    percent: int
+    of_inodes: bool
+    free_bytes: int
+    measured_s: float
+
+
+@dataclass(frozen=True, slots=True)
 class NodeSummary:
     """A Swarm node, a plain Engine, or a machine without a node.
 
@@ -131,6 +146,7 @@ class NodeSummary:
     `role` is manager, worker or empty. `availability` is active, pause, drain or empty.
     CPU is in cores and memory in bytes; totals are 0 if unknown. Reservations include services that skep does not
     manage. Use is the sum over the node's containers, or null if it has not been measured.
+    `disk` is null unless the node is up and its last measurement has succeeded. `leader` is the Swarm's, not skep's.
     """
 
     id: str
@@ -150,6 +166,7 @@ class NodeSummary:
     memory: int = 0
     memory_reserved: int = 0
     memory_used: int | None = None
+    disk: DiskSummary | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +176,7 @@ class ServiceSummary:
     `previousImage` is set while replicas of an earlier release with another image are running.
     `stack` names the stack that it belongs to, if any. `build` and `previousBuild` are as in KeyView.
     `stopped` says who stopped it and why, or is empty. `schedule` and `url` are null unless it has one.
+    `cpusLimit` in cores and `memoryLimit` in bytes apply to each replica of the newest release. 0 is no limit.
     """
 
     id: str
@@ -175,6 +193,24 @@ class ServiceSummary:
     previous_build: str = ""
     schedule: ScheduleView | None = None
     url: UrlView | None = None
+    cpus_limit: float = 0.0
+    memory_limit: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceUse:
+    """The cores and bytes that the service `id` uses: in total, and as the most of any one replica.
+
+    `replicas` counts those that may be running. If fewer are `measured`, all figures are lower bounds.
+    """
+
+    id: str
+    replicas: int
+    measured: int
+    cpus_total: float
+    cpus_max: float
+    memory_total: int
+    memory_max: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,7 +236,7 @@ class ReplicaSummary:
 class Overview:
     """The state of everything at the server's time `atSeconds`. A stream can resume from `version`.
 
-    `unmanaged` lists the stacks that run without skep.
+    `unmanaged` lists the stacks that run without skep. `uses` lists only the services with a measured replica.
     """
 
     version: str
@@ -212,6 +248,7 @@ class Overview:
     services: tuple[ServiceSummary, ...] = ()
     replicas: tuple[ReplicaSummary, ...] = ()
     unmanaged: tuple[UnmanagedStackView, ...] = ()
+    uses: tuple[ServiceUse, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,6 +262,7 @@ class RemovedItems:
     services: tuple[str, ...] = ()
     replicas: tuple[str, ...] = ()
     unmanaged: tuple[str, ...] = ()
+    uses: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

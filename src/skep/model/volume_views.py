@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from skep.model.gaps import Gap
 from skep.model.stack_transfers import Proof, StackTransfer
 from skep.model.transfers import OldCopy, Transfer
 from skep.model.views import KeyView
@@ -35,7 +36,7 @@ class VolumeView:
     good backup, or 0. `repository` is that of its backup policy, or empty without one. `transfer` is the running one.
     `damage` says why a failed restore keeps its services stopped. `policy` describes the backup policy.
     `backupError` is the error of the last backup, if that has failed. `isBackupLost`: its repository is gone.
-    `stackBackups` is set if it is backed up with its stack.
+    `stackBackups` is set if it is backed up with its stack. `isProven`: the proof there is of a set with this volume.
     """
 
     name: str
@@ -54,14 +55,19 @@ class VolumeView:
     backup_error: str = ""
     is_backup_lost: bool = False
     stack_backups: StackBackupSummary | None = None
+    is_proven: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class VolumeListView:
-    """`errors` has a line for each unreachable Swarm. Its stored volumes are listed with the state `unknown`."""
+    """`errors` has a line for each unreachable Swarm. Its stored volumes are listed with the state `unknown`.
+
+    `unsaved` is the other data that services mount and that has no backup, such as paths of nodes.
+    """
 
     volumes: tuple[VolumeView, ...] = ()
     errors: tuple[str, ...] = ()
+    unsaved: tuple[Gap, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,6 +26,7 @@ const SCREENS = {
   machine: () => import("./screens/machine.js"),
   run: () => import("./screens/run.js"),
   volume: () => import("./screens/volume.js"),
+  data: () => import("./screens/data.js"),
   change: () => import("./screens/change.js"),
   apply: () => import("./screens/apply.js"),
 };

@@ -7,6 +7,7 @@ from skep.api.schemas import answer
 from skep.model.overview import (
     Attention,
     ClusterSummary,
+    DiskSummary,
     GroupSummary,
     NodeState,
     NodeSummary,
@@ -17,6 +18,7 @@ from skep.model.overview import (
     ReplicaState,
     ReplicaSummary,
     ServiceSummary,
+    ServiceUse,
 )
 from skep.model.runs import Run, RunState
 from skep.model.schedules import ScheduleView
@@ -187,3 +189,25 @@ IDLE = replace(
     ),
 )
 """A shop with three scheduled jobs and a stopped service."""
+
+
+def measured(base: Overview) -> Overview:
+    """A replica of `api` is near its limit. `web` is measured in part, and `files` and the first disk not at all."""
+    disks = [
+        None,
+        DiskSummary(91, True, GIB, NOW_S),
+        *[DiskSummary(41, False, 12 * GIB, NOW_S - 300)] * len(base.nodes),
+    ]
+    limited = ("api", "web", "files")
+    return replace(
+        base,
+        nodes=tuple(replace(one, disk=disk) for one, disk in zip(base.nodes, disks, strict=False)),
+        services=tuple(
+            replace(one, cpus_limit=0.5, memory_limit=512 << 20) if one.id in limited else one for one in base.services
+        ),
+        uses=(
+            ServiceUse("api", 6, 6, 0.6, 0.25, GIB, 500 << 20),
+            ServiceUse("web", 8, 3, 0.2, 0.12, 200 << 20, 90 << 20),
+            ServiceUse("postgres", 1, 1, 1.5, 1.5, 3 * GIB, 3 * GIB),
+        ),
+    )

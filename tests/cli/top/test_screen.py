@@ -25,6 +25,7 @@ from tests.cli.top.overviews import (
     as_json,
     change,
     healthy,
+    measured,
     service,
     troubled,
 )
@@ -78,11 +79,14 @@ class User:
         ("wide", troubled(), (200, 30), ""),
         ("tiny", troubled(), (36, 10), ""),
         ("fleet", FLEET, (120, 32), ""),
+        ("measured", measured(healthy(workers=0)), (80, 20), ""),
+        ("measured-fleet", measured(healthy(workers=30)), (120, 16), ""),
+        ("measured-workload", measured(healthy(workers=0)), (80, 20), "Gd"),
         ("clusters", TWO_CLUSTERS, (80, 24), ""),
         ("workload", troubled(), (80, 24), "d"),
         ("node", troubled(), (80, 24), "jjd"),
         ("events", troubled(), (60, 10), "e"),
-        ("help", EMPTY, (80, 24), "?"),
+        ("help", EMPTY, (80, 26), "?"),
     ],
 )
 def test_screens(name: str, overview: Overview, size: tuple[int, int], keys: str) -> None:
@@ -91,7 +95,10 @@ def test_screens(name: str, overview: Overview, size: tuple[int, int], keys: str
     check_golden(f"top-{name}", user.text)
 
 
-SAMPLES = [state.Overview().updated(as_json(one)) for one in (WIDE_TEXT, FLEET, troubled(), TWO_CLUSTERS, EMPTY, IDLE)]
+SAMPLES = [
+    state.Overview().updated(as_json(one))
+    for one in (WIDE_TEXT, measured(FLEET), measured(troubled()), TWO_CLUSTERS, EMPTY, IDLE)
+]
 KEYS = [*"jkgGdlse?/w界", "enter", "escape", "tab", "s-tab", "left", "right", "pagedown", "pageup", "backspace"]
 STEPS = st.sampled_from(KEYS + SAMPLES) | st.tuples(st.integers(1, 160), st.integers(1, 40))
 

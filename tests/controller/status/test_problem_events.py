@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from skep.controller.status.overview.problem_events import BURST, ProblemEvents
+from skep.controller.status.overview.problem_events import BURST, ProblemEvents, with_routine
 from skep.model.overview import Attention, ProblemView
 
 LOST = ProblemView("node/1", Attention.UNDER_WAY, "node", "1", "w1", "MachineLost", "machine lost", services=("web",))
@@ -26,6 +26,12 @@ def test_a_problem_appears_changes_hands_and_is_resolved() -> None:
 def test_routine_work_and_flapping_cause_no_events() -> None:
     assert events([[replace(LOST, reason="Updating")]] * 20 + [[]] * 20) == []
     assert len(events([[LOST]] * 20 + [[], [], [LOST]] * 20)) == 1
+
+
+def test_a_problem_is_routine_until_it_needs_a_user() -> None:
+    repair = with_routine(replace(LOST, reason="Repairing"))
+    overdue = with_routine(replace(repair, attention=Attention.NEEDS_YOU))
+    assert (repair.routine, overdue.routine, with_routine(LOST).routine) == (True, False, False)
 
 
 def test_a_problem_that_a_wider_one_covers_is_not_resolved() -> None:

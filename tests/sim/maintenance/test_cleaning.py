@@ -370,3 +370,23 @@ def test_a_node_whose_job_fails_is_one_alert() -> None:
         assert len(site.alerts()) == 1
 
     on_site(body)
+
+
+def test_the_overview_has_a_disk_only_while_it_can_be_measured() -> None:
+    async def body(site: Site) -> None:
+        async def disk(after_s: float = CHECK_S + 60) -> tuple[int, bool, int] | None:
+            await site.sim.clock.sleep(after_s)
+            found = next(one.disk for one in (await site.core.status.overview()).nodes if one.name == site.host.name)
+            assert not found or 0 <= site.sim.clock.wall_s() - found.measured_s <= after_s
+            return found and (found.percent, found.of_inodes, found.free_bytes)
+
+        site.disk.other = 40 - site.disk.disk.used_bytes
+        assert await disk(10) is None
+        assert await disk() == (40, False, 60)
+        site.disk.inodes = 70
+        assert await disk() == (70, True, 60)
+        swarm, id = site.world.swarms()[0], site.host.node_id
+        swarm.update_node(id, swarm.nodes[id].version, "drain", None, None)
+        assert await disk() is None
+
+    on_site(body)

@@ -1,6 +1,7 @@
 """Draws services and nodes: as a matrix if the nodes fit side by side, otherwise as a list and tiles."""
 
 from collections import defaultdict
+from collections.abc import Iterable
 from functools import lru_cache
 from itertools import groupby
 from operator import itemgetter
@@ -9,7 +10,7 @@ from skep.cli.output import cells
 from skep.cli.tables import url_text
 from skep.cli.top.pane import Row
 from skep.cli.top.state import Item, Search
-from skep.cli.top.symbols import RESOURCES, Resource, glyphs, idle_note, node_status, ready_count, sign
+from skep.cli.top.symbols import RESOURCES, Resource, disk_figures, glyphs, idle_note, node_status, ready_count, sign
 from skep.cli.top.text import BOLD, GREY, SELECTED, Line, beside, fit, spread, wrap
 
 MATRIX_NODES_MAX = 24
@@ -18,6 +19,8 @@ NAME_LINES_MAX = 3
 FIGURES_WIDTH = len("0.25/16G 100%")
 """A narrower column shows reservations as percentages."""
 TILE_MIN = len("CPU 0.25/16G 100%")
+USE_WIDTHS = len(" ≥0.25/0.25"), len(" ≥12.5M/512M")
+"""Of a service's CPU and memory."""
 
 _RESOURCE_FIELDS = [one.field + part for one in RESOURCES for part in ("", "Reserved", "Used")]
 _resource_values = itemgetter(*_RESOURCE_FIELDS)
@@ -36,11 +39,26 @@ class Grid:
             len(str(max(map(itemgetter(count), self._services), default=0))) for count in ("ready", "desired")
         )
         self._name_width = min(width // 3, max(10, max(map(len, search.services), default=0)))
-        self._image_width = 0
+        self._image_width = self._use_width = 0
 
     @property
     def label_width(self) -> int:
-        return 2 + self._name_width + 1 + self._image_width + self._count_width
+        return 2 + self._name_width + 1 + self._image_width + self._use_width + self._count_width
+
+    def _show_use_beside(self, nodes_width: int) -> None:
+        """Add the columns of CPU and memory, if a service is measured and the nodes keep this width."""
+        if self._overview.uses and self.width - self.label_width - sum(USE_WIDTHS) > nodes_width:
+            self._use_width = sum(USE_WIDTHS) + 1
+
+    def _use(self, figures: Iterable[Line]) -> Line:
+        if not self._use_width:
+            return []
+        return [span for one, width in zip(figures, USE_WIDTHS, strict=True) for span in fit([("", " "), *one], width)]
+
+    def _use_titles(self) -> list[Line]:
+        indent = "", " " * (2 + self._name_width + self._image_width)
+        titles = self._use([(GREY, f"{one.label[:3]}/limit")] for one in RESOURCES)
+        return [[indent, *titles]] if titles else []
 
     def _heading(self, row: int) -> list[Line]:
         """The cluster's name above its first service, if there are several clusters."""
@@ -54,6 +72,8 @@ class Grid:
         name, *rest = wrap([(style, service["id"])], self._name_width)
         line = [sign(self._overview, subject), ("", " "), *fit(name, self._name_width)]
         line += fit([(GREY, f"  {_image(service)}")], self._image_width)
+        if service["desired"]:
+            line += self._use(one.of_service(service, self._overview.uses.get(service["id"])) for one in RESOURCES)
         first = spread(line, [ready_count(self._overview, subject)], self.label_width)
         return [first, *([("", "  "), *more] for more in rest)]
 
@@ -78,6 +98,7 @@ class Matrix(Grid):
         self.node_rows: list[Row] = [search.nodes] if search.nodes else []
         count = max(1, len(self._nodes))
         longest = max(map(self._overview.name_widths.__getitem__, search.nodes), default=0)
+        self._show_use_beside(1 + count * (max(longest, COLUMN_MIN) + 1))
         spare = width - self.label_width - 1 - count * (max(longest, FIGURES_WIDTH) + 2)
         if spare >= 12:
             self._image_width = min(spare, 48, 3 + max((len(_image(one)) for one in self._services), default=0))
@@ -119,10 +140,19 @@ class Matrix(Grid):
         units = "reserved, used" if self._column >= FIGURES_WIDTH else "% reserved|used"
         labels = [[(GREY, text.rjust(self.label_width))] for text in (units, *(one.label for one in RESOURCES))]
         columns = [
-            [[node_status(self._overview, node)], *(_figures(one, node, self._column) for one in RESOURCES)]
+            [
+                [node_status(self._overview, node, self._column)],
+                *(_figures(one, node, self._column) for one in RESOURCES),
+            ]
             for node in self._nodes
         ]
-        return self._groups() + self._row([], names) + self._row(labels, columns)
+        return self._groups() + self._row([], names) + self._row(labels, columns) + self._disks() + self._use_titles()
+
+    def _disks(self) -> list[Line]:
+        if not any(node.get("disk") for node in self._nodes):
+            return []
+        label = [(GREY, "Disk used".rjust(self.label_width))]
+        return self._row([label], [[disk_figures(node, self._column)] for node in self._nodes])
 
     def _groups(self) -> list[Line]:
         columns: list[tuple[list[Line], int]] = [([], self.label_width + 1)]
@@ -137,6 +167,7 @@ class Fleet(Grid):
 
     def __init__(self, search: Search, width: int) -> None:
         super().__init__(search, width)
+        self._show_use_beside(3 * TILE_MIN)
         self.tiles_width = max(1, width - self.label_width - 3)
         longest = max(map(self._overview.name_widths.__getitem__, search.nodes), default=0)
         across = max(1, (self.tiles_width + 2) // (max(TILE_MIN, longest + len(" joining")) + 2))
@@ -157,7 +188,8 @@ class Fleet(Grid):
         below = [[("", "    "), *line] for line in wrap(note, max(1, self.label_width - 4))] if note else []
         unplaced = self._unplaced(self.search.replicas_of(("workload", service["id"])), self.label_width)
         return (
-            self._heading(row)
+            ([] if row else self._use_titles())
+            + self._heading(row)
             + self._label(service, selected)
             + below
             + unplaced
@@ -178,8 +210,11 @@ class Fleet(Grid):
 
     def _tile(self, id: str, selected: bool, highlight: str) -> list[Line]:
         node, width = self._overview.nodes[id], self._tile_width
-        name = [(SELECTED if selected else BOLD, node["name"]), ("", " "), node_status(self._overview, node)]
+        status = node_status(self._overview, node, width - cells(node["name"]) - 1)
+        name = [(SELECTED if selected else BOLD, node["name"]), ("", " "), status]
         figures = _tile_figures(_resource_values(node), width)
+        if node.get("disk"):
+            figures = [*figures, [(GREY, "Disk "), *disk_figures(node, width - 5)]]
         return [*wrap(name, width), *figures, *glyphs(self.search.replicas_of(("node", id)), width, highlight)]
 
 

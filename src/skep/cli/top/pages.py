@@ -10,7 +10,7 @@ from skep.cli.top.grid import Fleet, Matrix, choose_grid
 from skep.cli.top.pane import Pane
 from skep.cli.top.state import DESCRIBED, HEALTHY, Item, Overview, Search, State, Subject, is_shown
 from skep.cli.top.summary import ProblemList, event_parts, totals, unmanaged_lines, verdict
-from skep.cli.top.symbols import GLYPHS, HEADINGS, RESOURCES, SIGNS, glyph, ready_count
+from skep.cli.top.symbols import GLYPHS, HEADINGS, RESOURCES, SIGNS, SWARM_LEADER, disk_figures, glyph, ready_count
 from skep.cli.top.text import BOLD, GREY, SELECTED, Line, beside, elapsed, fit, flow, hang, wrap
 
 SHORT = 16
@@ -207,7 +207,11 @@ class DetailPage(Page):
         lines = [line for row in range(len(problems)) for line in (*draw(row, ""), [])]
         kind, id = self.subject
         if kind == "node":
-            return lines + _node_facts(state.overview.nodes.get(id), width)
+            return lines + _node_facts(state.overview.nodes.get(id), state.now_s, width)
+        if kind == "workload" and (use := state.overview.uses.get(id)):
+            for one in RESOURCES:
+                summary = one.service_summary(state.overview.services[id], use)
+                lines += hang([(GREY, f"{one.label + ':':<12}")], summary, width)
         loading = ("Loading…",) if kind in DESCRIBED else ()
         return lines + _styled_description(state.descriptions.get(self.subject, loading), width)
 
@@ -279,13 +283,13 @@ class _ReplicaTable:
         return hang(line, [(GREY, replica["error"])] if replica["error"] else [], width)
 
 
-def _node_facts(node: Item | None, width: int) -> list[Line]:
+def _node_facts(node: Item | None, now_s: float, width: int) -> list[Line]:
     if node is None:
         return wrap([("", "This node no longer exists.")], width)
     texts = {
         "State": node["state"],
         "Availability": node["availability"],
-        "Role": node["role"] + (" (leader)" if node["leader"] else ""),
+        "Role": node["role"] + (f" ({SWARM_LEADER})" if node["leader"] else ""),
         "Address": node["address"],
         "Cluster": node["cluster"],
         "Group": node["group"],
@@ -293,6 +297,8 @@ def _node_facts(node: Item | None, width: int) -> list[Line]:
         "Node ID": node["nodeId"],
     }
     facts = {one.label: one.summary(node) for one in RESOURCES if node[one.field]}
+    if disk := node.get("disk"):
+        facts["Disk"] = [*disk_figures(node, width), (GREY, f", {elapsed(now_s - disk['measuredSeconds'])} ago")]
     facts |= {label: [("", text)] for label, text in texts.items() if text}
     return [line for label, fact in facts.items() for line in hang([(GREY, f"{label + ':':<14}")], fact, width)]
 
@@ -343,6 +349,8 @@ MEANINGS = {
 FIGURES = {
     "1.5/4 22%": "1.5 of 4 cores are reserved, and containers use 22%",
     "38|22": "38% are reserved and 22% used; - means not measured",
+    "≥90M/512M": "The busiest replica's use and limit; ≥ if some are not measured",
+    "*": "The Swarm's leader. `skep leader` names skep's.",
 }
 
 

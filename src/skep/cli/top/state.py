@@ -59,6 +59,7 @@ class Overview:
         self.services: Items = {}
         self.replicas: Items = {}
         self.unmanaged: Items = {}
+        self.uses: Items = {}
         self.scheduled: frozenset[str] = frozenset()
         self.by_service: dict[str, Items] = {}
         self.by_node: dict[str, Items] = {}
@@ -74,7 +75,7 @@ class Overview:
 
     def updated(self, message: Item, checkpoint: Checkpoint = lambda item: item) -> Overview:
         """The version after a snapshot or a change. Each item passes `checkpoint`, where a thread can pause."""
-        message = {"unmanaged": [], **message}  # an older server lists none
+        message = {"unmanaged": [], "uses": [], **message}  # an older server lists none
         for name in (*_ORDERS, "replicas", "problems"):
             for item in message[name]:
                 sanitize(checkpoint(item))
@@ -161,6 +162,7 @@ class Overview:
 _ORDERS: dict[str, Callable[[Item], Any]] = {
     "clusters": itemgetter("id"),
     "groups": itemgetter("id"),
+    "uses": itemgetter("id"),
     "nodes": lambda one: (
         not one["cluster"],
         one["cluster"],

@@ -1,7 +1,7 @@
 """Glyphs, counts and resource figures. A shape shows a state, and a colour shows who acts next."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cache, lru_cache
 from itertools import groupby
@@ -25,6 +25,7 @@ from skep.cli.top.text import (
     flow,
     join,
 )
+from skep.model.sizes import size_text
 
 GLYPHS = {
     "dead": (RED, "✖"),
@@ -45,6 +46,7 @@ HEADINGS = {"needs-you": "Needs you", "under-way": "Under way", "on-purpose": "O
 GLYPH_LINES_MAX = 4
 """If replicas need more lines, they are counted by state."""
 HIGH_PERCENT = 85
+SWARM_LEADER = "Swarm leader"
 
 
 @cache
@@ -109,13 +111,13 @@ def idle_note(service: Item, now_s: float) -> Line:
     return join([[("", plain(f"{schedule['schedule']} {schedule['timezone']}"))], result, *running, coming], ", ")
 
 
-def node_status(overview: Overview, node: Item) -> Span:
-    """The most important word about a node, if there is any."""
+def node_status(overview: Overview, node: Item, width: int) -> Span:
+    """The most important word about a node, if there is any. A narrow column has a star for the Swarm's leader."""
     if node["state"] == "ready" and overview.is_stale(node):
         return f"{AMBER} {BOLD}", "stale"
     word = node["state"] if node["state"] != "ready" else node["availability"]
     if word in {"active", ""}:
-        return GREY, "leader" if node["leader"] else ""
+        return GREY, "" if not node["leader"] else SWARM_LEADER if width >= len(SWARM_LEADER) else "*"
     subject = ("node", node["id"])
     colour, _ = sign(overview, subject if subject in overview.attention else ("group", node["group"]))
     return f"{colour} {BOLD}", word
@@ -123,12 +125,13 @@ def node_status(overview: Overview, node: Item) -> Span:
 
 @dataclass(frozen=True)
 class Resource:
-    """CPU or memory of one or more nodes. `field` is the name of the total in the API."""
+    """CPU or memory of nodes and services. `field` is the name of a node's total in the API."""
 
     label: str
     field: str
     unit: str
     unit_size: int
+    text: Callable[[float], str]
 
     def reserved(self, *nodes: Item, percent: bool = False) -> Span:
         """`1.5/4`, or a percentage. `-` if the total is unknown."""
@@ -159,8 +162,38 @@ class Resource:
             line += [(GREY, ", "), self.used(*nodes), (GREY, f" used{scope}")]
         return line
 
+    def of_service(self, service: Item, use: Item | None) -> Line:
+        """`200M/512M`: the most that a replica uses, and its limit."""
+        limit = service.get(f"{self.field}Limit", 0)  # an older server reports none
+        used = GREY, "-"
+        if use:
+            used = _percent(use[f"{self.field}Max"], limit)[0] if limit else "", self._figure(use, "Max")
+        return [used, (GREY, f"/{self.text(limit)}" if limit else "")]
 
-RESOURCES = (Resource("CPU", "cpus", "", 1), Resource("Memory", "memory", "G", 1 << 30))
+    def service_summary(self, service: Item, use: Item) -> Line:
+        """The same, with the total of several replicas."""
+        line, replicas = self.of_service(service, use), use["replicas"]
+        if replicas > 1:
+            line += [(GREY, " in the busiest replica, "), ("", self._figure(use, "Total")), (GREY, " in total")]
+        return [*line, (GREY, f"; {use['measured']} of {replicas} measured" if use["measured"] < replicas else "")]
+
+    def _figure(self, use: Item, part: str) -> str:
+        return "≥" * (use["measured"] < use["replicas"]) + self.text(use[self.field + part])
+
+
+RESOURCES = (
+    Resource("CPU", "cpus", "", 1, amount),
+    Resource("Memory", "memory", "G", 1 << 30, lambda size: size_text(int(size)).removesuffix("iB")),
+)
+
+
+def disk_figures(node: Item, width: int) -> Line:
+    """`41%, 12GiB free`, or only the level if that does not fit."""
+    if not (disk := node.get("disk")):  # an older server reports none
+        return [(GREY, "-")]
+    level = _percent(disk["percent"], 100)
+    rest = " of inodes" if disk["ofInodes"] else f", {size_text(disk['freeBytes'])} free"
+    return [level, (GREY, rest if len(level[1] + rest) <= width else "")]
 
 
 def _percent(part: float, total: float) -> Span:

@@ -20,7 +20,7 @@ BOLD, SELECTED = "bold", "bold reverse"
 
 _text = itemgetter(1)
 _width = lru_cache(maxsize=4096)(cells)
-_ASCII = str.maketrans("▪▫■□◧◌⊘✖✓▲◷‖●━─→←↑↓…×·", "#o#o+._Xv!~=*=-><^v~x ")
+_ASCII = str.maketrans("▪▫■□◧◌⊘✖✓▲◷‖●━─→←↑↓…×≥·", "#o#o+._Xv!~=*=-><^v~x> ")
 
 
 def to_ascii(text: str) -> str:

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -16,7 +16,7 @@ from skep.controller.repository.revisions import attribution
 from skep.model.cleaning import CleaningView, ImageView, NodeCleaningView
 from skep.model.doctor import NoReport
 from skep.model.errors import SkepError, StaleTermError
-from skep.model.overview import ProblemView
+from skep.model.overview import DiskSummary, ProblemView
 from skep.model.views import Caller
 from skep.planner.disks import levels
 from skep.planner.disks.images import node_view
@@ -43,7 +43,10 @@ _AUTOMATIC = Caller("skep", "the disk was nearly full")
 
 @dataclass(frozen=True, slots=True)
 class DiskParts:
-    """`publish` replaces the problems of a source in the overview. `login_for` is that of `Registries`."""
+    """`publish` replaces the problems of a source in the overview, and `show` the disks of a cluster.
+
+    `login_for` is that of `Registries`.
+    """
 
     sweeps: Sweeps
     gauge: Gauge
@@ -53,6 +56,7 @@ class DiskParts:
     publish: Callable[[str, Sequence[ProblemView]], None]
     login_for: Callable[[str], str | None]
     supervisor: Supervisor
+    show: Callable[[str, Mapping[str, DiskSummary]], None]
 
 
 class Disks:
@@ -140,7 +144,7 @@ class Disks:
         for site, reading in zip(sites, await self._parts.gauge.measure(sites, limit_s), strict=True):
             if levels.percent_of(reading) is None and self._parts.store.failed_writes > failed_writes:
                 continue
-            state = levels.with_reading(self._state(site), reading)
+            state = replace(levels.with_reading(self._state(site), reading), read_s=self._clock.wall_s())
             self._states[site.cluster][site.id] = state
             if state.failures == 1 and isinstance(reading, NoReport):
                 log.info("cannot measure a disk", cluster=site.cluster, node=site.name, reason=reading.message)
@@ -187,11 +191,13 @@ class Disks:
                 self._states[one.cluster][one.subject.removeprefix(f"{one.cluster}/")] = DiskState(is_full=True)
 
     def _report(self, cluster: str, sites: Sequence[Site]) -> None:
-        """Replace the problems of a cluster. Without periodic measurements, none would ever end."""
+        """Replace the disks and problems of a cluster. Without periodic measurements, they would stay for ever."""
         if not self._interval_s:
             return
         before = {one.subject: one for one in self._problems if one.cluster == cluster}
         self._states[cluster] = defaultdict(DiskState, {site.id: self._state(site) for site in sites})
+        disks = {f"{cluster}/{site.id}": disk for site in sites if (disk := levels.summary_of(self._state(site)))}
+        self._parts.show(cluster, disks)
         now_s, is_automatic, found = self._clock.monotonic_s(), cluster in self._automatic, []
         for site in sites:
             blank, state = levels.node_problem(cluster, site.id, site.name), self._state(site)

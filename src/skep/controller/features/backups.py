@@ -20,6 +20,7 @@ from skep.controller.backups.upkeep import Upkeep
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.documents import Documents
+from skep.controller.sets.gaps import Gaps
 from skep.model.upkeep import UpkeepRecord
 from skep.store.documents import UPKEEP_PATH
 
@@ -68,6 +69,7 @@ class BackupFeature(Feature):
         jobs.listeners.append(self.searches.note)
         core.pins.search = self.searches.start
         self.last_good = core.status.monitor.last_backups = self._problems.last_good
+        self.gaps = Gaps(core.catalog, core.topology, core.repositories, self.last_good, options.installed is not None)
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
         sets = SetRetention(core.catalog, core.stack_records, records, jobs, clock, world.rng)
         self._upkeep = Upkeep(repositories, policies, records, sets, jobs, events, core.supervisor, clock)

@@ -12,7 +12,6 @@ from skep.controller.doctor.records import CheckupRecords
 from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.sets.gaps import Gaps
 
 
 class CheckupFeature(Feature):
@@ -23,14 +22,15 @@ class CheckupFeature(Feature):
         self._watches_disks = bool(options.disk_check_s)
         records = CheckupRecords(core.store, options.doctor, core.publish)
         forming = Forming(core.catalog, core.topology, core.observations, clock)
-        gaps = Gaps(core.catalog, core.topology, core.repositories, backups.last_good, options.installed is not None)
-        self.doctor = Doctor(core.node_facts, core.mounts, records, forming, core.pins, clock, gaps.of)
+        self.doctor = Doctor(core.node_facts, core.mounts, records, forming, core.pins, clock, backups.gaps.of)
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
         self._join_tests = JoinTests(core.hosts.parts, core.node_facts, core.supervisor, core.publish)
         needs = StoredNeeds(core.catalog, core.observations, (options.backup_image, *options.helper_images))
         sweeps, gauge = Sweeps(world.clusters, world.static, core.node_engines, needs), Gauge(core.node_facts)
-        login_for = core.client_logins.for_image
-        parts = DiskParts(sweeps, gauge, core.store, core.event_log, clock, core.publish, login_for, core.supervisor)
+        login_for, show = core.client_logins.for_image, core.status.monitor.set_disks
+        parts = DiskParts(
+            sweeps, gauge, core.store, core.event_log, clock, core.publish, login_for, core.supervisor, show
+        )
         self.disks = Disks(parts, options.disk_check_s, options.clean_images)
 
     async def begin(self, *, is_restored: bool) -> None:

@@ -54,6 +54,7 @@ class DrainFeature(Feature):
             backups.places,
             backups.searches,
             core.stack_records,
+            backups.gaps,
         )
 
     async def begin(self, *, is_restored: bool) -> None:

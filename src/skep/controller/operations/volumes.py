@@ -12,6 +12,7 @@ from skep.controller.loop.observations import Observations
 from skep.controller.operations.nodes import LIST_S, Nodes
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.stack_transfers import StackTransferRecords
+from skep.controller.sets.gaps import Gaps
 from skep.controller.volume_pins import LOOK_S, Pins, change_mark, constrain
 from skep.model.copy_marks import CopyState, marked
 from skep.model.engine import Container, Node
@@ -22,6 +23,7 @@ from skep.model.errors import (
     UnavailableError,
     did_you_mean,
 )
+from skep.model.gaps import Gap
 from skep.model.spec import Key, Kind, Mount, WorkloadSpec
 from skep.model.transfers import BackupSearch, OldCopy, StoredTransfers
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView, view_of
@@ -67,8 +69,9 @@ class Volumes:
         places: Places,
         searches: BackupSearches,
         stacks: StackTransferRecords,
+        gaps: Gaps,
     ) -> None:
-        self._stacks = stacks
+        self._stacks, self._gaps = stacks, gaps
         self._places, self._transfers, self._searches = places, pins.transfers, searches
         self._pins, self._nodes, self._clusters, self._engine_of = pins, nodes, clusters, engine_of
         self._event_log, self._clock, self._observations = event_log, clock, observations
@@ -77,12 +80,19 @@ class Volumes:
 
     async def list(self, cluster: str = "") -> VolumeListView:
         """The volumes of one cluster, or of all."""
-        results = await asyncio.gather(*map(self._listed, await self._nodes.names(cluster)))
+        names = await self._nodes.names(cluster)
+        results = await asyncio.gather(*map(self._listed, names))
         if all(one is None for one in results) and (why := self._nodes.why_no_swarm(cluster, "pinned volumes")):
             raise RefusedError(why)
         found = [one for one in results if one]
         volumes = tuple(volume for one in found for volume in one.volumes)
-        return VolumeListView(volumes, tuple(error for one in found for error in one.errors))
+        unsaved = [gap for name in names for gap in await self._unsaved(name, volumes)]
+        return VolumeListView(volumes, tuple(error for one in found for error in one.errors), tuple(unsaved))
+
+    async def _unsaved(self, cluster: str, volumes: Sequence[VolumeView]) -> Sequence[Gap]:
+        listed = {volume.name for volume in volumes if volume.cluster == cluster}
+        gaps = await self._gaps.of_mounts(cluster, await self._pins.stored(cluster))
+        return [gap for gap in gaps if gap.name not in listed]
 
     async def _listed(self, cluster: str) -> VolumeListView | None:
         """None for a cluster that is neither a Swarm nor made of plain Engines."""

@@ -6,10 +6,11 @@ from dataclasses import dataclass, replace
 from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import wanted_workloads
-from skep.model.gaps import Gap
+from skep.model.gaps import Gap, GapKind
 from skep.model.restic import Repository
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.transfers import Transfer
+from skep.model.volumes import Pin
 from skep.planner.render.service_spec import image_of
 from skep.planner.sets.gaps import Holdings, gaps
 from skep.planner.volumes.sites import SwarmData
@@ -37,6 +38,11 @@ class Gaps:
             pins=data.pins,
         )
         return gaps(holdings)
+
+    async def of_mounts(self, cluster: str, pins: Mapping[str, Pin]) -> tuple[Gap, ...]:
+        """Only the data that services mount."""
+        holdings = replace(await self._declared(cluster), backed_up=self.last_backups(cluster), pins=pins)
+        return tuple(gap for gap in gaps(holdings) if gap.kind in (GapKind.VOLUME, GapKind.BIND_MOUNT))
 
     async def _declared(self, cluster: str) -> Holdings:
         documents = [document for document in await self.catalog.list() if not document.fault]

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from skep.model.cleaning import Keep, NodeCleaningView
 from skep.model.disks import CLEAN_PERCENT, FULL_PERCENT, DiskUse, NodeDisks
 from skep.model.doctor import NoReport, Obstacle
-from skep.model.overview import Attention, ProblemView
+from skep.model.overview import Attention, DiskSummary, ProblemView
 from skep.model.sizes import size_text
 from skep.planner.explain.object_problems import listing
 
@@ -31,7 +31,7 @@ class Cleaned:
 
 @dataclass(frozen=True, slots=True)
 class DiskState:
-    """The last reading of a node, and the number of failed ones in a row.
+    """The last reading of a node, its wall time `read_s`, and the number of failed ones in a row.
 
     A disk `is_full` from the upper level until it is down to the lower one. So a disk at the limit alerts only once.
     """
@@ -40,6 +40,15 @@ class DiskState:
     failures: int = 0
     is_full: bool = False
     cleaned: Cleaned | None = None
+    read_s: float = 0.0
+
+
+def summary_of(state: DiskState) -> DiskSummary | None:
+    """The disk as the overview shows it, or None if the last measurement has failed."""
+    if not isinstance(state.reading, NodeDisks):
+        return None
+    disk = state.reading.fullest
+    return DiskSummary(disk.level, disk.inode_percent > disk.percent, disk.free_bytes, state.read_s)
 
 
 def percent_of(reading: Reading | None) -> int | None:

@@ -105,7 +105,8 @@ def _problem(
 
 def with_stack(view: VolumeView, record: StackTransferRecord, policy: StackPolicy | None, now_s: float) -> VolumeView:
     """Add the backups of a volume's stack. A set counts for the volume only if it has a part of it."""
-    view = replace(view, stack_backups=_summary(record))
+    drilled = record.last_proof.parts if record.last_good and record.last_proof else ()
+    view = replace(view, stack_backups=_summary(record), is_proven=any(part.volume == view.name for part in drilled))
     if policy:
         error = next((failure.error for failure in failures(record, BACKUP)), "")
         view = replace(view, repository=policy.to, policy=policy_text(policy, now_s), backup_error=error)

@@ -4,7 +4,7 @@ import { ApiError, get } from "../core/api.js";
 import { h, keep, patch } from "../core/dom.js";
 import { nameInStack } from "../core/parts.js";
 import { href } from "../core/router.js";
-import { isRoutine, store } from "../core/store.js";
+import { store } from "../core/store.js";
 import { latestOnly } from "./latest-only.js";
 import { mayChange, pathOf, targetOf } from "./target.js";
 
@@ -193,8 +193,8 @@ function buttons(target, commands) {
   }
   if (
     problems.every(
-      ({ attention, reason }) =>
-        attention === "on-purpose" || isRoutine(reason) || ["RunFailed", "RunOverdue"].includes(reason),
+      ({ attention, reason, routine }) =>
+        attention === "on-purpose" || routine || ["RunFailed", "RunOverdue"].includes(reason),
     )
   )
     available.delete("retry");

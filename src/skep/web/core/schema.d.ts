@@ -178,6 +178,13 @@ export interface DescriptionView {
   volumes: Array<VolumeView>;
 }
 
+export interface DiskSummary {
+  percent: number;
+  ofInodes: boolean;
+  freeBytes: number;
+  measuredSeconds: number;
+}
+
 export interface DiskUse {
   sizeBytes: number;
   usedBytes: number;
@@ -490,6 +497,7 @@ export interface NodeSummary {
   memory: number;
   memoryReserved: number;
   memoryUsed: number | null;
+  disk: DiskSummary | null;
 }
 
 export interface NodeView {
@@ -544,6 +552,7 @@ export interface Overview {
   services: Array<ServiceSummary>;
   replicas: Array<ReplicaSummary>;
   unmanaged: Array<UnmanagedStackView>;
+  uses: Array<ServiceUse>;
 }
 
 export interface PauseView {
@@ -625,6 +634,7 @@ export interface ProblemView {
   services: Array<string>;
   nodes: Array<string>;
   remedy: Remedy | null;
+  routine: boolean;
 }
 
 export type Proof = "files restored" | "verified";
@@ -911,6 +921,18 @@ export interface ServiceSummary {
   previousBuild: string;
   schedule: ScheduleView | null;
   url: UrlView | null;
+  cpusLimit: number;
+  memoryLimit: number;
+}
+
+export interface ServiceUse {
+  id: string;
+  replicas: number;
+  measured: number;
+  cpusTotal: number;
+  cpusMax: number;
+  memoryTotal: number;
+  memoryMax: number;
 }
 
 export interface Session {
@@ -1272,6 +1294,7 @@ export interface VolumeHistoryView {
 export interface VolumeListView {
   volumes: Array<VolumeView>;
   errors: Array<string>;
+  unsaved: Array<Gap>;
 }
 
 export type VolumeState = "pinned" | "not-pinned" | "unavailable" | "lost" | "left-behind" | "split" | "remote" | "local" | "unknown";
@@ -1293,6 +1316,7 @@ export interface VolumeView {
   backupError: string;
   isBackupLost: boolean;
   stackBackups: StackBackupSummary | null;
+  isProven: boolean;
 }
 
 export interface Work {

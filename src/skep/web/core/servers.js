@@ -81,7 +81,7 @@ async function move(last) {
 
 /** @param {LeaderView} view */
 function drawLeader({ server, role, leader, term, store: place }) {
-  const lead = role === "leader" ? "leader" : leader ? `follows ${leader}` : "no leader";
+  const lead = role === "leader" ? "skep leader" : leader ? `follows ${leader}` : "no leader";
   patch(byId("server"), h("span", { title: `Term ${term}, store ${place}` }, h("b", null, server), ` · ${lead}`));
   byId("server").hidden = false;
 }

@@ -5,8 +5,8 @@ import { sortedBy } from "./format.js";
 
 /** @import { Child } from './dom.js' */
 /** @import { Attention, ClusterSummary, Event, GroupSummary, NodeSummary, Overview } from './schema.js' */
-/** @import { ProblemView, ReplicaSummary, ServiceSummary, Session, UnmanagedStackView } from './schema.js' */
-/** @typedef {'problems' | 'clusters' | 'groups' | 'nodes' | 'services' | 'replicas' | 'unmanaged'} ListName */
+/** @import { ProblemView, ReplicaSummary, ServiceSummary, ServiceUse, Session, UnmanagedStackView } from './schema.js' */
+/** @typedef {'problems' | 'clusters' | 'groups' | 'nodes' | 'services' | 'replicas' | 'unmanaged' | 'uses'} ListName */
 /** @typedef {Overview & {removed?: Record<ListName, string[]>}} Update A snapshot, or a change if it has `removed`. */
 /** @typedef {ProblemView & {resolvedSeconds?: number}} ListedProblem */
 /**
@@ -75,6 +75,8 @@ class Store {
   replicas = new Map();
   /** @type {Map<string, UnmanagedStackView>} */
   unmanaged = new Map();
+  /** @type {Map<string, ServiceUse>} Apart from the services, so that a measurement makes no screen load anything. */
+  uses = new Map();
   /** @type {Index<ReplicaSummary>} */
   replicasByService = new Index();
   /** @type {Index<ReplicaSummary>} Replicas without a node have the empty key. */
@@ -204,6 +206,7 @@ class Store {
     merge(this.nodes, update.nodes, removed?.nodes, change.nodes);
     merge(this.services, update.services, removed?.services, change.services);
     merge(this.unmanaged, update.unmanaged, removed?.unmanaged, change.unmanaged);
+    merge(this.uses, update.uses ?? [], removed?.uses, change.uses); // An older leader lists none.
     this.#applyReplicas(update);
     if (isRegrouped || update.problems.length || removed?.problems.length) this.#applyProblems(update, newIds);
     this.version = update.version;
@@ -361,11 +364,6 @@ export function isHealthy(replica) {
   return HEALTHY_STATES.has(replica.state);
 }
 
-/** Whether a problem with this reason is only the normal course of a change. @param {string} reason */
-export function isRoutine(reason) {
-  return ["Pending", "Preparing", "Updating", "Removing", "Running", "Stopping"].includes(reason);
-}
-
 /** Compare problems: most urgent first, then oldest first. @param {ProblemView} a @param {ProblemView} b */
 export function byUrgency(a, b) {
   const urgency = ATTENTIONS.indexOf(a.attention) - ATTENTIONS.indexOf(b.attention);
@@ -382,6 +380,7 @@ function emptyChange() {
     services: new Set(),
     replicas: new Set(),
     unmanaged: new Set(),
+    uses: new Set(),
     events: [],
     all: false,
   };

@@ -23,6 +23,18 @@ const STATES = {
   unknown: ["unknown", "under-way"],
 };
 
+/** The ends of the IDs of the problems with a stack's data. */
+const STACK_TOPICS = /\/(Backup|Restore|Drill)$/;
+
+/** A volume's own problems, the waits for it, and those of its stack's backups. @param {VolumeView} volume */
+export function dataProblems({ cluster, name, services, stackBackups }) {
+  return [
+    ...store.problemsOf("volume", `${cluster}/${name}`),
+    ...services.flatMap((id) => store.problemsOf("workload", id)).filter(({ reason }) => reason === "WaitingForVolume"),
+    ...(stackBackups ? store.problemsOf("stack", stackBackups.stack) : []).filter(({ id }) => STACK_TOPICS.test(id)),
+  ];
+}
+
 /** @param {{cluster: string, name: string}} volume */
 export function volumeAddress({ cluster, name }) {
   return href("volume", `${cluster}/${name}`);

@@ -114,7 +114,7 @@ function isOutdated({ node, member }) {
 function state(row) {
   const { node, member } = row;
   if (!node) return member?.life;
-  const remarks = [node.leader && "leader", isOutdated(row) && "outdated"].filter(Boolean).join(", ");
+  const remarks = [node.leader && "Swarm leader", isOutdated(row) && "outdated"].filter(Boolean).join(", ");
   return [nodeStatus(node) ? nodeBadge(node) : node.state, remarks && h("span", { class: "dim" }, ` (${remarks})`)];
 }
 

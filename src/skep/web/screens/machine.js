@@ -88,7 +88,7 @@ function mentions({ key, message }, node) {
 
 /** @param {NodeSummary} node */
 function role(node) {
-  if (node.leader) return "manager (leader)";
+  if (node.leader) return "manager (Swarm leader)";
   return node.role || (node.group ? "machine" : "plain Engine");
 }
 

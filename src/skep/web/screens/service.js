@@ -9,6 +9,7 @@ import { urlLine } from "../core/urls.js";
 import { Description } from "./details/description.js";
 import { Pager, portList } from "./details/lists.js";
 import { replicaTable } from "./details/replicas.js";
+import { useSection } from "./details/resources.js";
 import { revisionList } from "./details/revisions.js";
 import { RunList, scheduleSection, scheduleSummary } from "./details/runs.js";
 import { DetailScreen } from "./details/screen.js";
@@ -61,6 +62,7 @@ export function render(name, signal) {
         hidesConsole,
         side: [
           schedule && scheduleSection(schedule),
+          useSection(service),
           volumeList(description.status.value?.volumes, pagers.volumes),
           portList(ports, pagers.ports),
           revisionList(description, pagers.releases, progress(service, replicas)),

@@ -4,6 +4,7 @@ import { h } from "../core/dom.js";
 import { byName, counted } from "../core/format.js";
 import { message } from "../core/messages.js";
 import { builds, readyCount } from "../core/parts.js";
+import { RESOURCES, useCell } from "../core/resources.js";
 import { href } from "../core/router.js";
 import { scheduleLine } from "../core/runs.js";
 import { store } from "../core/store.js";
@@ -33,6 +34,12 @@ const SERVICES = {
     { title: "State", class: "state", cell: (row) => row.member?.life },
     { title: "Image", class: "name dim", cell: (row) => row.service && h("code", null, row.service.image) },
     { title: "Build", class: "dim labelled", optional: true, cell: ({ service }) => service && buildCell(service) },
+    ...RESOURCES.map((resource) => ({
+      title: resource.label,
+      class: "num labelled",
+      optional: true,
+      cell: (/** @type {Row} */ { service }) => service && useCell(service, resource),
+    })),
     { title: "Problem and next step", class: "notes", cell: notes },
   ],
   key: (row) => row.id,

@@ -9,7 +9,15 @@ import { onQueryChange, setBreadcrumbs } from "../core/router.js";
 import { runBadge } from "../core/runs.js";
 import { store } from "../core/store.js";
 import { duration, since, timestamp } from "../core/time.js";
-import { activity, lastBackup, nodeLink, shortId, transferProgress, volumeBadge } from "../core/volumes.js";
+import {
+  activity,
+  dataProblems,
+  lastBackup,
+  nodeLink,
+  shortId,
+  transferProgress,
+  volumeBadge,
+} from "../core/volumes.js";
 import { Resource } from "./details/description.js";
 import { properties, section, Table } from "./details/lists.js";
 import { stackBackups } from "./details/stack-backups.js";
@@ -20,9 +28,6 @@ import { mayAffectVolumes } from "./details/volumes.js";
 /** @import { TableOptions } from "./details/lists.js" */
 
 await loadStyles("details");
-
-/** The ends of the IDs of the problems with a stack's data. */
-const STACK_TOPICS = /\/(Backup|Restore|Drill)$/;
 
 /** @param {SnapshotView} snapshot */
 function detailOf({ purpose, stack }) {
@@ -178,12 +183,10 @@ function header(volume) {
  * @param {string[]} faults Why parts of the screen may be out of date.
  */
 function status(volume, last, faults) {
-  const { cluster, name, transfer, services } = volume;
+  const { cluster, name, transfer } = volume;
   const id = `${cluster}/${name}`;
-  const waits = services.flatMap((one) => store.problemsOf("workload", one));
-  const problems = [...store.problemsOf("volume", id), ...waits.filter((one) => one.reason === "WaitingForVolume")];
+  const problems = dataProblems(volume);
   const stack = volume.stackBackups?.stack ?? "";
-  problems.push(...store.problemsOf("stack", stack).filter((problem) => STACK_TOPICS.test(problem.id)));
   const notes = faults.map((text) => h("p", { class: "status-note" }, message(capitalized(text))));
   const panel = { kind: "volume", id, cluster, events: [] };
   if (transfer) {

@@ -14,16 +14,17 @@ from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Attempt
 from skep.controller.repository.events import EventLog
 from skep.controller.status.overview.feed import Feed
-from skep.controller.status.overview.nodes import cluster_nodes, cluster_summary, group_nodes
+from skep.controller.status.overview.nodes import cluster_nodes, cluster_summary, group_nodes, with_disk
 from skep.controller.status.overview.objects import ObjectSummary, summarise, tasks_of
-from skep.controller.status.overview.problem_events import ProblemEvents
-from skep.controller.status.overview.readers import ClusterReader, RunningTasks, Sources, node_id
+from skep.controller.status.overview.problem_events import ProblemEvents, with_routine
+from skep.controller.status.overview.readers import ClusterReader, Measurements, RunningTasks, Sources, node_id
 from skep.controller.status.overview.replicas import DOWN, ObjectState, replicas_of
 from skep.controller.status.overview.unmanaged import UnmanagedStacks
+from skep.controller.status.overview.uses import use_of
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import Changes
 from skep.model.errors import SkepError
-from skep.model.overview import Attention, ClusterSummary, NodeSummary, Overview, ProblemView
+from skep.model.overview import Attention, ClusterSummary, DiskSummary, NodeSummary, Overview, ProblemView, ServiceUse
 from skep.model.spec import Key, Kind
 from skep.model.state import Role
 from skep.model.transfers import Transfer
@@ -90,6 +91,8 @@ class Monitor:
         self._initial: Iterable[Key] = ()
         self._is_passive = False
         self._readings: object = None
+        self._measurements: dict[str, Measurements] = {}
+        self._disks: dict[str, Mapping[str, DiskSummary]] = {}
         self._groups: dict[Key, ObjectState] = {}
         self._objects: dict[Key, ObjectSummary] = {}
         self._troubled: dict[Key, ObjectSummary] = {}
@@ -161,6 +164,10 @@ class Monitor:
         if self._other_problems.get(source, []) != problems:
             self._other_problems[source] = problems
             self._changes.schedule()
+
+    def set_disks(self, cluster: str, disks: Mapping[str, DiskSummary]) -> None:
+        """Replace the measured disks of a cluster, by node. Watchers get them with the next update."""
+        self._disks[cluster] = disks
 
     @property
     def known_problems(self) -> Mapping[str, ProblemView]:
@@ -315,6 +322,8 @@ class Monitor:
                 await self._update_objects(Kind.WORKLOAD)
                 await self._update_objects(Kind.STACK)
                 await self._update_problems()
+            with self._isolated("use of services"):
+                await self._update_uses()
             with self._isolated("unmanaged stacks"):
                 stacks = await self._unmanaged.known()
                 self._feed.stage("unmanaged", self._unmanaged_stacks, stacks)
@@ -354,13 +363,27 @@ class Monitor:
         self._feed.stage("groups", old.groups, new.groups)
         self._feed.stage("services", old.services, new.services)
         self._feed.stage("replicas", old.replicas, new.replicas)
+        self._stage_use(key, old.uses, new, self._measurements)
+
+    async def _update_uses(self) -> None:
+        measurements = {name: reader.used for name, reader in self._readers.items() if reader.used and not reader.error}
+        if measurements != self._measurements:
+            async for key, summary in self._paced(self._objects.items()):
+                self._stage_use(key, summary.uses, summary, measurements)
+            self._measurements = measurements
+
+    def _stage_use(
+        self, key: Key, old: Iterable[ServiceUse], summary: ObjectSummary, measurements: Mapping[str, Measurements]
+    ) -> None:
+        summary.uses = use_of(key.name, summary.places, measurements.get(summary.cluster, {}))
+        self._feed.stage("uses", old, summary.uses)
 
     async def _update_nodes(self) -> None:
         readers = list(self._readers.values())
-        readings = [(r.name, r.kind, r.sight, r.nodes, r.reserved, r.used) for r in readers]
+        readings = [(r.name, r.kind, r.sight, r.nodes, r.reserved, r.used, self._disks.get(r.name)) for r in readers]
         if readings != self._readings:
             facts = await self._node_facts(readers)
-            nodes = {id: one.node for id, one in facts.items()}
+            nodes = {id: with_disk(one.node, self._disks) for id, one in facts.items()}
             await self._queue_services_on({id for id, _, _ in _appearance(nodes) ^ _appearance(self._nodes)})
             self._feed.stage("nodes", self._nodes.values(), nodes.values())
             self._node_problems = [
@@ -408,7 +431,7 @@ class Monitor:
                 causes.add(Symptom(key.kind, key.name, summary.cluster, None))
         found, caused = [*map(self.advise, found)], map(self.advise, causes.problems())
         found += (self._with_backups(with_rounds(problem, others), wall_s) for problem in caused)
-        problems = {p.id: aged(p, self.previous(p), wall_s) async for p in self._paced(found)}
+        problems = {p.id: with_routine(aged(p, self.previous(p), wall_s)) async for p in self._paced(found)}
         self._feed.stage("problems", self._problems.values(), problems.values())
         self._problems, self._incidents = problems, causes.incidents()
 

@@ -7,12 +7,12 @@ from urllib.parse import urlsplit
 
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.status.overview.objects import machine_name
-from skep.controller.status.overview.readers import ClusterReader, node_id
+from skep.controller.status.overview.readers import ClusterReader, cores, node_id, total
 from skep.controller.status.overview.replicas import DOWN, ObjectState, wall_time_s
 from skep.controller.status.replica_views import Now, names_of, outlook_of
 from skep.model.engine import NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Node
 from skep.model.nodes import address_of, drain_of
-from skep.model.overview import ClusterSummary, NodeState, NodeSummary
+from skep.model.overview import ClusterSummary, DiskSummary, NodeState, NodeSummary
 from skep.model.plan import REMOVALS, ActionKind, Reason
 from skep.model.state import EVERYTHING, HEALTH, Health, Life, Member, Role
 from skep.model.volumes import volumes_on
@@ -57,23 +57,26 @@ def cluster_nodes(reader: ClusterReader, static: StaticClusters, now: Now) -> It
 
 
 def _node(reader: ClusterReader, id: str, name: str, state: NodeState, capacity: Compute) -> NodeSummary:
-    reserved, used = reader.reserved.get(id, NO_COMPUTE), None if state in DOWN else reader.used.get(id)
+    reserved = reader.reserved.get(id, NO_COMPUTE)
+    used = total(reader.used[id].values()) if id in reader.used and state not in DOWN else None
     return NodeSummary(
         id=node_id(reader.name, id),
         name=name,
         state=state,
         cluster=reader.name,
-        cpus=_cores(capacity),
-        cpus_reserved=_cores(reserved),
-        cpus_used=_cores(used) if used else None,
+        cpus=cores(capacity.nano_cpus),
+        cpus_reserved=cores(reserved.nano_cpus),
+        cpus_used=cores(used.nano_cpus) if used else None,
         memory=capacity.memory_bytes,
         memory_reserved=reserved.memory_bytes,
         memory_used=used.memory_bytes if used else None,
     )
 
 
-def _cores(amount: Compute) -> float:
-    return round(amount.nano_cpus / 1e9, 3)
+def with_disk(node: NodeSummary, disks: Mapping[str, Mapping[str, DiskSummary]]) -> NodeSummary:
+    """Add the disk of a node that is up. `disks` are by cluster and node."""
+    disk = disks.get(node.cluster, {}).get(node.id)
+    return replace(node, disk=disk) if disk and node.state not in DOWN else node
 
 
 def _swarm_node(reader: ClusterReader, node: Node) -> NodeFacts:
@@ -122,7 +125,7 @@ def group_nodes(
     seen, view = group.seen, group.view
     if seen is None or EVERYTHING in seen.observed.silent:
         for old in before:
-            facts = nodes.get(old.id) or NodeFacts(replace(old, state=NodeState.UNKNOWN))
+            facts = nodes.get(old.id) or NodeFacts(replace(old, state=NodeState.UNKNOWN, disk=None))
             yield replace(facts, node=replace(facts.node, group=old.group, machine=old.machine), life=Life.UNKNOWN)
         return
     forecast = outlook_of(seen, group.record.ledger, now)

@@ -7,8 +7,10 @@ from dataclasses import dataclass, field, replace
 from skep.controller.loop.backend import NowhereActuator
 from skep.controller.loop.reconciler import LastReconcile, failure_response
 from skep.controller.repository.revisions import must_not_run
+from skep.controller.status.overview.readers import cores
 from skep.controller.status.overview.releases import is_scaling, restored_by_rollback, undoable_release
 from skep.controller.status.overview.replicas import UP, ObjectState, ReplicaFacts, step_of, unplaced, wall_time_s
+from skep.controller.status.overview.uses import Place, places_of
 from skep.controller.status.replica_views import Now, outlook_of
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.model.engine import Task
@@ -20,6 +22,7 @@ from skep.model.overview import (
     ReplicaState,
     ReplicaSummary,
     ServiceSummary,
+    ServiceUse,
 )
 from skep.model.spec import GroupSpec, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, ConditionType, Life, Member
@@ -45,6 +48,8 @@ class ObjectSummary:
     groups: tuple[GroupSummary, ...] = ()
     services: tuple[ServiceSummary, ...] = ()
     replicas: tuple[ReplicaSummary, ...] = ()
+    places: tuple[Place, ...] = ()
+    uses: tuple[ServiceUse, ...] = ()
     symptom: Symptom | None = None
     side_problems: tuple[ProblemView, ...] = ()
     tasks: Sequence[Task] = field(default=(), repr=False)
@@ -78,6 +83,7 @@ def summarise(
             view, spec, replicas, ReplicaState.UNKNOWN if is_unlisted else ReplicaState.WAITING
         )
         summary.replicas = tuple(replica.summary for replica in replicas)
+        summary.places = tuple(places_of(view.cluster, replicas))
         summary.services = (_service(state, spec, summary.replicas),)
         shortfalls = _shortfalls(replicas, before)
     problems = object_problems(_facts(state, shortfalls, has_cluster, now))
@@ -109,6 +115,8 @@ def _service(state: ObjectState, spec: WorkloadSpec, replicas: Sequence[ReplicaS
         previous_build=view.previous_build,
         schedule=view.schedule,
         url=view.url,
+        cpus_limit=cores(spec.resources.limit_nano_cpus),
+        memory_limit=spec.resources.limit_memory_bytes,
     )
 
 

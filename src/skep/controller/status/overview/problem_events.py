@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from skep.model.overview import Attention, ProblemView
 from skep.model.phrases import LIVES_ELSEWHERE
@@ -130,7 +130,7 @@ class ProblemEvents:
             return problem.attention is not self._reported[problem.id][1].attention
         if self._restored and problem.reason == "SourceSilent":
             return False  # the first probe of an engine that was already reported may still be running
-        return problem.attention is Attention.NEEDS_YOU or problem.reason not in ROUTINE
+        return not _is_routine(problem)
 
     def _report(self, id: str, problem: ProblemView | None, groups: Mapping[str, str]) -> ProblemEvent:
         del self._pending[id]
@@ -140,6 +140,15 @@ class ProblemEvents:
         key = _key(problem, groups)
         self._reported[id] = key, problem
         return ProblemEvent(key, _REASONS[problem.attention], _message(problem))
+
+
+def _is_routine(problem: ProblemView) -> bool:
+    return problem.attention is not Attention.NEEDS_YOU and problem.reason in ROUTINE
+
+
+def with_routine(problem: ProblemView) -> ProblemView:
+    """Set the field `routine`, so that clients need no list of reasons."""
+    return problem if problem.routine == _is_routine(problem) else replace(problem, routine=not problem.routine)
 
 
 def _merged(problems: Iterable[ProblemView], groups: Mapping[str, str]) -> set[str]:

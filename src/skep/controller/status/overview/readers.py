@@ -4,7 +4,7 @@ Requests never wait for a slow engine: they get the last reading. Reservations a
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -48,6 +48,16 @@ def node_id(cluster: str, name: str) -> str:
     return f"{cluster}/{name}" if name else ""
 
 
+def total(amounts: Collection[Compute]) -> Compute:
+    """The sum, without an object for each step."""
+    return Compute(sum(one.nano_cpus for one in amounts), sum(one.memory_bytes for one in amounts))
+
+
+def cores(nano_cpus: int) -> float:
+    """The overview's unit of CPU."""
+    return round(nano_cpus / 1e9, 3)
+
+
 @dataclass(frozen=True, slots=True)
 class Sources:
     """The dependencies of a reader. `engine_of` returns the engine of a cluster's node."""
@@ -62,6 +72,9 @@ class Sources:
 
 RunningTasks = Mapping[str, set[str]]
 """The IDs of the running tasks, by service ID."""
+
+Measurements = Mapping[str, Mapping[str, Compute]]
+"""The use of containers, by the node's ID or the engine's name, and then by container ID."""
 
 
 class ClusterReader:
@@ -81,7 +94,7 @@ class ClusterReader:
         self.sight: ClusterSnapshot | None = None
         self.nodes: Sequence[Node] = ()
         self.reserved: dict[str, Compute] = {}
-        self.used: dict[str, Compute] = {}
+        self.used: Measurements = {}
         self.observed_s, self.error = 0.0, ""
         self.complete = asyncio.Event()
         """Set once the reservations have been read for the current watchers, or the cluster is stale."""
@@ -223,15 +236,16 @@ class ClusterReader:
                 if container.id not in known and self._watched.is_set():
                     known[container.id] = await _reservation(engine, container.id)
             self._reservations[source] = {c.id: known[c.id] for c in running if c.id in known}
-            self.reserved = self.reserved | self._sums(source, running, [known.get(c.id, NO_COMPUTE) for c in running])
+            found = self._by_node(source, running, [known.get(c.id, NO_COMPUTE) for c in running])
+            self.reserved = self.reserved | {node: total(amounts.values()) for node, amounts in found.items()}
 
-    def _sums(self, name: str, containers: Sequence[Container], amounts: Sequence[Compute]) -> dict[str, Compute]:
-        """Sum up by node. The manager of a classic Swarm reports the containers of all its nodes."""
+    def _by_node(self, name: str, containers: Sequence[Container], amounts: Sequence[Compute]) -> Measurements:
+        """The manager of a classic Swarm reports the containers of all its nodes."""
         behind = [node for e in self.sight.engines for node, is_up in e.nodes if is_up] if self.sight else []
-        sums = dict.fromkeys(behind or [name], NO_COMPUTE)
+        found: dict[str, dict[str, Compute]] = {node: {} for node in behind or [name]}
         for container, amount in zip(containers, amounts, strict=True):
-            sums[container.node or name] = sums.get(container.node or name, NO_COMPUTE) + amount
-        return sums
+            found.setdefault(container.node or name, {})[container.id] = amount
+        return found
 
     # --- Use
 
@@ -252,15 +266,15 @@ class ClusterReader:
         await asyncio.gather(*(measure_nodes() for _ in range(NODES_MEASURED)))
 
     async def _measure(self, name: str, node: Node | None, limit: asyncio.Semaphore) -> None:
-        sources, sums = self._sources, {}
+        sources, found = self._sources, {}
         with suppress(SkepError):
             engine = await sources.engine_of(self.name, node) if node else sources.static.engine(self.name, name)
             running = await _running(engine)
             if can(engine, MeasuresContainers):
                 uses = await asyncio.gather(*map(partial(self._use, engine, limit), running))
-                sums = self._sums(name, running, uses)
-        if self._watched.is_set() and (sums or name in self.used):
-            self.used = {other: use for other, use in self.used.items() if other != name} | sums
+                found = dict(self._by_node(name, running, uses))
+        if self._watched.is_set() and (found or name in self.used):
+            self.used = {other: use for other, use in self.used.items() if other != name} | found
 
     async def _use(self, engine: MeasuresContainers, limit: asyncio.Semaphore, container: Container) -> Compute:
         async with limit:

@@ -45,12 +45,16 @@ class ObjectState:
 
 @dataclass(frozen=True, slots=True)
 class ReplicaFacts:
-    """A replica, its next step, and the node of its previous task. `outdated`: its task is of an earlier release."""
+    """A replica, its next step, and the node of its previous task. `outdated`: its task is of an earlier release.
+
+    container: the ID of its container, if it has one.
+    """
 
     summary: ReplicaSummary
     step: Step = NO_STEP
     origin: str = ""
     outdated: bool = False
+    container: str = ""
 
 
 def wall_time_s(monotonic_s: float, now: Now) -> float:
@@ -131,12 +135,14 @@ class _SwarmReplicas:
         error = error_of(self.spec, task) or (error_of(self.spec, failed) if failed else "")
         summary = ReplicaSummary(name, view.name, place, state, round(task.since_s, 1), len(exits), error)
         if state in UP or is_unknown:
-            return ReplicaFacts(summary, origin=place)
+            return ReplicaFacts(summary, origin=place, container=task.container_id)
         origin = node_id(view.cluster, earlier[-1].node_id) if earlier else ""
         delay_s = self.spec.restart.delay_s
         step = _task_step(name, task, failed, RESTART_DELAY_S if delay_s is None else delay_s)
         outdated = not self.is_newest or task.template not in ("", self.template)
-        return ReplicaFacts(replace(summary, next=step.text, next_at_s=step.at_s), step, origin, outdated)
+        return ReplicaFacts(
+            replace(summary, next=step.text, next_at_s=step.at_s), step, origin, outdated, task.container_id
+        )
 
     def _state(self, task: Task, failed: Task | None) -> ReplicaState:
         """During the restart delay, a replica has the state of the task that `failed` just before."""
@@ -185,17 +191,17 @@ def _containers(view: KeyView, forecast: Forecast, actuator: ContainerActuator, 
     states = [(member, _container_state(member, forecast)) for member in forecast.observed.members]
     best = {m.slot or "": (m, state) for m, state in sorted(states, key=lambda s: (_RANK[s[1]], s[0].created_s))}
 
-    def replica(slot: str, place: str, state: ReplicaState, since_s: float, coming: Next) -> ReplicaFacts:
+    def replica(slot: str, place: str, state: ReplicaState, since_s: float, coming: Next, id: str = "") -> ReplicaFacts:
         name, exits = f"{view.name}.{slot}", forecast.restarts(slot) if forecast.ledger.failures else None
         error, node = coming.error or (exits.message if exits else ""), node_id(view.cluster, place)
         restarts, step = exits.count if exits else 0, step_of(name, coming, now)
         summary = ReplicaSummary(name, view.name, node, state, since_s, restarts, error, coming.text, step.at_s)
-        return ReplicaFacts(summary, step)
+        return ReplicaFacts(summary, step, container=id)
 
     for slot, (member, state) in best.items():
         if state is not ReplicaState.DEAD:
             coming = Next() if state in UP else forecast.of(member)
-            yield replica(slot, places.get(member.id, ""), state, member.created_s, coming)
+            yield replica(slot, places.get(member.id, ""), state, member.created_s, coming, member.id)
     shown = {slot for slot, (_, state) in best.items() if state is not ReplicaState.DEAD}
     yield from (
         replica(slot, "", ReplicaState.COMPLETED, 0.0, Next()) for slot in sorted(forecast.desired.done - shown)

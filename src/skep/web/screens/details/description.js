@@ -23,6 +23,7 @@ export class Resource {
   /** Why the last request failed. `value` is then older. */
   error = "";
   notFound = false;
+  pauseMs = PAUSE_MS;
 
   #outdated = false;
   #busy = false;
@@ -61,7 +62,7 @@ export class Resource {
       this.#outdated = false;
       this.#busy = true;
       await this.#load();
-      const pause = Math.min(PAUSE_MAX_MS, Math.max(PAUSE_MS, PAUSE_FACTOR * (performance.now() - started)));
+      const pause = Math.min(PAUSE_MAX_MS, Math.max(this.pauseMs, PAUSE_FACTOR * (performance.now() - started)));
       await sleep(pause);
       this.#busy = false;
     }

@@ -29,7 +29,7 @@ export function stackBackups(volume, policy) {
 }
 
 /** `2 d ago · verified, restored in 42 s`. @param {StackBackupSummary} summary */
-function proofText({ proof, provenSeconds, restoreSeconds }) {
+export function proofText({ proof, provenSeconds, restoreSeconds }) {
   const shown = proof === "verified" ? "verified, restored" : "files restored";
   return proof ? [since(provenSeconds, " ago"), ` · ${shown} in ${duration(restoreSeconds)}`] : "never";
 }

@@ -1,14 +1,14 @@
-// The head of the matrix: a column for each node, with its group, status, CPU and memory.
+// The head of the matrix: a column for each node, with its group, status, CPU, memory and disk.
 
 import { h } from "../../core/dom.js";
 import { amount, byName } from "../../core/format.js";
 import { link, nodeBadge, nodeStatus, readyCount } from "../../core/parts.js";
-import { RESOURCES, shareOf } from "../../core/resources.js";
+import { diskOf, RESOURCES, shareOf } from "../../core/resources.js";
 import { href } from "../../core/router.js";
 import { store } from "../../core/store.js";
 import { nameClass } from "./placement.js";
 
-/** @import { ResourceKind, Share } from '../../core/resources.js' */
+/** @import { Level, ResourceKind, Share } from '../../core/resources.js' */
 /** @import { NodeSummary } from '../../core/schema.js' */
 
 const INACTIVE = new Set(["down", "lost", "drained", "paused"]);
@@ -26,12 +26,23 @@ export function matrixHead(nodes, hasUnplaced) {
     ? h("th", { scope: "col", class: "dim" }, names("No node", "–"))
     : hiddenTitle("No node");
   const meters = /** @type {const} */ (["Reserved", "Used"]).flatMap((part) =>
-    RESOURCES.map((resource) => meterRow(nodes, resource, part)),
+    RESOURCES.map((resource) =>
+      meterRow(nodes, `${resource.label} ${part.toLowerCase()}`, (node) => resourceMeter(node, resource, part)),
+    ),
   );
+  const uses = ["CPU cores", "Memory"].map((title) => h("th", { scope: "col", class: "use dim" }, title));
+  const useTitle = h("th", { scope: "colgroup", colspan: 2, class: "use" }, "Busiest replica, of its limit");
   return [
-    h("tr", { class: "node-groups" }, h("td", { colspan: 3 }), groupTitles(nodes), h("td", null)),
-    h("tr", { class: "node-names" }, ["Service", "Image", "Ready"].map(hiddenTitle), nodes.map(nodeTitle), unplaced),
-    nodes.length > 0 && meters,
+    h("tr", { class: "node-groups" }, h("td", { colspan: 3 }), groupTitles(nodes), h("td", null), useTitle),
+    h(
+      "tr",
+      { class: "node-names" },
+      ["Service", "Image", "Ready"].map(hiddenTitle),
+      nodes.map(nodeTitle),
+      unplaced,
+      uses,
+    ),
+    nodes.length > 0 && [meters, meterRow(nodes, "Disk used", diskMeter)],
   ];
 }
 
@@ -56,7 +67,7 @@ function groupTitles(nodes) {
 /** @param {NodeSummary} node */
 function nodeTitle(node) {
   const isRoleImplied = !node.group || node.group.startsWith(node.role);
-  const role = h("span", { class: "long" }, node.leader ? "leader" : isRoleImplied ? "" : node.role);
+  const role = h("span", { class: "long" }, node.leader ? "Swarm leader" : isRoleImplied ? "" : node.role);
   return h(
     "th",
     { key: node.id, scope: "col", class: columnClass(node) },
@@ -81,21 +92,29 @@ function shortName(name) {
   return number ? (number.length < 3 ? host[0] : "") + number : (host.split(/[-_]/).at(-1) || host).slice(0, 3);
 }
 
-/** @param {NodeSummary[]} nodes @param {ResourceKind} resource @param {"Reserved" | "Used"} part */
-function meterRow(nodes, resource, part) {
-  const label = `${resource.label} ${part.toLowerCase()}`;
+/** @param {NodeSummary} node @param {ResourceKind} resource @param {"Reserved" | "Used"} part */
+function resourceMeter(node, resource, part) {
+  const share = shareOf([node], resource, part);
+  return share && meter(share, part === "Reserved" ? fraction(share, resource) : use(share, resource));
+}
+
+/** @param {NodeSummary} node */
+function diskMeter(node) {
+  const disk = diskOf(node);
+  return disk && meter(disk, `${disk.percent}%`);
+}
+
+/** @param {NodeSummary[]} nodes @param {string} label @param {(node: NodeSummary) => HTMLElement | null} meterOf */
+function meterRow(nodes, label, meterOf) {
   const cells = nodes.map((node) => {
-    const share = shareOf([node], resource, part);
-    const content = share
-      ? meter(share, part === "Reserved" ? fraction(share, resource) : use(share, resource))
-      : h("span", { class: "sr-only" }, "unknown");
+    const content = meterOf(node) ?? h("span", { class: "unmeasured", title: "Not measured" }, "?");
     return h("td", { key: node.id, class: columnClass(node) }, content);
   });
   const title = h("th", { scope: "row", colspan: 3 }, label, h("span", { class: "short", "aria-hidden": true }, " %"));
   return h("tr", { class: "node-load" }, title, cells, h("td", null));
 }
 
-/** @param {Share} share @param {string} text */
+/** @param {Level} level @param {string} text */
 function meter({ percent, isHigh, text: title }, text) {
   const props = { class: isHigh ? "meter high" : "meter", style: `--filled: ${Math.min(percent, 100)}%`, title };
   return h("span", props, names(text, String(percent)));

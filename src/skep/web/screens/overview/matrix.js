@@ -3,6 +3,7 @@
 import { h, keep, patch } from "../../core/dom.js";
 import { imageTag } from "../../core/format.js";
 import { builds, link, nameInStack, readyCount } from "../../core/parts.js";
+import { RESOURCES, useCell } from "../../core/resources.js";
 import { href } from "../../core/router.js";
 import { scheduleLine } from "../../core/runs.js";
 import { store } from "../../core/store.js";
@@ -18,8 +19,11 @@ const ROWS_AT_ONCE = 150;
 const SQUARES_IN_CELL = 24;
 const SHORT_BUILD = 7;
 /** The widths in pixels of the columns that are not nodes, and of a node's column with long texts. */
-const FIXED_WIDTH = 480;
+const FIXED_WIDTH = 450;
 const LONG_COLUMN_WIDTH = 84;
+/** The columns of CPU and memory take this width, as long as each node keeps the second one. */
+const USE_WIDTH = 230;
+const SHORT_COLUMN_WIDTH = 32;
 
 export class Matrix {
   #columns = keep(h("colgroup", null));
@@ -61,8 +65,8 @@ export class Matrix {
     this.#rows = new Map();
     for (const service of items) {
       const row = rows.get(service.id) ?? keep(h("tr", { "data-href": href("service", service.id) }));
-      if (!change || isNewLayout || change.services.has(service.id) || !rows.has(service.id))
-        this.#drawRow(row, service);
+      const hasChanged = !change || change.services.has(service.id) || change.uses.has(service.id);
+      if (hasChanged || isNewLayout || !rows.has(service.id)) this.#drawRow(row, service);
       this.#rows.set(service.id, row);
     }
     patch(this.#head, matrixHead(this.#nodes, store.unplacedReplicas().length > 0));
@@ -84,14 +88,19 @@ export class Matrix {
   #drawColumns() {
     /** @param {string} name */
     const column = (name) => h("col", { class: `${name}-column` });
-    patch(this.#columns, ["name", "image", "count", ...this.#nodes.map(() => "node"), "unplaced"].map(column));
+    patch(
+      this.#columns,
+      ["name", "image", "count", ...this.#nodes.map(() => "node"), "unplaced", "use cpus", "use memory"].map(column),
+    );
     this.#table.classList.toggle("many", this.#nodes.length > 8);
     this.#fit();
   }
 
   #fit() {
     const width = (this.element.clientWidth || innerWidth) - FIXED_WIDTH;
-    this.#table.classList.toggle("tight", width < LONG_COLUMN_WIDTH * this.#nodes.length);
+    const hasUse = width - USE_WIDTH >= SHORT_COLUMN_WIDTH * this.#nodes.length;
+    this.#table.classList.toggle("without-use", !hasUse);
+    this.#table.classList.toggle("tight", width - (hasUse ? USE_WIDTH : 0) < LONG_COLUMN_WIDTH * this.#nodes.length);
   }
 
   /** @param {ServiceSummary[]} services */
@@ -140,6 +149,7 @@ export class Matrix {
       service.schedule && !byNode.size
         ? h("td", { colspan: this.#nodes.length + 1 }, scheduleLine(service.schedule))
         : this.#cells(byNode),
+      RESOURCES.map((resource) => h("td", { class: "use" }, useCell(service, resource))),
     );
   }
 

@@ -79,8 +79,8 @@ class OverviewScreen {
 }
 
 /** @param {Change} change */
-function hasItems({ problems, clusters, groups, nodes, services, unmanaged }) {
-  return [problems, clusters, groups, nodes, services, unmanaged].some((ids) => ids.size > 0);
+function hasItems({ problems, clusters, groups, nodes, services, unmanaged, uses }) {
+  return [problems, clusters, groups, nodes, services, unmanaged, uses].some((ids) => ids.size > 0);
 }
 
 /** @param {Search} search */

@@ -4,7 +4,7 @@ import { problemButton } from "../../actions/buttons.js";
 import { h, patch } from "../../core/dom.js";
 import { ATTENTION_LABELS } from "../../core/parts.js";
 import { problemRow } from "../../core/problem.js";
-import { ATTENTIONS, byUrgency, isRoutine, store } from "../../core/store.js";
+import { ATTENTIONS, byUrgency, store } from "../../core/store.js";
 import { Excerpt, watchUse } from "./list-controls.js";
 import { Search } from "./search.js";
 
@@ -27,7 +27,7 @@ export class ProblemList {
     const isInUse = this.#isInUse();
     const held = isInUse ? this.#shown.filter((problem) => problem.resolvedSeconds) : [];
     const shownIds = new Set(isInUse ? this.#shown.map(({ id }) => id) : []);
-    const resolved = [...store.resolved.values()].filter(({ id, reason }) => !isRoutine(reason) || shownIds.has(id));
+    const resolved = [...store.resolved.values()].filter(({ id, routine }) => !routine || shownIds.has(id));
     const byId = new Map([...held, ...resolved, ...store.problems.values()].map((one) => [one.id, one]));
     const problems = [...byId.values()].filter((problem) => search.hasProblem(problem)).sort(byUrgency);
     if (!isInUse) problems.sort((a, b) => Number(store.problems.has(b.id)) - Number(store.problems.has(a.id)));

@@ -2,7 +2,7 @@
 
 import { h, patch } from "../../core/dom.js";
 import { nodeBadge, nodeStatus } from "../../core/parts.js";
-import { RESOURCES, shareOf } from "../../core/resources.js";
+import { diskOf, RESOURCES, shareOf } from "../../core/resources.js";
 import { href } from "../../core/router.js";
 import { store } from "../../core/store.js";
 import { watchUse } from "./list-controls.js";
@@ -158,7 +158,7 @@ function isNotable(node) {
 /** @param {NodeSummary} node */
 function nameLink(node) {
   const { id, name, role, leader } = node;
-  const title = [name, leader ? "leader" : role].filter(Boolean).join(", ");
+  const title = [name, leader ? "Swarm leader" : role].filter(Boolean).join(", ");
   return h(
     "a",
     { class: `row ${nameClass(node)} ${leader ? "leader" : ""}`, href: href("node", id), title },
@@ -166,7 +166,7 @@ function nameLink(node) {
   );
 }
 
-/** A bar for each resource: its use, or else its reservations. @param {NodeSummary} node */
+/** A bar for each resource: its use, or else its reservations. The last one is the disk. @param {NodeSummary} node */
 function bars(node) {
   const shares = RESOURCES.map((resource) => {
     const [reserved, used] = [shareOf([node], resource, "Reserved"), shareOf([node], resource, "Used")];
@@ -174,8 +174,10 @@ function bars(node) {
     return { share: used ?? reserved, text };
   });
   if (shares.some(({ share }) => !share)) return null;
-  const label = shares.map(({ text }) => text).join(". ");
-  const parts = shares.map(({ share }) =>
+  const disk = diskOf(node);
+  const all = disk ? [...shares, { share: disk, text: `Disk: ${disk.percent}% used, ${disk.text}` }] : shares;
+  const label = all.map(({ text }) => text).join(". ");
+  const parts = all.map(({ share }) =>
     h("b", { class: share?.isHigh ? "high" : null, style: `--filled: ${share?.percent}%` }),
   );
   return h("span", { class: "bars", role: "img", "aria-label": label, title: label }, parts);
