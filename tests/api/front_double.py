@@ -54,6 +54,7 @@ from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequ
 from skep.ports import Attach
 from skep.specs.parse import SourceFile, parse
 from tests.api.maintenance_double import MaintenanceDouble
+from tests.api.source_double import SourceDouble
 from tests.api.transfers_double import StackTransfersDouble, TransfersDouble
 from tests.fakes.logs import LogCluster
 from tests.fakes.process import EchoProcess
@@ -211,7 +212,7 @@ class FrontDouble:
         self.stack_transfers = StackTransfersDouble()
         self.doctor, self.checkup = SimpleNamespace(examine=self.examine), Checkup("managers", 0.0, True, ())
         self.disks, self.cleaned = SimpleNamespace(clean=self.clean), tuple[NodeCleaningView, ...]()
-        self.maintenance = MaintenanceDouble()
+        self.maintenance, self.source = MaintenanceDouble(), SourceDouble()
         self.installed = self.installation = None
         self.site_pause = PauseDouble()
         self.alerts = SimpleNamespace(test=self.test_receiver)

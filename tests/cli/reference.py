@@ -31,6 +31,7 @@ GUIDES = {
     "uninstall": "uninstall",
     "secrets": "secret",
     "stacks": "stack",
+    "git": "source",
     "stack-backups": "stack",
     "workloads": "workload",
     "machines": "group",

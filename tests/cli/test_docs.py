@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import stack_tables, tables, volume_tables
+from skep.cli import source_tables, stack_tables, tables, volume_tables
 from skep.cli.command_table import COMMANDS
 from skep.cli.commands import certs, clusters, leader, nodes, plugins
 from skep.cli.output import Table
@@ -41,6 +41,7 @@ def test_the_columns_of_keys_are_listed(columns: tuple[tuple[str, object], ...])
     [
         tables.nodes([]),
         stack_tables.services([]),
+        source_tables.stack_table([]),
         nodes.effects_table([]),
         volume_tables.volumes([]),
         volume_tables.snapshots([], []),

@@ -90,6 +90,7 @@ VIEWER_ROUTES = (
     "GET /v1/workloads/{name}/runs",
     "GET /v1/workloads/{name}/runs/{run}",
     "GET /v1/workloads/{name}/runs/{run}/logs",
+    "GET /v1/source",
     "GET /v1/unmanaged-stacks",
     "GET /v1/stacks",
     "GET /v1/stacks/{name}",

@@ -38,6 +38,7 @@ from skep.api.routes.revocations import revocations_router
 from skep.api.routes.runs import jobs_router, runs_router
 from skep.api.routes.service_changes import service_changes_router
 from skep.api.routes.session import session_router
+from skep.api.routes.source import source_router
 from skep.api.routes.stack_transfers import stack_transfers_router
 from skep.api.routes.stacks import deliveries_router, deploy_router, services_router, unmanaged_router
 from skep.api.routes.state_manager import reference_status_router, submit_router
@@ -111,6 +112,7 @@ def _routers(
     yield "/v1/stacks", service_changes_router(plane.service_changes, commands, dry_runs)
     yield "/v1/stacks", stack_transfers_router(plane.stack_transfers)
     yield "/v1/deliveries", deliveries_router(plane.deliveries)
+    yield "/v1/source", source_router(plane.source)
     yield "/v1/unmanaged-stacks", unmanaged_router(status)
     yield "/v1/clusters", clusters_router(plane.clusters, status)
     yield "/v1/clusters", doctor_router(plane.doctor)

@@ -4,6 +4,7 @@ import click
 
 from skep.cli.parameters import Command, argument, option, switch
 from skep.cli.values import (
+    commit_id,
     count,
     days,
     duration,
@@ -60,6 +61,9 @@ WAITS = (
         default=WAIT_S,
         help="Time limit for --wait. [default: 10m]",
     ),
+)
+TIMEOUT = option(
+    "timeout_s", "--timeout", metavar="DURATION", convert=duration, default=WAIT_S, help="Time limit. [default: 10m]"
 )
 FILES = option(
     "names",
@@ -333,6 +337,20 @@ def _stack_commands() -> tuple[Command, ...]:
     )
 
 
+def _source_commands() -> list[Command]:
+    commit = option(
+        "commit", "--wait-for", metavar="COMMIT", convert=commit_id, help="Wait until this commit has succeeded."
+    )
+    branch = option("branch", "--branch", metavar="NAME", help="Branch to plan. [default: that of the source]")
+    return [
+        Command("source status", "source:status", [commit, TIMEOUT, OUTPUT]),
+        Command("source plan", "source:plan", [branch, OUTPUT], failure_code=PLAN_FAILED),
+        Command("source sync", "source:sync", [WHY_FOR_EVENT, *WAITS, OUTPUT]),
+        Command("source pause", "source:pause", [WHY_FOR_EVENT, OUTPUT]),
+        Command("source resume", "source:resume", [WHY_FOR_EVENT, *WAITS, OUTPUT]),
+    ]
+
+
 def _volume_commands() -> tuple[Command, ...]:
     volume = argument("name", metavar="VOLUME", completes="volume")
     node = argument("node", metavar="[NODE]", required=False, default="", completes="node")
@@ -597,14 +615,7 @@ COMMANDS = (
             ),
             STACK_FLAG,
             switch("gone", "--gone", help="Wait until they are deleted. Missing ones count as deleted."),
-            option(
-                "timeout_s",
-                "--timeout",
-                metavar="DURATION",
-                convert=duration,
-                default=WAIT_S,
-                help="Time limit. [default: 10m]",
-            ),
+            TIMEOUT,
         ],
     ),
     Command(
@@ -627,6 +638,7 @@ COMMANDS = (
     *_lifecycle_commands("workload", argument("name", metavar="NAME", completes="workload")),
     Command("workload logs", "workload_logs:logs", [REPLICA, PREVIOUS, *LOG_OPTIONS]),
     *_stack_commands(),
+    *_source_commands(),
     Command("node ls", "nodes:ls", [NODE_CLUSTER, OUTPUT_WIDE]),
     Command("drain", "nodes:drain", [NODE, NODE_CLUSTER, WHY_FOR_EVENT, *DRAIN, OUTPUT]),
     Command("activate", "nodes:activate", [NODE, NODE_CLUSTER, WHY_FOR_EVENT, OUTPUT]),
@@ -744,7 +756,7 @@ COMMANDS = (
 
 TASKS = {
     "First steps": ("init", "install", "status", "open"),
-    "Deploy and run services": ("stack", "secret", "workload", "job", "run"),
+    "Deploy and run services": ("stack", "source", "secret", "workload", "job", "run"),
     "Apply spec files": ("plan", "apply", "wait", "delete"),
     "Watch and troubleshoot": ("top", "events", "logs", "exec", "doctor", "notify"),
     "Keep and recover data": ("volume", "recover", "resume"),
@@ -769,6 +781,7 @@ SECTIONS = {
     "group": "Manage groups of machines.",
     "workload": "Manage single services, on their own or in a stack.",
     "stack": "Deploy, inspect, back up and restore Docker stacks.",
+    "source": "Deploy an installation's stacks from git.",
     "job": "Run jobs, and show their schedules, results and output.",
     "node": "List the nodes of Swarms.",
     "volume": "List, pin, back up, restore, move and remove local volumes.",

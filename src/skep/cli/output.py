@@ -29,6 +29,7 @@ COLOURS = {
     "completed": 32,
     "pinned": 32,
     "succeeded": 32,
+    "synced": 32,
     "Refused": 31,
     "Failed": 31,
     "Failing": 31,

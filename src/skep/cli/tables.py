@@ -390,6 +390,7 @@ def facts(view: View, advice: str) -> list[str]:
         ("Stack", view.get("stack", "")),
         ("Ready", f"{known(view['ready'], view)} of {view['desired']}{unit} ({view['outdated']} outdated)"),
         ("Generation", _generation(view)),
+        ("Commit", view.get("commit", "")),
         ("Observed", f"{age(view['observedAgeSeconds'])} ago" if view["observedAgeSeconds"] >= 0 else "not yet"),
         ("Endpoints", ", ".join(view["endpoints"])),
         ("URL", url_text(view.get("url"))),

@@ -81,6 +81,13 @@ def given_name(text: str) -> str:
     return text
 
 
+def commit_id(text: str) -> str:
+    """Parse a commit's hash, which may be abbreviated as git does it, or raise ValueError."""
+    if not 7 <= len(text) <= 64 or text.lower().strip("0123456789abcdef"):
+        raise ValueError(f"{text!r} is not a commit's hash of at least 7 characters, as `git rev-parse HEAD` prints it")
+    return text.lower()
+
+
 def node_name(text: str) -> str:
     """Parse a node's name, with or without its kind, or raise ValueError."""
     return given_name(text.removeprefix("node/"))

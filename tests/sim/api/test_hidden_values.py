@@ -51,8 +51,8 @@ from tests.sim.world import World
 MARK = "Zq7X"
 """Begins and ends every hidden value."""
 
-ROUTES = [route for route in VIEWER_ROUTES if route != "GET /v1/openapi.json"]
-"""That document knows no spec, and takes a second to build."""
+ROUTES = [route for route in VIEWER_ROUTES if route not in ("GET /v1/openapi.json", "GET /v1/source")]
+"""That document knows no spec, and takes a second to build. These servers have no source."""
 
 
 def marker(name: str, revision: int) -> str:

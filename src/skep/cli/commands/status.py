@@ -4,7 +4,7 @@ import time
 from collections.abc import Sequence
 
 import skep
-from skep.cli import tables
+from skep.cli import source_tables, tables
 from skep.cli.client import Client
 from skep.cli.errors import Failure, NoAccess, NoServer, Refusal
 from skep.cli.output import Table, age, emit, plain, show, soon
@@ -26,25 +26,37 @@ def status(client: Client, form: str) -> None:
       skep status -o json
     """
     found = client.get("/v1/status?fresh=true")
-    emit(found, form, lambda: _status_lines(found, _unmanaged(client), wide=form == "wide"))
+    emit(found, form, lambda: _status_lines(found, _source(client), _unmanaged(client), wide=form == "wide"))
+
+
+def _source(client: Client) -> list[str]:
+    try:
+        return [source_tables.summary(client.get("/v1/source"))]
+    except Failure as error:
+        return _omitted(error, "Cannot show the source")
+
+
+def _omitted(error: Failure, heading: str) -> list[str]:
+    """The status is worth printing without a part. A server that is older, or lacks the part, answers 404."""
+    is_absent = isinstance(error, Refusal) and error.status == 404
+    return [] if is_absent else f"{heading}: {plain(str(error))}".split("\n")
 
 
 def _unmanaged(client: Client) -> list[str]:
     try:
         stacks = client.get("/v1/unmanaged-stacks")
-    except Failure as error:  # the status is worth printing without them
-        is_older_server = isinstance(error, Refusal) and error.status == 404
-        return [] if is_older_server else ["", f"Cannot list the stacks that run without skep: {plain(str(error))}"]
+    except Failure as error:
+        return _omitted(error, "\nCannot list the stacks that run without skep")
     rows = tuple((one["name"], one["cluster"], str(one["services"]), one["command"]) for one in stacks)
     lines = Table(("STACK", "CLUSTER", "SERVICES", "COMMAND"), rows).lines()
     return ["", "Not managed by skep. To adopt a stack, run its command with its file:", *lines] if rows else []
 
 
-def _status_lines(found: View, unmanaged: list[str], wide: bool) -> list[str]:
+def _status_lines(found: View, source: list[str], unmanaged: list[str], wide: bool) -> list[str]:
     server = found["server"]
     views = tables.objects(found)
     engine = server["engine"] or "none on this host"
-    head = [f"skep {server['version']}, controller {server['controller']}, engine {engine}", ""]
+    head = [f"skep {server['version']}, controller {server['controller']}, engine {engine}", *source, ""]
     ready = {view["name"] for view in found["workloads"] if view["converged"]}
     problems = _problem_lines(found.get("problems", ()), ready, wide)  # an older server reports none
     if not views:

@@ -112,6 +112,12 @@ export interface ClusterView {
   secondNames: Array<string>;
 }
 
+export interface CommitInfo {
+  id: string;
+  author: string;
+  subject: string;
+}
+
 export interface Condition {
   type: ConditionType;
   status: boolean;
@@ -967,6 +973,63 @@ export interface SnapshotView {
   stack: string;
 }
 
+export interface SourceBody {
+  why?: string;
+}
+
+export interface SourcePause {
+  who: string;
+  why: string;
+  sinceSeconds: number;
+}
+
+export interface SourcePlanBody {
+  branch?: string | null;
+}
+
+export interface SourcePlanView {
+  branch: string;
+  commit: CommitInfo;
+  stacks: Array<SourceStackPlan>;
+  hold: string;
+  needsInstall: Array<string>;
+  notes: Array<string>;
+}
+
+export interface SourceStackPlan {
+  name: string;
+  action: SyncAction;
+  plan: PlanView | null;
+  faults: Array<string>;
+  notes: Array<string>;
+}
+
+export interface SourceStackView {
+  name: string;
+  state: SyncState;
+  commit: string;
+  detail: string;
+}
+
+export type SourceState = "syncing" | "synced" | "failed" | "unreachable" | "paused";
+
+export interface SourceView {
+  url: string;
+  branch: string;
+  path: string;
+  intervalSeconds: number;
+  prune: boolean;
+  state: SourceState;
+  detail: string;
+  commit: CommitInfo | null;
+  earlier: Array<string>;
+  stacks: Array<SourceStackView>;
+  paused: SourcePause | null;
+  hasSynced: boolean;
+  needsInstall: Array<string>;
+  polledAtSeconds: number;
+}
+
 export interface StackBackupBody {
   repository?: string;
   why?: string;
@@ -1191,6 +1254,10 @@ export interface StatusBody {
   DesiredCount: number;
   CurrentCount: number;
 }
+
+export type SyncAction = "deploy" | "remove" | "unchanged" | "keep" | "fail";
+
+export type SyncState = "pending" | "waiting" | "deploying" | "synced" | "failed" | "by-hand" | "removing" | "orphaned" | "held";
 
 export interface Transfer {
   id: string;

@@ -1,0 +1,157 @@
+"""The commands `source status`, `plan`, `sync`, `pause` and `resume`. The progress of a wait goes to stderr."""
+
+import time
+from collections.abc import Callable
+
+from skep.cli.api_requests import with_reason
+from skep.cli.client import Client
+from skep.cli.errors import Failure
+from skep.cli.output import emit, flush, plain
+from skep.cli.polling import poll, wait_ended
+from skep.cli.source_tables import plan_lines, progress_text, short, state_text, status_lines
+from skep.cli.tables import View
+from skep.cli.wait import open_progress
+from skep.model.durations import duration_text
+
+PATH = "/v1/source"
+
+PLAN_S = 600.0
+"""For a plan, the server fetches the branch, and asks the registries."""
+
+GOES_ON = "The server goes on. See `skep source status`."
+
+_ADVICE = {
+    "failed": "Push a correction, or try again with `skep source sync`.",
+    "paused": "To deploy the newest commit, run `skep source resume`.",
+    "unreachable": "The server keeps trying.",
+}
+
+
+def status(client: Client, commit: str | None, timeout_s: float, form: str) -> None:
+    """Show the newest commit, and the state of its stacks.
+
+    With --wait-for, exits 0 only once all stacks of that commit have succeeded. Exits 1 if a stack fails, the source is
+    paused, or another commit has taken its place. A viewer may do this, so a pipeline needs no admin's certificate.
+
+    \b
+    Examples:
+      skep source status
+      skep source status --wait-for "$(git rev-parse HEAD)" --timeout 15m
+    """
+    if commit:
+        _wait(client, _AwaitedCommit(commit).has_ended, timeout_s, form, commit)
+    else:
+        _show(client.get(PATH), form)
+
+
+def plan(client: Client, branch: str | None, form: str) -> int:
+    """Show the changes that the newest commit would make.
+
+    The server reads the branch, so push first. Changes nothing. Exits 0 if there are no changes, 1 if there are
+    changes, and 255 on errors, such as a stack that would not deploy.
+
+    \b
+    Examples:
+      skep source plan
+      skep source plan --branch renovate/postgres
+    """
+    client.tells_waits = False
+    found = client.post(f"{PATH}/plan", {"branch": branch}, PLAN_S)
+    emit(found, form, lambda: [*plan_lines(found)])
+    flush()
+    if found["hold"]:
+        raise Failure(plain(f"the commit would be held: {found['hold']}"))
+    if failed := [f"stack/{stack['name']}" for stack in found["stacks"] if stack["action"] == "fail"]:
+        raise Failure(plain(f"the commit would fail for {', '.join(failed)}"))
+    has_changes = any(stack["action"] in ("deploy", "remove") for stack in found["stacks"])
+    return 1 if has_changes or found["needsInstall"] else 0
+
+
+def sync(client: Client, why: str, wait: bool, timeout_s: float, form: str) -> None:
+    """Read the branch now, and retry all that has failed.
+
+    Changes by hand stay. With --wait, exits 0 only once all stacks of the newest commit have succeeded.
+
+    \b
+    Example:
+      git push && skep source sync --wait
+    """
+    _start(client, "sync", why, wait, timeout_s, form)
+
+
+def pause(client: Client, why: str, form: str) -> None:
+    """Stop deploying new commits.
+
+    Deploys that have begun go on, and skep still heals the stacks.
+
+    \b
+    Example:
+      skep source pause --why "freeze until Monday"
+    """
+    _show(client.post(f"{PATH}/pause", with_reason({}, why)), form)
+
+
+def resume(client: Client, why: str, wait: bool, timeout_s: float, form: str) -> None:
+    """Deploy the newest commit, and follow the branch again.
+
+    `skep source plan` shows the changes beforehand.
+
+    \b
+    Example:
+      skep source resume --wait
+    """
+    _start(client, "resume", why, wait, timeout_s, form)
+
+
+def _start(client: Client, action: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
+    view = client.post(f"{PATH}/{action}", with_reason({}, why))
+    if wait:
+        _wait(client, lambda current: current["state"] != "syncing", timeout_s, form)
+    else:
+        _show(view, form)
+
+
+def _show(view: View, form: str) -> None:
+    emit(view, form, lambda: [*status_lines(view)])
+    flush()
+
+
+def _is_at(view: View, commit: str) -> bool:
+    return view["commit"] is not None and view["commit"]["id"].startswith(commit)
+
+
+class _AwaitedCommit:
+    """Decides when the wait for a commit ends. The server retries an unreachable repository, so that does not."""
+
+    def __init__(self, commit: str) -> None:
+        self._commit, self._was_newest, self._polls = commit, False, set[float]()
+
+    def has_ended(self, view: View) -> bool:
+        self._polls.add(view["polledAtSeconds"])
+        if view["state"] == "paused":
+            return True
+        if _is_at(view, self._commit):
+            self._was_newest = True
+            return view["state"] in ("synced", "failed")
+        # A forced push can bring an earlier commit back. Only the second new poll has surely begun after that push.
+        is_earlier = any(one.startswith(self._commit) for one in view["earlier"])
+        return self._was_newest or (is_earlier and len(self._polls - {0}) > 2)
+
+
+def _wait(client: Client, has_ended: Callable[[View], bool], timeout_s: float, form: str, commit: str = "") -> None:
+    """Print the last status. Raises Failure unless it is a success of `commit`, or of any commit if that is empty."""
+    deadline_s = time.monotonic() + timeout_s
+    with open_progress() as progress:
+        for view in poll(client, lambda: client.get(PATH), progress.say, GOES_ON, deadline_s=deadline_s):
+            is_elsewhere = bool(commit) and not _is_at(view, commit)
+            text = f"waiting for commit {short(commit)}; " * is_elsewhere + progress_text(view)
+            progress.say(text)
+            if is_over := has_ended(view):
+                break
+    _show(view, form)
+    if not is_over:
+        raise wait_ended(f"no result after {duration_text(timeout_s)}: {text}", GOES_ON)
+    if is_elsewhere and view["state"] != "paused":
+        raise Failure(f"another commit has taken the place of {short(commit)}; {progress_text(view)}")
+    if view["state"] != "synced":
+        raise Failure(f"source {state_text(view)}\n{_ADVICE.get(view['state'], GOES_ON)}")
