@@ -34,6 +34,10 @@ class Hub:
     def ca(self) -> Path:
         return self.folder / "ca.pem"
 
+    def requests(self) -> list[str]:
+        """The path of each request so far."""
+        return (self.folder / "requests").read_text().splitlines()
+
     def publish(self, image: str) -> None:
         """Offer an image of the engine, named as `name:tag` or `owner/name:tag`. A tag that exists moves."""
         name, _, tag = image.partition(":")
@@ -73,6 +77,8 @@ def hub(engine: HostEngine, address: str, folder: Path) -> Iterator[Hub]:
 def _serve(address: str, folder: Path) -> None:
     class Published(Registry):
         def find(self) -> tuple[str, bytes] | None:
+            with (folder / "requests").open("a") as log:
+                log.write(f"{self.path}\n")
             if self.path == "/v2/":
                 return super().find()
             file = (folder / self.path.lstrip("/")).resolve()

@@ -22,6 +22,7 @@ from tests.engines.ssh_hosts import SshHost
 FILES = Path(__file__).with_name("files")
 DOMAIN = "shop.example.test"
 VOLUMES = ("shop_data", "shop_uploads")
+LASTING = ("proxy_traefik", "shop_web", "shop_uploads", "shop_db")
 NIGHTLY = f"0 {(datetime.now(UTC) + timedelta(hours=12)).hour} * * *"
 """Never due in a story, so that the last backup is known."""
 
@@ -63,11 +64,20 @@ class Site:
 
     def deploy(self, release: str, *, uploads_schedule: str = NIGHTLY, has_backups: bool = True, exits: int = 0) -> str:
         """Edit the shop's files, and install."""
+        self.edit(release, uploads_schedule=uploads_schedule, has_backups=has_backups)
+        return self.laptop.install(exits=exits)
+
+    def edit(self, release: str, *, uploads_schedule: str = NIGHTLY, has_backups: bool = True) -> None:
         parts = ("compose.yaml", "backups.yaml" if has_backups else "volumes.yaml")
         self.laptop.write("stacks/shop/compose.yaml", "".join((FILES / "shop" / part).read_text() for part in parts))
         variables = {"DOMAIN": DOMAIN, "RELEASE": release, "NIGHTLY": NIGHTLY, "UPLOADS_SCHEDULE": uploads_schedule}
         self.laptop.write("stacks/shop/.env", "".join(f"{name}={value}\n" for name, value in variables.items()))
-        return self.laptop.install(exits=exits)
+
+    def containers(self) -> set[str]:
+        """The ID and start time of each container that is no job."""
+        names = " ".join(f"--filter name={service}" for service in LASTING)
+        script = f"docker ps --quiet {names} | xargs -r docker inspect -f '{{{{.Id}}}} {{{{.State.StartedAt}}}}'"
+        return {line for host in self.hosts for line in host.run(script).splitlines()}
 
     def check_logs(self) -> None:
         """No server has met a bug, and no secret has got out."""

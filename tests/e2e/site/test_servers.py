@@ -15,20 +15,18 @@ from tests.installation.builds import BROKEN, broken_build, second_build
 
 pytestmark = [pytest.mark.docker, pytest.mark.alone]
 
-LASTING = ("proxy_traefik", "shop_web", "shop_uploads", "shop_db")
-
 
 @pytest.mark.timeout(1800)
 def test_servers_survive_upgrades_and_the_loss_of_their_leader(site: Site, tmp_path: Path) -> None:
     site.deploy("1")
     with visiting(site) as customers:
         customers.await_served("1")
-        started = containers(site)
+        started = site.containers()
         with phase("servers: upgrade"), customers.expecting(down=set()):
             upgrade(site, second_build(tmp_path))
         with phase("servers: broken upgrade"), customers.expecting(down=set()):
             fail_to_upgrade(site, broken_build(tmp_path))
-        assert (len(started), containers(site)) == (6, started)
+        assert (len(started), site.containers()) == (6, started)
 
         with phase("servers: the leader loses power"):
             cut_power(site, customers)
@@ -41,13 +39,6 @@ def test_servers_survive_upgrades_and_the_loss_of_their_leader(site: Site, tmp_p
             replace_proxy(site, customers)
         assert customers.acknowledged() <= customers.stored()
     site.check_logs()
-
-
-def containers(site: Site) -> set[str]:
-    """The ID and start time of each container that is no job."""
-    names = " ".join(f"--filter name={service}" for service in LASTING)
-    script = f"docker ps --quiet {names} | xargs -r docker inspect --format '{{{{.Id}}}} {{{{.State.StartedAt}}}}'"
-    return {line for host in site.hosts for line in host.run(script).splitlines()}
 
 
 def view(host: SshHost) -> dict[str, Any]:
