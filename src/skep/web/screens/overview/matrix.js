@@ -92,15 +92,16 @@ export class Matrix {
       this.#columns,
       ["name", "image", "count", ...this.#nodes.map(() => "node"), "unplaced", "use cpus", "use memory"].map(column),
     );
-    this.#table.classList.toggle("many", this.#nodes.length > 8);
     this.#fit();
   }
 
   #fit() {
     const width = (this.element.clientWidth || innerWidth) - FIXED_WIDTH;
     const hasUse = width - USE_WIDTH >= SHORT_COLUMN_WIDTH * this.#nodes.length;
-    this.#table.classList.toggle("without-use", !hasUse);
-    this.#table.classList.toggle("tight", width - (hasUse ? USE_WIDTH : 0) < LONG_COLUMN_WIDTH * this.#nodes.length);
+    const isTight = width - (hasUse ? USE_WIDTH : 0) < LONG_COLUMN_WIDTH * this.#nodes.length;
+    const classes = ["matrix", this.#nodes.length > 8 && "many", isTight && "tight", !hasUse && "without-use"];
+    const name = classes.filter(Boolean).join(" ");
+    if (this.#table.className !== name) this.#table.className = name;
   }
 
   /** @param {ServiceSummary[]} services */
