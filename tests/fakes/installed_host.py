@@ -23,6 +23,7 @@ from skep.model.installation import (
     why_not_up,
 )
 from skep.model.leadership import LeaderView
+from skep.settings.installed import AGE_KEY_FILE
 
 _NUMBERS = itertools.count(1)
 
@@ -160,6 +161,10 @@ class FakeHost:
         async with self._operation("install_python"):
             self.change(has_python=True)
 
+    async def install_git(self) -> None:
+        async with self._operation("install_git"):
+            self.change(has_git=True)
+
     async def upload(self, build: str, archive: Path) -> None:
         async with self._operation("upload"):
             self._require(self.state.has_python, "Python is not installed")
@@ -170,6 +175,7 @@ class FakeHost:
             self._require(setup.build in self.state.builds, "the build is not uploaded")
             self._require(not {setup.build, setup.settings} & self._network.invalid, "unknown setting")
             self.prepared[setup] = files
+            self.change(has_source=self.state.has_source or AGE_KEY_FILE in files)
 
     async def switch(self, setup: Setup) -> None:
         async with self._operation("switch"):
@@ -221,6 +227,14 @@ class FakeHost:
                 return False
             return True
 
+    async def remove_source(self) -> None:
+        async with self._operation("remove_source"):
+            keyed = {setup for setup, files in self.prepared.items() if AGE_KEY_FILE in files}
+            if keyed & {self.state.setup, self.state.last_up}:
+                raise RefusedError(f"{self.address}: its server still has a source")
+            self.prepared = {setup: files for setup, files in self.prepared.items() if setup not in keyed}
+            self.change(has_source=False)
+
     async def back_up(self, copy_to: Path | None = None) -> str:
         async with self._operation("back_up"):
             setup = self.state.setup or next(reversed(self.prepared), None)
@@ -264,6 +278,7 @@ class FakeHost:
         if setup and setup.store is StoreKind.SWARM and self.state.database is Database.CLOSED:
             self.change(database=Database.ABSENT)
         self.change(setup=None, last_up=None, is_running=False, builds=frozenset(), key="", logins=frozenset())
+        self.change(has_source=False)
 
     async def remove(self) -> None:
         async with self._operation("remove"):

@@ -67,6 +67,7 @@ class Installer:
             digest=digest,
             settings=settings.names,
             store_key_sha256=hashlib.sha256(settings.files[KEY_FILE]).hexdigest(),
+            source=settings.source,
         )
 
     # --- The hosts

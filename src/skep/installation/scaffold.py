@@ -48,6 +48,13 @@ clean_images = true  # removes unused images when a disk is nearly full
 # [repositories.offsite]
 # url = "s3:https://s3.example.org/backups"
 # secrets = {{RESTIC_PASSWORD_FILE = "backup-password", AWS_SHARED_CREDENTIALS_FILE = "backup-s3"}}
+
+# Deploys from git. The managers get this installation's key, and whoever can push to the branch has root on all hosts.
+# [source]
+# url = "git@example.org:ops/prod.git"
+# branch = "main"
+# ssh_key_file = "secrets/deploy-key.age"  # from `skep secret set deploy-key <FILE`
+# host_keys = ["ssh-ed25519 AAAA..."]      # from `ssh-keyscan example.org`
 """
 
 

@@ -8,7 +8,7 @@ import base64
 import json
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from importlib.util import find_spec
@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cryptography.exceptions import UnsupportedAlgorithm
-from cryptography.hazmat.primitives.serialization import load_pem_private_key
+from cryptography.hazmat.primitives.serialization import load_pem_private_key, load_ssh_private_key
 from cryptography.x509 import load_pem_x509_certificates
 
 from skep.docker.registry_auth import DOCKER_HUB
@@ -27,10 +27,13 @@ from skep.model.restic import Repository
 from skep.model.user_text import decode
 from skep.notify import apprise_process
 from skep.settings.definitions import PEER_PORT
-from skep.settings.installed import CONFIG_FILE, KEY_FILE, LOGINS_FILE, digest_of
+from skep.settings.installed import AGE_KEY_FILE, CONFIG_FILE, KEY_FILE, LOGINS_FILE, digest_of
 from skep.settings.load import TLS_FILES, check_document, read_document
 from skep.settings.receivers import read_receivers
 from skep.settings.repositories import read_repositories
+from skep.settings.source import SOURCE_FILES, read_source
+from skep.source.login import pem_text
+from skep.model.source import SourceOptions
 from skep.specs.endpoints import listen_address
 from skep.store.swarm_format import KEY_BYTES_MIN
 
@@ -45,7 +48,7 @@ _DECIDED: Final = (
 )
 _WAYS_TO_ENGINES: Final = ("endpoints", "node_endpoint", "cert_path", "tlscacert", "tlscert", "tlskey")
 _RECEIVER_FILES: Final = ("url_file", "heartbeat_file", "secret_file")
-_PRIVATE: Final = ("tls_key", "secret_file", "password_file")
+_PRIVATE: Final = ("tls_key", "secret_file", "password_file", "ssh_key_file")
 _REGISTRY: Final = re.compile(r"(localhost|[\w-]+(\.[\w-]+)+)(:\d+)?|[\w-]+:\d+", re.ASCII)
 
 Table = dict[str, Any]
@@ -61,13 +64,18 @@ class ServerFiles:
 
 @dataclass(frozen=True, slots=True)
 class FolderSettings:
-    """The valid settings of the installation `name`. `repository_secrets` has the contents by the secrets' names."""
+    """The valid settings of the installation `name`. `repository_secrets` has the contents by the secrets' names.
+
+    With a `source`, the servers get the installation's `id` and its key.
+    """
 
     name: str
     repositories: Mapping[str, Repository]
     repository_secrets: Mapping[str, bytes] = field(repr=False)
     document: Mapping[str, object] = field(repr=False)
     files: Mapping[str, bytes] = field(repr=False)
+    source: SourceOptions | None = None
+    id: str = ""
 
     @property
     def names(self) -> frozenset[str]:
@@ -83,12 +91,13 @@ class FolderSettings:
 
     def server_files(self, address: str, *, is_shared: bool, controller: str = "skep") -> ServerFiles:
         """`address` is the host's IP address in the Swarm. A shared store is in the Swarm, and any other in SQLite."""
+        identity = {"name": self.name, "id": self.id} if self.source else {"name": self.name}
         document = {
             **self.document,
             **({"store": f"swarm://{self.name}"} if is_shared else {}),
             "controller": controller,
             "engine": ENGINE,
-            "installation": {"name": self.name, "address": address, "files": sorted(self.files)},
+            "installation": {**identity, "address": address, "files": sorted(self.files)},
             "peer_listen": f"[{address}]:{PEER_PORT}" if ":" in address else f"{address}:{PEER_PORT}",
             "store_key": KEY_FILE,
         }
@@ -126,13 +135,17 @@ class _Reader:
         named = list(self._named_files())
         files |= {place: self._file(place, table[key]) for place, table, key in named}
         self._check_tls(files)
+        self._check_source_login(files)
         self._check_as_server({self._config.parent / str(table[key]): files[place] for place, table, key in named})
         if self._faults:
             raise InvalidError(self._faults)
         for place, table, key in named:
             table[key] = place
         repositories = read_repositories(document.get("repositories", {}), self._config, [])
-        return FolderSettings(self._name, repositories, repository_secrets, document, files)
+        source = read_source(document.get("source"), self._config, [], lambda path: files[path.name])
+        files |= {AGE_KEY_FILE: self._secrets.key.text.encode()} if source else {}
+        options, marker = source.options if source else None, self._secrets.folder.marker
+        return FolderSettings(self._name, repositories, repository_secrets, document, files, options, marker.id)
 
     def _fault(self, place: str, message: str) -> None:
         self._faults.append(Fault(message, place, str(self._config)))
@@ -165,6 +178,18 @@ class _Reader:
                 self._fault(name, f"must be {'a key without a passphrase' if is_key else 'a certificate'}, in PEM")
         if {"tls_cert", "tls_key"} <= public.keys() and public["tls_cert"] != public["tls_key"]:
             self._fault("tls_key", "is not the key of tls_cert")
+
+    def _check_source_login(self, files: Mapping[str, bytes]) -> None:
+        checks: dict[str, tuple[Callable[[bytes], object], str]] = {
+            "source.ssh_key_file": (_load_ssh_key, "must be the private half of an SSH key, without a passphrase"),
+            "source.ca_file": (load_pem_x509_certificates, "must have certificates, in PEM"),
+        }
+        for place in sorted((checks.keys() & files.keys()) - {fault.path for fault in self._faults}):
+            load, rule = checks[place]
+            try:
+                load(pem_text(files[place]).encode())
+            except (ValueError, TypeError, UnsupportedAlgorithm):
+                self._fault(place, rule)
 
     # --- Settings that an installation cannot have
 
@@ -200,6 +225,8 @@ class _Reader:
         yield from ((key, self._document, key) for key in TLS_FILES if key in self._document)
         for name, table in _tables(self._document.get("notify")):
             yield from ((f"notify.{name}.{key}", table, key) for key in _RECEIVER_FILES if key in table)
+        if isinstance(source := self._document.get("source"), dict):
+            yield from ((f"source.{key}", source, key) for key in SOURCE_FILES if key in source)
 
     def _file(self, place: str, value: object) -> bytes:
         """The content, decrypted if it is among the secrets. Empty after a fault."""
@@ -286,6 +313,10 @@ def _tables(value: object) -> list[tuple[str, Table]]:
     """The tables in a table, with their names."""
     items = value.items() if isinstance(value, dict) else ()
     return [(name, table) for name, table in items if isinstance(table, dict)]
+
+
+def _load_ssh_key(pem: bytes) -> object:
+    return load_ssh_private_key(pem, None) if pem.startswith(b"-----BEGIN OPENSSH") else load_pem_private_key(pem, None)
 
 
 def _use_secret(key: str) -> str:

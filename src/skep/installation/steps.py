@@ -74,6 +74,8 @@ class Steps:
         for_each_host = {
             Act.RESET: self._reset,
             Act.UPLOAD: self._upload,
+            Act.INSTALL_GIT: self._install_git,
+            Act.REMOVE_SOURCE: self._remove_source,
             Act.CHECK: self._check,
             Act.TRY_BACKUP: self._try_backup,
             Act.BACK_UP: self._back_up,
@@ -177,6 +179,14 @@ class Steps:
         await self.hosts[address].install_python()  # also completes a python3-minimal, which a failed apt may leave
         self._tell(address, "uploading skep")
         await self.hosts[address].upload(self.survey.wanted.build, self.archives[platform_of(state)])
+
+    async def _install_git(self, _: Step, address: str) -> None:
+        self._tell(address, "installing git")
+        await self.hosts[address].install_git()
+
+    async def _remove_source(self, _: Step, address: str) -> None:
+        self._tell(address, "removing the installation's key")
+        await self.hosts[address].remove_source()
 
     async def _check(self, step: Step, address: str) -> None:
         self._tell(address, "checking the program and its settings")

@@ -9,6 +9,9 @@ from skep.model.leadership import LeaderView
 SSH_CONFIG = "/opt/skep/ssh/config"
 """An installed server's own ssh config."""
 
+SOURCE_CACHE = "source-cache"
+"""The folder in a server's state directory that has its copy of the git repository."""
+
 
 class StoreKind(StrEnum):
     """The place of an installation's state."""
@@ -126,6 +129,8 @@ class HostState:
 
     python: its version, or the one that apt would install if `has_python` is false. None if there is neither.
     glibc: None for another C library.
+    has_git: with an SSH client and CA certificates.
+    has_source: it has the installation's key, also in unused settings, or a copy of the git repository.
     builds: the complete uploads that fit this Python.
     setup: the one that its unit starts. `is_running`: a process of that setup runs, and the unit starts at boot.
     last_up: the last setup that came up.
@@ -145,6 +150,8 @@ class HostState:
     has_python: bool = True
     has_systemd: bool = True
     has_docker: bool = False
+    has_git: bool = False
+    has_source: bool = False
     swarm: SwarmState = SwarmState()
     stamp: Stamp | None = None
     builds: frozenset[str] = frozenset()

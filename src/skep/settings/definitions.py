@@ -9,6 +9,7 @@ from skep.model.alerts import Receiver
 from skep.model.engine import StaticCluster, TlsFiles
 from skep.model.installed import Installed
 from skep.model.restic import HELPER_IMAGE, Repository
+from skep.settings.source import SourceSettings
 from skep.settings.store import StoreLocation
 
 Value = str | int | float
@@ -410,6 +411,7 @@ class Settings:
     repositories: Mapping[str, Repository] = field(default_factory=dict)
     doctor: Mapping[str, str] = field(default_factory=dict)
     installation: Installed | None = None
+    source: SourceSettings | None = None
 
     def tls(self) -> Mapping[str, TlsFiles]:
         """The TLS files by endpoint."""
@@ -435,9 +437,9 @@ A changed comment restarts no server, and neither does the secret of a stack or 
 
 | In an installation | Rule |
 |---|---|
-| `url_file`, `heartbeat_file`, `tls_cert`, `tls_client_ca` | A path inside the folder. `secrets/NAME.age` is \
-[decrypted](secrets.md). Each manager gets a copy that only root reads. |
-| `secret_file`, `password_file`, `tls_key` | The same, but it must be a secret. |
+| `url_file`, `heartbeat_file`, `ca_file`, `tls_cert`, `tls_client_ca` | A path inside the folder. \
+`secrets/NAME.age` is [decrypted](secrets.md). Each manager gets a copy that only root reads. |
+| `secret_file`, `password_file`, `ssh_key_file`, `tls_key` | The same, but it must be a secret. |
 | `tls_listen` | All servers get the same value, so write `":PORT"`. The certificate must name every manager. |
 | `[clusters.NAME]` | Only the installation's own cluster, with `doctor`, `clean_images` and `shared_volumes` |
 | `state_dir`, `config`, `socket`, `engine`, `controller`, `store`, `store_tls`, `store_key`, `server_name`, \
@@ -453,6 +455,31 @@ For private images, store the password or token with `skep secret set ghcr`, and
 
 The servers use the login to look up tags, and pass it to the Swarm for stacks, workloads and jobs. Without any such
 table, and outside an installation, a server uses the `docker login` of its own user.
+
+## Source
+
+With a source, the servers deploy the stacks from git. The managers then get the installation's key, and
+**whoever can push to the branch has root on all hosts**.
+
+    [source]
+    url = "git@example.org:ops/prod.git"
+    ssh_key_file = "secrets/deploy-key.age"
+    host_keys = ["ssh-ed25519 AAAA…"]
+
+| Key | Default | Value |
+|---|---|---|
+| `url` | required | `USER@HOST:PATH`, `ssh://…` or `https://…`, without a password. `http://…` gives root to anyone \
+who can change its traffic. |
+| `branch` | `"main"` | The branch to follow |
+| `path` | the root | The installation's folder in the repository |
+| `interval` | `"2m"` | The time between polls, from `"1s"` to `"24h"` |
+| `prune` | `false` | Remove the stacks and services that a commit drops. Volumes stay. |
+| `ssh_key_file` | required for SSH | A secret with a private key that has no passphrase. Read access is enough. |
+| `host_keys` | required for SSH | The git server's public keys, as `ssh-keyscan HOST` prints them. skep trusts no \
+other. |
+| `password_file` | no login | For HTTPS: a secret with a token or password |
+| `username` | `"git"` | For HTTPS: the token's user |
+| `ca_file` | the system's | For HTTPS: the certificates of a private CA, in PEM |
 
 ## Without an installation
 

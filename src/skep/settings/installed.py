@@ -10,6 +10,8 @@ from skep.model.installed import Installed
 
 CONFIG_FILE: Final = "skep.toml"
 KEY_FILE: Final = "store.key"
+AGE_KEY_FILE: Final = "age.key"
+"""The installation's key. Only a server with a source has it."""
 LOGINS_FILE: Final = "config.json"
 """Logins to registries, as the Docker CLI writes them."""
 

@@ -25,6 +25,7 @@ from skep.settings.definitions import (
 from skep.settings.installed import read_installed
 from skep.settings.receivers import ReadFile, read_receivers
 from skep.settings.repositories import read_repositories
+from skep.settings.source import read_source, with_key
 from skep.settings.store import StoreLocation, store_location, swarm_fault, with_port
 from skep.specs.endpoints import (
     endpoint_fault,
@@ -443,6 +444,7 @@ _NAME_RULE = "must be 1 to 63 letters, digits, '-', '_' or '.', and start and en
 _NAME = re.compile(r"[a-zA-Z0-9](?:[-_.a-zA-Z0-9]{0,61}[a-zA-Z0-9])?")
 
 
+_TABLES = frozenset({"clusters", "notify", "repositories", "source", "installation"})
 _NOT_IN_FILE = frozenset({"state_dir", "config"})
 
 
@@ -467,13 +469,16 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
     given = _from_file(document, config, faults) | outer
     words = {name: _words(row, flags, env) for name, row in _REPEATED.items()}
     settings = _settings(given, words, state_dir, config, faults, Path.read_bytes)
+    source = settings.source and settings.installation and with_key(settings.source, document["installation"], config)
+    if settings.source and not source:
+        faults.append(given["source"].fault("is only for the folder of an installation: see `skep init`"))
     if faults:
         raise InvalidError(faults)
-    return replace(settings, call_limit=settings.call_limit or 2 * (cores or os.cpu_count() or 1))
+    return replace(settings, source=source, call_limit=settings.call_limit or 2 * (cores or os.cpu_count() or 1))
 
 
 def check_document(document: Mapping[str, object], config: Path, read: ReadFile) -> list[Fault]:
-    """The faults of a settings file that is meant for another host. `read` supplies the files of its receivers."""
+    """The faults of a settings file that is meant for another host. `read` supplies the files that it names."""
     faults: list[Fault] = []
     _settings(_from_file(document, config, faults), dict.fromkeys(_REPEATED, ()), Path(), config, faults, read)
     return faults
@@ -504,6 +509,7 @@ def _settings(
     made: dict[str, Any] = {**values, **tls_paths(given), **store, "notify": notify, "repositories": repositories}
     made |= {"state_dir": state_dir, "config": config, "socket": socket, "shared_volumes": clusters.shared_volumes}
     made |= {"doctor": clusters.doctor, "clean_images": clusters.clean_images}
+    made["source"] = read_source(given["source"].value if "source" in given else None, config, faults, read)
     return Settings(**made, clusters=clusters.clusters, cluster_tls=clusters.tls, node_endpoint=clusters.node_endpoints)
 
 
@@ -540,7 +546,7 @@ def read_document(config: Path, *, named: bool) -> tuple[dict[str, Any], list[Fa
 
 
 def _from_file(document: Mapping[str, object], config: Path, faults: list[Fault]) -> dict[str, Given]:
-    allowed = ({row.name for row in _SINGLE} | {"clusters", "notify", "repositories", "installation"}) - _NOT_IN_FILE
+    allowed = ({row.name for row in _SINGLE} | _TABLES) - _NOT_IN_FILE
     faults += [_unknown(name, allowed, config) for name in document if name not in allowed]
     return {name: Given(document[name], name, str(config)) for name in document if name in allowed}
 

@@ -103,6 +103,7 @@ def _origins(settings: Settings, flags: Mapping[str, Flag]) -> list[tuple[str, s
     tables = [(f"notify.{one.name}", str(one)) for one in settings.notify]
     tables += [(f"repositories.{name}", str(one)) for name, one in settings.repositories.items()]
     tables += [(f"clusters.{name}.doctor", schedule) for name, schedule in settings.doctor.items()]
+    tables += [("source", settings.source.options.url)] if settings.source else []
     return rows + [(name, value, str(settings.config)) for name, value in tables]
 
 

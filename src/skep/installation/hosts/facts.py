@@ -65,6 +65,8 @@ def host_state(address: str, user: Facts, root: Facts) -> HostState:
         has_python=bool(root["python"]),
         has_systemd=bool(root["systemd"]),
         has_docker=bool(root["engine"]),
+        has_git=bool(root["git"]),
+        has_source=bool(root["source"]),
         swarm=swarm,
         stamp=_stamp(root["stamp"]),
         builds=frozenset(PurePosixPath(line).parent.name.rpartition("-")[0] for line in root["builds"].splitlines()),

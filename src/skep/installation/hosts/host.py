@@ -58,6 +58,9 @@ class Host(Protocol):
     async def install_python(self) -> None:
         """Install the distribution's Python, unless it is there."""
 
+    async def install_git(self) -> None:
+        """Install the distribution's git, SSH client and CA certificates, unless they are there."""
+
     async def upload(self, build: str, archive: Path) -> None:
         """Send a .tar.gz of the contents of site-packages, unless the host has this build."""
 
@@ -83,6 +86,12 @@ class Host(Protocol):
         """Start the last setup that came up, or the unit that was taken over. `wait_until_up` tells the result.
 
         Returns False, and changes nothing, if there is nothing to go back to.
+        """
+
+    async def remove_source(self) -> None:
+        """Remove all settings with the installation's key, and the copy of the git repository.
+
+        Raises RefusedError if the server uses such settings, or may go back to them.
         """
 
     async def back_up(self, copy_to: Path | None = None) -> str:

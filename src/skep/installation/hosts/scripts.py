@@ -11,6 +11,8 @@ import base64
 import shlex
 from collections.abc import Mapping
 
+from skep.model.installation import SOURCE_CACHE
+from skep.settings.installed import AGE_KEY_FILE
 from skep.plugins.ssh import scripts as docker_scripts
 
 REFUSED = 75
@@ -24,7 +26,7 @@ BACKUPS_KEPT = 5
 
 _LIBRARY = rf"""{docker_scripts.COMMON}
 top=/opt/skep data=/var/lib/skep run=/run/skep-install unit=/etc/systemd/system/skep.service python=/usr/bin/python3
-mark={KEY_MARK} serve='{SERVE}' refused={REFUSED}
+mark={KEY_MARK} serve='{SERVE}' refused={REFUSED} age_key=settings/{AGE_KEY_FILE} source_cache=$data/{SOURCE_CACHE}
 """ + (
     r"""
 cd /
@@ -44,6 +46,9 @@ build_folder() { echo "$top/builds/$1-python$(python_version)"; }
 can_run() { [ -e "$1/program/complete" ] && [ "$(readlink "$1/program")" = "$(build_folder "$(cat "$1/build")")" ]; }
 is_unedited() { (cd "$1" && sha256sum --check --status sums); }
 store_of() { cat "$1/store" 2>/dev/null; }
+has_git() {
+    command -v git && command -v ssh && { [ -s /etc/ssl/certs/ca-certificates.crt ] || ! command -v apt-get; }
+}
 has_own_unit() { grep -qsxF "ExecStart=$serve" $unit; }
 has_other_unit() { [ -s $unit ] && ! has_own_unit; }
 is_running() {
@@ -199,6 +204,8 @@ tell glibc getconf GNU_LIBC_VERSION
 tell python python_version
 [ -x $python ] || tell offered_python offered_python
 tell systemd yes_if test -d /run/systemd/system
+tell git yes_if has_git
+tell source ls -d $top/setups/*/$age_key* $source_cache
 tell host_keys host_keys
 tell authorized grep -a " $mark\$" "$(keys_file)"
 tell key ssh-keygen -y -P '' -f $top/ssh/key
@@ -298,18 +305,28 @@ wait
 
 # --- The program
 
-INSTALL_PYTHON = (
+_PACKAGES = (
     docker_scripts.APT
     + r"""
-! $python -IS -c 'import sqlite3, ssl, venv' 2>/dev/null || exit 0
 umask 022
 export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 state=$run
-{
+add_packages() {
     patiently dpkg --force-confold --configure -a || apt install --fix-broken
     apt update
-    apt install python3 $(available ca-certificates)
+    apt install "$@" $(available ca-certificates)
 } >&2 8>&-
+"""
+)
+
+INSTALL_PYTHON = _PACKAGES + "$python -IS -c 'import sqlite3, ssl, venv' 2>/dev/null || add_packages python3"
+
+INSTALL_GIT = (
+    _PACKAGES
+    + r"""
+! has_git || exit 0
+! command -v apt-get || add_packages git $(command -v ssh >/dev/null || echo openssh-client)
+has_git || fail "a source needs git, an SSH client and CA certificates: install them"
 """
 )
 
@@ -461,6 +478,14 @@ echo yes
 """
 )
 
+REMOVE_SOURCE = r"""
+[ ! -e $top/current/$age_key ] && [ ! -e $top/last-up/$age_key ] || refuse "its server still has a source"
+for file in $top/setups/*/$age_key*; do
+    [ ! -e "$file" ] || rm -rf "${file%/settings/*}/sums" "${file%/settings/*}"
+done
+rm -rf $source_cache
+"""
+
 BACK_UP = r"""
 for setup in $top/last-up $top/current $top/prepared ""; do ! can_run "$setup" || ! is_unedited "$setup" || break; done
 [ -n "$setup" ] || { setup=$top/current; can_run $setup || fail "it has no program that runs"; }
@@ -490,6 +515,7 @@ rm -f $top/moving
 
 SET_STATE_ASIDE = r"""
 ! has_own_unit || systemctl --quiet disable --now skep.service
+rm -rf $source_cache
 aside=$data.$(date -u +%Y%m%dT%H%M%SZ)
 [ ! -e $data ] || { mv -T $data "$aside"; echo "$aside"; }
 rm -f $top/moving
@@ -504,6 +530,7 @@ if has_own_unit; then
     if [ -e $top/adopted/skep.service ]; then restore_unit; else rm $unit; fi
     systemctl daemon-reload
 fi
+rm -rf $source_cache
 if ! has_other_unit && [ "$(store_of $top/current)" = swarm ] && [ "$(database)" = closed ]; then
     cd $data
     rm -rf backups/install-*.db saved-logs peers.json outboxes.json web-key.json web-open.html secret.key host-id \

@@ -220,6 +220,9 @@ class SshHost:
     async def install_python(self) -> None:
         await self._change("install Python", scripts.INSTALL_PYTHON)
 
+    async def install_git(self) -> None:
+        await self._change("install git", scripts.INSTALL_GIT)
+
     async def upload(self, build: str, archive: Path) -> None:
         if path := await self._change("upload the program", scripts.BEGIN_UPLOAD, build=build):
             content = await asyncio.to_thread(archive.read_bytes)
@@ -262,6 +265,9 @@ class SshHost:
 
     async def go_back(self) -> bool:
         return bool(await self._change("go back to the former program", scripts.GO_BACK))
+
+    async def remove_source(self) -> None:
+        await self._change("remove the installation's key", scripts.REMOVE_SOURCE)
 
     async def back_up(self, copy_to: Path | None = None) -> str:
         told = await self._change("back up the store", scripts.BACK_UP, kept=scripts.BACKUPS_KEPT)

@@ -15,6 +15,7 @@ class Act(Enum):
     STAMP = auto()
     GRANT = auto()
     UPLOAD = auto()
+    INSTALL_GIT = auto()
     CHECK = auto()
     TRY_BACKUP = auto()
     REVIVE = auto()
@@ -29,6 +30,7 @@ class Act(Enum):
     LEAVE = auto()
     RELEASE = auto()
     VERIFY = auto()
+    REMOVE_SOURCE = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +77,9 @@ def plan_install(survey: Survey, *, machines_differ: bool = False, must_stamp: b
     last = StoreKind.SWARM if added or any(host.is_moving for host in servers) else store
     must_join = machines_differ or bool(survey.misplaced) or not survey.wanted.swarm_id
     has_leavers = bool(survey.retiring or survey.unlisted or survey.silent.keys() - set(survey.wanted.listed))
-    work = [*_server_steps(survey, servers, store, tries_logins=must_join or bool(_locked_out(survey)))]
+    source = survey.wanted.source
+    work = _step(Act.INSTALL_GIT, (host for host in survey.managers if source and not host.has_git), store)
+    work += _server_steps(survey, servers, store, tries_logins=must_join or bool(_locked_out(survey)))
     if added or (must_join and not has_leavers):
         work += _step(Act.JOIN, servers, store)
     movers = [host for host in servers if last is not store and not host.is_moving]
@@ -87,6 +91,7 @@ def plan_install(survey: Survey, *, machines_differ: bool = False, must_stamp: b
         work.append(Step(Act.RELEASE, addresses(survey.unlisted), last))
     if has_leavers or any(step.act in STARTS for step in work):
         work += _step(Act.VERIFY, survey.managers, last)
+    work += _step(Act.REMOVE_SOURCE, (host for host in survey.managers if host.has_source and not source), last)
     return Plan(_prepared(survey, work, last, must_stamp=must_stamp), last, addresses(staying))
 
 

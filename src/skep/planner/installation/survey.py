@@ -6,6 +6,7 @@ from itertools import permutations
 
 from skep.model.host_platform import Platform
 from skep.model.installation import HostState, Membership, Setup, Stamp, StoreKind
+from skep.model.source import SourceOptions
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +44,7 @@ class Wanted:
     digest: Callable[[str, StoreKind, str], str]
     settings: frozenset[str]
     store_key_sha256: str
+    source: SourceOptions | None = None
 
     @property
     def listed(self) -> tuple[str, ...]:
@@ -77,7 +79,7 @@ class Survey:
     def retiring(self) -> list[HostState]:
         """The hosts that lose their server, or the remains of one."""
         others = (host for host in self.hosts if host.address not in self.wanted.managers)
-        return [host for host in others if host.setup or host.key or host.builds]
+        return [host for host in others if host.setup or host.key or host.builds or host.has_source]
 
     @property
     def old_managers(self) -> list[HostState]:

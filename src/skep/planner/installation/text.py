@@ -15,6 +15,8 @@ NO_QUORUM = (
 _TEXTS = {
     Act.RESET: "remove the server that has no Swarm, and set its state aside",
     Act.GRANT: "update the managers' SSH keys and logins",
+    Act.INSTALL_GIT: "install git, with an SSH client and CA certificates",
+    Act.REMOVE_SOURCE: "remove the installation's key, and the source's login and files",
     Act.TRY_BACKUP: "back up skep's state, if it can be read",
     Act.BACK_UP: "back up skep's state",
     Act.REVIVE: "start the server",
@@ -87,6 +89,7 @@ def plan_notes(survey: Survey, plan: Plan) -> Iterator[str]:
     """The consequences that a user should know before the question."""
     if plan.hosts_of(Act.GRANT):
         yield "Managers get root on all hosts. Each makes its own SSH key, which works only from its address."
+    yield from _source_notes(survey, plan)
     if not survey.founds and not survey.is_own:
         yield f"The running Swarm {min(survey.swarm_ids)} is adopted. No container restarts for that."
     if survey.founds and survey.wanted.swarm_id:
@@ -99,6 +102,17 @@ def plan_notes(survey: Survey, plan: Plan) -> Iterator[str]:
     if dropped := dropped_settings(survey):
         yield f"Warning: skep.toml lacks these settings of the adopted server: {', '.join(dropped)}."
     yield from (f"Warning: {text}" for text in shortfalls(survey, plan))
+
+
+def _source_notes(survey: Survey, plan: Plan) -> Iterator[str]:
+    if (source := survey.wanted.source) and plan.hosts_of(Act.CHECK):
+        yield "Managers get the installation's age key. It opens all secrets of the folder, also in its git history."
+        yield f"Whoever can push to the branch {source.branch} of {source.url} has root on all hosts."
+        if source.url.startswith("http://"):
+            yield "Warning: with http://, anyone on the network path can read the login and get root. Use HTTPS or SSH."
+    absent = [address for address in survey.wanted.managers if address in survey.skipped]
+    for address in absent if plan.hosts_of(Act.REMOVE_SOURCE) else ():
+        yield f"Warning: {address} keeps the age key until an install reaches it. If it leads, it deploys from git."
 
 
 def shortfalls(survey: Survey, plan: Plan) -> Iterator[str]:
