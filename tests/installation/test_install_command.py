@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import Failure, Refusal
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import Rebuilder
@@ -122,6 +122,8 @@ class Server(Client):
             self.responses |= {path: view, f"{path}/spec": {"Properties": {"Allocation": {"LogicalIDs": listed}}}}
 
     def _call(self, method: str, path: str, body: Any, timeout_s: float) -> Any:
+        if path == "/v1/source":
+            raise Refusal(404, {})
         if path == "/v1/apply":
             self.sent = [json.loads(file["text"]) for file in body["files"]]
         return self.responses[path]

@@ -35,12 +35,12 @@ class Installer:
         self._targets, self._states = self._visit.targets, self._visit.states
 
     async def run(self) -> bool:
-        """Returns whether the plan had changes. Raises a SkepError unless all of the folder was seen in effect."""
+        """Returns whether there was work to do. Raises a SkepError unless all of the folder was seen in effect."""
         async with self._visit:
             survey = await self._examine_all()
             if reasons := refusals(survey):
                 raise RefusedError("\n".join([*reasons, "Nothing was changed."]))
-            plan = self._plan(survey)
+            plan, preview = self._plan(survey)
             faults = list(shortfalls(survey, plan))
             try:
                 await self._carry_out(survey, plan)
@@ -48,7 +48,7 @@ class Installer:
                 faults.insert(0, str(error))
         if faults:
             raise RejectedError("\n".join(faults))
-        return bool(plan.steps) or survey.rebuilds
+        return bool(plan.steps) or survey.rebuilds or (self._is_dry and not preview.is_settled)
 
     def _read_wishes(self) -> Wanted:
         marker, settings, program = self._folder.marker, self._settings, self._outside.program
@@ -101,7 +101,7 @@ class Installer:
 
     # --- The plan
 
-    def _plan(self, survey: Survey) -> Plan:
+    def _plan(self, survey: Survey) -> tuple[Plan, Preview]:
         """The leader can judge the groups only if it has this program, and can log in to all hosts."""
         plan, preview = plan_install(survey), Preview()
         if survey.rebuilds:
@@ -118,7 +118,7 @@ class Installer:
         self._outside.console.show(
             {"Hosts": plan_lines(survey, plan), **preview.sections}, list(plan_notes(survey, plan))
         )
-        return plan
+        return plan, preview
 
     async def _carry_out(self, survey: Survey, plan: Plan) -> None:
         outside = self._outside

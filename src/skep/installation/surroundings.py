@@ -25,11 +25,15 @@ class Program:
 
 @dataclass(frozen=True, slots=True)
 class Preview:
-    """The leader's part of the plan, as lines by heading. The content is the stacks and the repositories' secrets."""
+    """The leader's part of the plan, as lines by heading. The content is the stacks and the repositories' secrets.
+
+    is_settled: all was compared, and even an install without steps would have nothing to await, record or report.
+    """
 
     sections: Mapping[str, Sequence[str]] = field(default_factory=dict)
     machines_differ: bool = False
     content_differs: bool = False
+    is_settled: bool = True
 
 
 class Leader(Protocol):

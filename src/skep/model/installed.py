@@ -105,9 +105,14 @@ class PausedSchedule:
 
 @dataclass(frozen=True, slots=True)
 class PauseView:
-    """Whether the site is paused, and the work that a pause holds. `heartbeats` names receivers."""
+    """Whether the site is paused, and the work that a pause holds. `heartbeats` names receivers.
+
+    `isRebuilding`: `skep install --restore` has not finished. `hasSource`: the site deploys from git.
+    """
 
     is_paused: bool
     schedules: tuple[PausedSchedule, ...]
     heartbeats: tuple[str, ...]
     repositories: tuple[str, ...]
+    is_rebuilding: bool = False
+    has_source: bool = False

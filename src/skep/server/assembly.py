@@ -23,7 +23,7 @@ from skep.docker.registry_auth import Logins
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.images import ImageName
-from skep.model.installation import SSH_CONFIG
+from skep.model.installation import SOURCE_CACHE, SSH_CONFIG
 from skep.model.leadership import Host
 from skep.model.state import Limits
 from skep.model.views import Info
@@ -34,6 +34,7 @@ from skep.plugins.flavors.combo import ComboFlavor
 from skep.plugins.registry import PluginRegistry, UnavailableInstances
 from skep.ports import Fence, InstancePlugin, Store, no_fence
 from skep.settings import Settings
+from skep.source.git_source import GitSource
 from skep.store.log_files import LOGS_FOLDER, LogFolder
 from skep.store.state_dir import StoredSecrets, check_alone
 from skep.system.clock import SystemClock
@@ -182,9 +183,17 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
         log_files=LogFolder(settings.state_dir / LOGS_FOLDER),
         fence=access.fence,
         ask_server=access.ask_server,
+        source=_source(settings),
         server=_server(settings, host, engines, images),
     )
     return ControlPlane(world, _options(settings, access.host))
+
+
+def _source(settings: Settings) -> GitSource | None:
+    if (source := settings.source) is None:
+        return None
+    cache, path = settings.state_dir / SOURCE_CACHE, source.options.path
+    return GitSource(source.remote, cache, path=path, installation=source.installation, age_key=source.age_key)
 
 
 def _server(settings: Settings, host: HostEngine, engines: DockerEngines, images: NodeImages | None) -> Server:
@@ -231,6 +240,7 @@ def _options(settings: Settings, host: Host | None) -> Options:
         call_limit=settings.call_limit,
         host=host,
         installed=settings.installation,
+        source=settings.source.options if settings.source else None,
         receivers=settings.notify,
         repositories=settings.repositories,
         backup_image=settings.backup_image,

@@ -23,10 +23,14 @@ from skep.specs.parse import parse
 
 
 class ServersBody(Body):
-    """The build of all servers, and the digest of each one's settings by the address of its host."""
+    """The build of all servers, and the digest of each one's settings by the address of its host.
+
+    `setup` has the digests of the folder's machines and settings. A source that has never synced waits for them.
+    """
 
     build: str
     settings: dict[str, str]
+    setup: dict[str, str] = Field(default_factory=dict)
 
 
 class RepositoryBody(Body):
@@ -75,10 +79,15 @@ def installation_router(feature: InstallationFeature | None, pause: PauseFeature
         """Say that servers are about to change. For 30 minutes, a missing or different one is no new problem."""
         return await installed().servers.announce()
 
+    @router.get("/servers", response_model=answer(ExpectedServers), operation_id="get_expected_servers")
+    async def expected() -> ExpectedServers:
+        """Show the record of the last install."""
+        return await installed().servers.expected()
+
     @router.post("/servers", response_model=answer(ExpectedServers), operation_id="expect_servers")
     async def expect(body: ServersBody) -> ExpectedServers:
         """Say which servers an install has left. This ends its announcement."""
-        return await installed().servers.expect(ExpectedServers(body.build, body.settings))
+        return await installed().servers.expect(ExpectedServers(body.build, body.settings, setup=body.setup))
 
     @router.post("/repositories/plan", response_model=answers(RepositoryDelivery), operation_id="plan_repositories")
     async def plan(body: RepositoriesBody) -> Sequence[RepositoryDelivery]:
@@ -98,8 +107,10 @@ def installation_router(feature: InstallationFeature | None, pause: PauseFeature
     @router.post("/pause", response_model=answer(PauseView), operation_id="pause_site")
     async def pause_site(request: Request) -> PauseView:
         """Hold schedules, heartbeats and writes to repositories. A site that was resumed is not paused again."""
-        installed()
-        return await pause.pause(who(request))
+        rebuilds = installed().rebuilds
+        if (await pause.pause(who(request))).is_paused:
+            await rebuilds.begin()
+        return await pause.view()
 
     @router.post("/resume", response_model=answer(PauseView), operation_id="resume_site")
     async def resume_site(request: Request) -> PauseView:

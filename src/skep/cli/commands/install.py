@@ -13,6 +13,7 @@ from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import RESUME, Rebuilder
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
+from skep.cli.install.source import Handover, ignored_files
 from skep.cli.output import say
 from skep.installation.folder import Folder, shown
 from skep.installation.hosts.ssh_host import connected
@@ -21,7 +22,7 @@ from skep.installation.marker import MARKER_FILE
 from skep.installation.program import build_id, fetch
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings, read_settings
-from skep.installation.stack_files import read_stacks
+from skep.installation.stack_files import read_stacks, setup_of
 from skep.installation.surroundings import Program, Surroundings
 from skep.model.errors import Fault, InvalidError
 from skep.planner.installation.survey import Consent
@@ -42,7 +43,7 @@ def install(
 
     Forms the Swarm, runs a server on each manager, and deploys the stacks. Run it again after any change to the
     folder, after an upgrade of skep, and to repair a host. It shows a plan, and asks. An interrupted install can be
-    repeated. Exits 1 if a step fails, or if a host was skipped.
+    repeated. Exits 1 if a step fails, or if a host was skipped. Once a [source] has synced, it deploys no stack.
 
     With --restore, it rebuilds the site from its backups on wiped or spare hosts, and leaves it paused until `skep
     resume`. It changes no running site, and no host that the folder does not list.
@@ -60,13 +61,16 @@ def install(
     folder, terminal, allowed = Folder.open(path), Terminal(is_confirmed=confirmed), Consent(**consent)
     if (empty or at_s) and not allowed.restore:
         raise Failure(f"{'--at' if at_s else '--start-empty'} needs --restore")
-    settings, stacks = _read(folder)
+    secrets, handover = Secrets.unlock(folder), Handover()
+    settings, stacks = _read(folder, secrets)
+    if settings.source:
+        handover = Handover(settings.source, setup_of(folder, secrets), ignored_files(folder.path), allowed.may_found)
     rebuilder = Rebuilder(settings, stacks, terminal, empty, at_s) if allowed.restore else None
     before, wheels = folder.marker, wheels or os.environ.get("SKEP_WHEELS")
     program = Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
     machines = Machines(before.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
     leader = ApiLeader(
-        machines, settings, stacks, program.build, allowed.adopt, no_backup=no_backup, rebuilder=rebuilder
+        machines, settings, stacks, program.build, allowed.adopt, no_backup=no_backup, handover=handover, rebuilder=rebuilder
     )
     with closing(leader), interruptible():
         outside = Surroundings(connected, leader, terminal, program, lock_holder("install"))
@@ -76,17 +80,21 @@ def install(
             if folder.marker != before:
                 commit = "Unless this is a rehearsal, commit" if rebuilder else "Commit"
                 say(f"{commit} {shown(folder.path / MARKER_FILE)}, which now has serial {folder.marker.serial}.")
-    if not has_changes:
-        say(f"No changes: {before.name} is up to date.")
-    else:
-        say("Dry run: nothing was changed." if dry_run else f"{before.name} is installed.")
+    say(_result(before.name, handover, has_changes=has_changes, is_dry=dry_run))
     if rebuilder and rebuilder.is_paused:
         say(RESUME)
 
 
-def _read(folder: Folder) -> tuple[FolderSettings, Sequence[FolderStack]]:
+def _result(name: str, handover: Handover, *, has_changes: bool, is_dry: bool) -> str:
+    if has_changes:
+        return "Dry run: nothing was changed." if is_dry else f"{name} is installed."
+    subject = f"the machines and settings of {name} are" if handover.has_stacks else f"{name} is"
+    return f"No changes: {subject} up to date."
+
+
+def _read(folder: Folder, secrets: Secrets) -> tuple[FolderSettings, Sequence[FolderStack]]:
     """Raises InvalidError with the faults of all files."""
-    secrets, faults, settings = Secrets.unlock(folder), list[Fault](), None
+    faults, settings = list[Fault](), None
     with _collecting(faults):
         folder.hosts()
     with _collecting(faults):

@@ -1,12 +1,17 @@
 """`skep resume`: ends the pause of a rebuilt site."""
 
 from skep.cli.client import Client
+from skep.cli.install.servers import RESUME_SOURCE
 from skep.cli.install.terminal import Terminal
 from skep.cli.output import say
 
 WARNING = (
     "warning: the old site must be gone for good. Otherwise both sites run each job, either one's heartbeat hides the "
     "death of the other, and a later rebuild may restore the wrong site's data. Never resume a rehearsal."
+)
+UNFINISHED = (
+    "warning: `skep install --restore` has not finished, so data may be missing. Jobs would run without it, and new "
+    "backups could displace the complete ones. Repeat that command first."
 )
 
 
@@ -32,10 +37,12 @@ def resume(client: Client, dry_run: bool, confirmed: bool) -> None:
         )
     sections["Heartbeats"] = [f"start {name}" for name in pause["heartbeats"]]
     sections["Repositories"] = [f"allow backups, retention and checks in {name}" for name in pause["repositories"]]
-    terminal.show(sections, [WARNING])
+    terminal.show(sections, [WARNING, UNFINISHED] if pause.get("isRebuilding") else [WARNING])
     if dry_run:
         say("Dry run: nothing was changed.")
         return
     terminal.confirm()
     client.post("/v1/installation/resume")
     say("The site is resumed. To back a stack up now, run `skep stack backup NAME --wait`.")
+    if pause.get("hasSource"):
+        say(f"The source stays paused. {RESUME_SOURCE}")

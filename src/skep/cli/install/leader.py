@@ -10,8 +10,10 @@ from skep.cli.find_server import installed_servers
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
-from skep.cli.install.servers import announce_install, expect_servers
-from skep.cli.install.stacks import deliver_stacks, plan_stacks
+from skep.cli.install.servers import announce_install, expect_servers, is_recorded
+from skep.cli.install.source import Handover
+from skep.cli.output import plain
+from skep.cli.install.stacks import StacksPlan, deliver_stacks, plan_stacks
 from skep.cli.polling import reject_stale
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Preview
@@ -31,6 +33,7 @@ class ApiLeader:
     build: str
     adopt: bool
     no_backup: bool = field(default=False, kw_only=True)
+    handover: Handover = field(default_factory=Handover, kw_only=True)
     _clients: dict[frozenset[SshTarget], Client] = field(default_factory=dict)
     _told: Sequence[str] = ()
     _unchecked: Collection[str] = ()
@@ -67,13 +70,28 @@ class ApiLeader:
             if is_final and not is_outage(error):
                 raise
         repositories = plan_repositories(client, self.settings, may_create=not self.rebuilder)
-        # The server's plan of a deploy would call a rebuild's volumes new, and name due times that are paused.
-        stacks = plan_stacks(
-            None if self._rebuild_plan else client, self.stacks, adopt=self.adopt, no_backup=self.no_backup
-        )
+        source, stacks = self.handover.plan(client, self.stacks), StacksPlan([], has_work=False)
+        if not self.handover.has_stacks:
+            # The server's plan of a deploy would call a rebuild's volumes new, and name due times that are paused.
+            asked = None if self._rebuild_plan else client
+            stacks = plan_stacks(asked, self.stacks, adopt=self.adopt, no_backup=self.no_backup)
         self._told = stacks.lines
-        sections = {"Groups": groups, "Repositories": repositories, "Stacks": stacks.lines, **self._rebuild_plan}
-        return Preview(sections, bool(groups), bool(repositories) or stacks.has_work)
+        sections = {"Groups": groups, "Repositories": repositories, "Stacks": stacks.lines, "Source": source.lines}
+        unfinished = self._unfinished(client) if client and is_final and not groups else []
+        return Preview(
+            {**sections, "Unfinished": unfinished, **self._rebuild_plan},
+            machines_differ=bool(groups),
+            content_differs=bool(repositories) or stacks.has_work or source.has_work,
+            is_settled=stacks.is_settled and source.is_settled and not unfinished,
+        )
+
+    def _unfinished(self, client: Client) -> list[str]:
+        """The work that needs no step."""
+        try:
+            record = [] if is_recorded(client, self.build) else ["record the servers of an interrupted install"]
+            return [*record, *self.machines.late(client)]
+        except Failure as error:
+            return [f"The state of the servers and groups could not be read: {plain(str(error))}"]
 
     def announce(self, servers: Sequence[SshTarget]) -> None:
         announce_install(self._client(servers))
@@ -81,6 +99,7 @@ class ApiLeader:
     def apply_machines(self, servers: Sequence[SshTarget], skipped: Collection[str], staying: Collection[str]) -> None:
         if self._unchecked:
             self.machines.await_names(self._client(servers), self._unchecked)
+        self.handover.pause_if_new(self._client(servers))
         if self.rebuilder and self._rebuild_plan:
             self.rebuilder.pause(self._client(servers))
         self.machines.apply(self._client(servers), skipped, staying)
@@ -95,11 +114,25 @@ class ApiLeader:
         client = self._client(servers)
         if self.rebuilder and not self._rebuild_plan:
             return  # --restore changes no running site
+
+        def expect(setup: Mapping[str, str]) -> None:
+            require_lock()
+            expect_servers(client, self.build, digests, setup)
+
         require_lock()
-        expect_servers(client, self.build, digests)
-        if self.rebuilder:
+        failures: list[str] = []
+        self.handover.pause_if_new(client)
+        self.handover.hold(client, expect)
+        if self.handover.has_stacks:
+            failures += dict.fromkeys(deliver_repositories(client, self.settings).values())
+        elif self.rebuilder:
             self.rebuilder.deliver(client, require_lock, self._told, adopt=self.adopt, no_backup=self.no_backup)
-        failures = [] if self.rebuilder else self._deliver_content(client, require_lock)
+        else:
+            failures += self._deliver_content(client, require_lock)
+        try:
+            self.handover.finish(client, expect, self.stacks, is_delivered=not failures)
+        except Failure as error:
+            failures.append(str(error))
         failures += self.machines.unready(client, skipped)
         if failures:
             raise Failure("\n".join(failures))

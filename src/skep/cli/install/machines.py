@@ -105,6 +105,11 @@ class Machines:
         except Failure as error:
             return [str(error)]
 
+    def late(self, client: Client) -> list[str]:
+        """A line for each group that an install would wait for."""
+        keys = {str(group.key) for group in self._groups}
+        return [_state_line(view) for key, view in _views(client).items() if key in keys and not view["converged"]]
+
     def _files(self, client: Client, skipped: Collection[str], staying: Collection[str]) -> list[File]:
         """The file as written, unless a new host is dead, or an old manager has to stay for now."""
         absent = set(skipped) - _stored_hosts(client) if skipped else ()
@@ -134,7 +139,7 @@ class Machines:
                     late.append(view)
             if not late:
                 return []
-            faults = [f"{view['key']} is {state_of(view).word}: {state_of(view).detail}" for view in late]
+            faults = [_state_line(view) for view in late]
             if any(view["doing"] and state_of(view).word != "Failing" for view in late):
                 active_s = now_s
             elif now_s - active_s > NOTICE_S:
@@ -149,6 +154,10 @@ class Machines:
             text = member["doing"] or (f"ready as a {view['role'] or 'machine'}" if is_ready else member["lastError"])
             if text and member["slot"] not in skipped:
                 self._tell(member["slot"] or view["key"], text)
+
+
+def _state_line(view: View) -> str:
+    return f"{view['key']} is {state_of(view).word}: {state_of(view).detail}"
 
 
 def _lacks_only(view: View, skipped: Collection[str]) -> bool:

@@ -1,9 +1,8 @@
 """Sends the secrets of the folder's repositories to the leader, which tests them before any job uses them."""
 
 from base64 import b64encode
-from contextlib import suppress
 
-from skep.cli.client import Client
+from skep.cli.client import Client, is_outage
 from skep.cli.errors import Failure
 from skep.cli.output import plain, say
 from skep.cli.polling import poll
@@ -32,11 +31,15 @@ _DONE = {
 def plan_repositories(client: Client | None, settings: FolderSettings, *, may_create: bool = True) -> list[str]:
     """A line for each repository that needs a delivery. If no installed leader responds, all may need one."""
     changes = dict.fromkeys(sorted(settings.repositories), RepositoryChange.ADD)
+    doubts = []
     if client:
-        with suppress(Failure):
+        try:
             changes = {planned["name"]: planned["change"] for planned in client.post(f"{PATH}/plan", _body(settings))}
+        except Failure as error:
+            if is_outage(error):  # A server that is still to be adopted refuses the request.
+                doubts.append(f"The repositories could not be compared with the server's: {plain(str(error))}")
     texts = _PLANNED if may_create else _PLANNED | _ONLY_OPENED
-    return [f"repository {name}: {texts[change]}" for name, change in changes.items()]
+    return [f"repository {name}: {texts[change]}" for name, change in changes.items()] + doubts
 
 
 def deliver_repositories(client: Client, settings: FolderSettings, *, may_create: bool = True) -> dict[str, str]:

@@ -8,6 +8,10 @@ from skep.cli.errors import Failure
 from skep.cli.output import say
 from skep.cli.polling import poll
 
+SERVERS_PATH = "/v1/installation/servers"
+
+RESUME_SOURCE = "To follow the branch, check `skep source plan`, and run `skep source resume`."
+
 ANNOUNCE_S = 4.0
 """Without a leader, a server would hold the request for 20 s."""
 
@@ -18,10 +22,16 @@ def announce_install(client: Client) -> None:
         client.post("/v1/installation/announce", timeout_s=ANNOUNCE_S)
 
 
-def expect_servers(client: Client, build: str, digests: Mapping[str, str]) -> None:
+def expect_servers(client: Client, build: str, digests: Mapping[str, str], setup: Mapping[str, str]) -> None:
     """`digests` are those of the settings of all managers, by address. Stores nothing if they are unchanged."""
-    body = {"build": build, "settings": dict(digests)}
-    next(poll(client, lambda: client.post("/v1/installation/servers", body), say))
+    body = {"build": build, "settings": dict(digests), **({"setup": dict(setup)} if setup else {})}
+    next(poll(client, lambda: client.post(SERVERS_PATH, body), say))
+
+
+def is_recorded(client: Client, build: str) -> bool:
+    """False after an install that has ended before `expect_servers`."""
+    expected = client.get(SERVERS_PATH)
+    return expected["build"] == build and not expected["installingSinceSeconds"]
 
 
 def pause_site(client: Client) -> bool:

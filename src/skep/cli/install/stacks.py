@@ -34,10 +34,14 @@ _ACTIONS = {
 
 @dataclass(frozen=True, slots=True)
 class StacksPlan:
-    """Without `has_work`, the lines only name what an install leaves as it is."""
+    """Without `has_work`, the lines only name what an install leaves as it is.
+
+    is_settled: the stacks were compared, and an install would report none of them as failed.
+    """
 
     lines: Sequence[str]
     has_work: bool
+    is_settled: bool = True
 
 
 class _Comparison:
@@ -148,7 +152,7 @@ def plan_stacks(
         lines.append(f"stack/{name}: {_ACTIONS[found.verdicts[name]]}{undone}")
         lines += _changes(client, name, [found.due[other] for other in sorted(needs[name])], _options(adopt, no_backup))
         lines += _warnings(found.due[name])
-    return StacksPlan([*lines, *found.abandoned(), *found.notes()], bool(found.due))
+    return StacksPlan([*lines, *found.abandoned(), *found.notes()], bool(found.due), not found.abandoned())
 
 
 def _uncompared(stacks: Sequence[FolderStack], adopt: bool, cause: str) -> StacksPlan:
@@ -156,11 +160,11 @@ def _uncompared(stacks: Sequence[FolderStack], adopt: bool, cause: str) -> Stack
     for name in _in_order(needs_of([stack.spec for stack in stacks])):
         services = ", ".join(service.name for service in by_name[name].spec.contents.services) or "no services"
         lines += [f"stack/{name}: deploy, if it is new or changed ({services})", *_warnings(by_name[name])]
-    if stacks and cause:
+    if cause:
         lines.append(f"The stacks could not be compared with the server's: {plain(cause)}")
     if stacks and adopt:
         lines.append("Running services of these stacks are adopted. Those that differ from the files restart.")
-    return StacksPlan(lines, bool(stacks))
+    return StacksPlan(lines, bool(stacks), is_settled=False)
 
 
 def _in_order(needs: Mapping[str, set[str]]) -> list[str]:

@@ -5,6 +5,7 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.model.alerts import ReceiverKind
 from skep.model.installed import PauseView
 from skep.planner.explain.server_problems import SERVER, pause_problem
+from skep.store.documents import REBUILDS_PATH
 
 
 class PauseFeature(Feature):
@@ -29,6 +30,8 @@ class PauseFeature(Feature):
             tuple([schedule for scheduler in self._core.schedulers for schedule in await scheduler.in_force()]),
             tuple(receiver.name for receiver in options.receivers if receiver.kind is ReceiverKind.HEARTBEAT),
             tuple(options.repositories),
+            is_rebuilding=bool(await self._core.store.list(REBUILDS_PATH)),
+            has_source=options.source is not None,
         )
 
     async def pause(self, who: str) -> PauseView:

@@ -61,6 +61,10 @@ class Rebuilds:
     clock: Clock
     _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
+    async def begin(self) -> None:
+        """Count the rebuild as unfinished, even before it has chosen any data."""
+        await self.documents.change(self.cluster, lambda stored: stored or Rebuild())
+
     async def prepare(
         self, stacks: Sequence[StackSpec], only: Collection[str], empty: Collection[str], at_s: float
     ) -> RebuildView:

@@ -1,0 +1,205 @@
+"""Hands the stacks over from `skep install` to the source, so that only one of them deploys at any time.
+
+A source that has never synced waits until the leader has the folder's `setup`. An install takes that away before it
+deploys, and sends it once the leader has read a branch that agrees with the folder.
+"""
+
+import json
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from pathlib import Path
+
+from skep.cli.client import Client
+from skep.cli.commands.source import PATH, PLAN_S
+from skep.cli.command_table import WAIT_S
+from skep.cli.install.machines import WHY
+from skep.cli.errors import Failure, Refusal
+from skep.cli.install.servers import RESUME_SOURCE, SERVERS_PATH
+from skep.cli.output import INDENT, plain, say
+from skep.cli.polling import poll
+from skep.cli.source_tables import short, state_text
+from skep.cli.tables import View
+from skep.model.source import SourceOptions, SourceState, SyncAction
+from skep.specs.compose.folder import STACKS, FolderStack
+
+RETRY_S = 15.0
+"""For a git server that the install has just deployed, or a change of leader."""
+
+Expect = Callable[[Mapping[str, str]], None]
+"""Records the servers, with this `setup`."""
+
+_AGAIN = "run `skep install` again"
+
+
+def source_of(client: Client) -> View | None:
+    """None if the server has no source, or is too old for one."""
+    try:
+        return dict(client.get(PATH))
+    except Refusal as refusal:
+        if refusal.status != HTTPStatus.NOT_FOUND:
+            raise
+        return None
+
+
+def ignored_files(folder: Path) -> list[str]:
+    """The stacks' variables and overrides that git ignores. Empty without git, or outside a repository."""
+    patterns = (f"{STACKS}/*.env*", f"{STACKS}/*compose*.y*ml")
+    command = ["git", "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--", *patterns]
+    try:
+        done = subprocess.run(command, cwd=folder, capture_output=True, check=True, timeout=30)
+    except (OSError, subprocess.SubprocessError):
+        return []
+    return done.stdout.decode(errors="replace").split("\0")[:-1]
+
+
+@dataclass(frozen=True, slots=True)
+class SourcePlan:
+    """`is_settled`: the source's state was read, and it has nothing left to do."""
+
+    lines: Sequence[str] = ()
+    has_work: bool = False
+    is_settled: bool = True
+
+
+@dataclass
+class Handover:
+    """`options` are the folder's. On a Swarm that `is_new`, which may be a copy, the source begins paused.
+
+    has_stacks: at the last look, the source had taken the stacks over.
+    """
+
+    options: SourceOptions | None = None
+    setup: Mapping[str, str] = field(default_factory=dict)
+    ignored: Sequence[str] = ()
+    is_new: bool = False
+    has_stacks: bool = False
+
+    # --- The plan
+
+    def plan(self, client: Client | None, stacks: Sequence[FolderStack]) -> SourcePlan:
+        """No error of the server ends it, since the install may mend that first."""
+        try:
+            view = source_of(client) if client else None
+            if not self.options:
+                return SourcePlan(_removal(view), has_work=True) if view else SourcePlan()
+            if client and view and (view["hasSynced"] or view["paused"]):
+                return self._compare(client, view, stacks)
+            return SourcePlan([self._start(self.options), *self._warnings()], has_work=True)
+        except Failure as error:
+            cause = f"The source's state cannot be read, and no stack is deployed until it can: {plain(str(error))}"
+            return SourcePlan([cause] if self.options else [], has_work=bool(self.options), is_settled=False)
+
+    def _compare(self, client: Client, view: View, stacks: Sequence[FolderStack]) -> SourcePlan:
+        self.has_stacks = view["hasSynced"]
+        differs = client.get(SERVERS_PATH)["setup"] != self.setup
+        lines = ["record machines.yaml and skep.toml as installed"] if differs else []
+        if self.has_stacks:
+            lines += ["The source deploys the stacks, so this install deploys none.", *self._move(view)]
+            marks = {delivery["stack"]: delivery["mark"] for delivery in client.get("/v1/deliveries")}
+            others = (stack.spec.key for stack in stacks if marks.get(stack.spec.name) != stack.mark)
+            lines += (f"{key}: this folder's version is not deployed. Push it, or pull the branch" for key in others)
+        if view["state"] != SourceState.SYNCED:
+            lines.append(f"source {state_text(view)}")
+        return SourcePlan([*lines, *self._warnings()], differs, view["state"] == SourceState.SYNCED)
+
+    def _start(self, options: SourceOptions) -> str:
+        branch = f"the branch {options.branch} of {options.url}"
+        if self.is_new:
+            return f"set up {branch}, and leave it paused. The stacks come from this folder"
+        return f"follow {branch}. Push this folder first. From then on, `skep install` deploys no stack"
+
+    def _move(self, view: View) -> Iterator[str]:
+        for key in ("url", "branch", "path", "prune"):
+            if view[key] != (value := getattr(self.options, key)):
+                change = f"{key} changes from {json.dumps(view[key])} to {json.dumps(value)}"
+                yield f"Warning: {change}. The next sync acts on that, without a further plan"
+
+    def _warnings(self) -> list[str]:
+        return [f"Warning: git ignores {plain(name)}, so the source reads its stack without it" for name in self.ignored]
+
+    # --- The steps
+
+    def pause_if_new(self, client: Client) -> None:
+        if self.is_new and self.options and self._look(client) and not self.has_stacks:
+            next(poll(client, lambda: client.post(f"{PATH}/pause", {"why": "the site has a new Swarm"}), say))
+
+    def hold(self, client: Client, expect: Expect) -> None:
+        """Afterwards the source either `has_stacks`, or waits for `finish`. Raises Failure if that is unknown."""
+        try:
+            view = self._look(client)
+        except Failure as error:
+            expect({})
+            raise Failure(f"no stack or repository was changed: the source's state cannot be read: {error}") from error
+        if view and not self.options:
+            raise Failure(f"no stack was deployed, because the leader still has a source. Once it answers, {_AGAIN}")
+        if not self.has_stacks:
+            expect({})
+            if view:
+                self._look(client)  # its first sync may have come in between
+
+    def finish(self, client: Client, expect: Expect, stacks: Sequence[FolderStack], *, is_delivered: bool) -> None:
+        """Raises Failure unless the source is paused, or the leader was seen to read its branch."""
+        if not self.options:
+            return
+        if (view := self._look(client)) is None:
+            raise Failure(f"the leader does not have [source] yet. Once its host answers, {_AGAIN}")
+        if view["paused"]:
+            expect(self.setup)
+            say(f"The source is paused, so its login was not tested. {RESUME_SOURCE}")
+            return
+        if self.has_stacks:
+            expect(self.setup)
+            seen = _read_branch(client)
+        elif is_delivered:
+            _require_same(_read_branch(client), stacks)
+            expect(self.setup)
+            seen = self._await_first_sync(client)
+        else:
+            raise Failure("the source starts once an install has delivered all repositories and stacks")
+        say(f"The source deploys the stacks. Its branch is at {short(seen['commit']['id'])}: see `skep source status`.")
+        say(*(f"warning: the branch has another {name}. Push this one, or pull" for name in seen["needsInstall"]))
+
+    def _look(self, client: Client) -> View | None:
+        view = next(poll(client, lambda: source_of(client), say, deadline_s=time.monotonic() + WAIT_S))
+        self.has_stacks = bool(view and view["hasSynced"])
+        return view
+
+    def _await_first_sync(self, client: Client) -> View:
+        """The request ends the display of an earlier outage."""
+        view: View = next(poll(client, lambda: client.post(f"{PATH}/sync", {"why": WHY}), say))
+        for view in poll(client, lambda: client.get(PATH), say, deadline_s=time.monotonic() + WAIT_S):
+            if view["hasSynced"]:
+                return view
+            if view["state"] != SourceState.SYNCING:
+                break
+        raise Failure(f"the source has not synced yet: {state_text(view)}. See `skep source status`")
+
+
+def _removal(view: View) -> list[str]:
+    lines = [plain(f"stop following the branch {view['branch']} of {view['url']}")]
+    undone = "Warning: this folder's stacks replace the branch's. That undoes each commit that it lacks, so pull first"
+    return [*lines, undone] if view["hasSynced"] else lines
+
+
+def _read_branch(client: Client) -> View:
+    """The source's plan, which changes nothing and retries no failed commit."""
+    try:
+        return dict(next(poll(client, lambda: client.post(f"{PATH}/plan", {}, PLAN_S), say, outage_s=RETRY_S)))
+    except Failure as error:
+        raise Failure(
+            f"the servers cannot read the source: {error}\nPush the folder, check [source] in skep.toml, and {_AGAIN}."
+        ) from error
+
+
+def _require_same(plan: View, stacks: Sequence[FolderStack]) -> None:
+    """The first sync would otherwise undo a deploy that the user has just confirmed."""
+    names, lines = {stack.spec.name for stack in stacks}, []
+    for stack in plan["stacks"]:
+        if stack["name"] in names and stack["action"] in (SyncAction.DEPLOY, SyncAction.FAIL):
+            lines.append(INDENT + plain(f"stack/{stack['name']}: {'; '.join(stack['faults']) or 'its files differ'}"))
+    if lines:
+        heading = f"the source was not started, because commit {short(plan['commit']['id'])} differs from this folder:"
+        raise Failure("\n".join([heading, *lines, f"Push all files of these stacks, or pull the branch, and {_AGAIN}."]))
