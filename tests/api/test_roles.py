@@ -34,6 +34,7 @@ def test_viewers_get_every_get_route_except_those_for_admins() -> None:
         "WEBSOCKET /v1/workloads/{name}/exec",
         "GET /v1/deliveries",
         "GET /v1/installation/pause",
+        "GET /v1/installation/servers",
         "GET /v1/revocations",
         "GET /v1/stacks/{name}/change",
         *(f"GET /v1/{kind}/{{name}}/commands" for kind in ("groups", "workloads", "stacks")),

@@ -11,6 +11,7 @@ from skep.installation.hosts.passphrases import Passphrases
 from skep.installation.hosts.ssh_host import SILENCE_S, SshHost
 from skep.installation.server_settings import read_settings
 from skep.model.installation import Membership, Setup, StoreKind, SwarmState
+from skep.settings.installed import AGE_KEY_FILE
 from skep.specs.endpoints import SshTarget
 from skep.system.ssh.connections import Ssh
 from tests.engines import ssh_hosts
@@ -24,7 +25,12 @@ FIRST = Setup("first", "usual", StoreKind.SQLITE)
 SECOND = replace(FIRST, build="second")
 EXITING = replace(FIRST, settings="exiting")
 INVALID = replace(FIRST, settings="invalid")
+KEYED = replace(FIRST, settings="keyed")
 SHARED = replace(SECOND, store=StoreKind.SWARM)
+
+
+def _age_key(setup: Setup) -> dict[str, bytes]:
+    return {AGE_KEY_FILE: b"key"} if setup == KEYED else {}
 
 
 class FakeBed:
@@ -37,7 +43,7 @@ class FakeBed:
 
     async def prepare(self, setup: Setup) -> None:
         await self.host.upload(setup.build, Path())
-        await self.host.prepare(setup, {})
+        await self.host.prepare(setup, _age_key(setup))
 
     def process(self) -> object:
         return [name for _, name in self._network.changes if name in ("switch", "go_back", "move_store")]
@@ -66,7 +72,7 @@ class RealBed:
         files = self._settings.server_files(self.machine.address, is_shared=setup.store is StoreKind.SWARM).files
         sshd_port = b'insecure_http = "127.0.0.1:22"\n'
         fault = {EXITING.settings: sshd_port, INVALID.settings: b"colour = 1\n"}.get(setup.settings, b"")
-        return {**files, "skep.toml": fault + files["skep.toml"]}
+        return {**files, **_age_key(setup), "skep.toml": fault + files["skep.toml"]}
 
     async def prepare(self, setup: Setup) -> None:
         await self.host.upload(setup.build, await asyncio.to_thread(archive, self.machine.network.home))

@@ -9,7 +9,7 @@ import pytest
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
 from skep.model.installation import Database, ManagerKey, Membership, Stamp, SwarmState
 from tests.engines.host_systems import BARE_SYSTEMD
-from tests.installation.host_beds import EXITING, FIRST, INVALID, SECOND, SHARED, FakeBed, RealBed, real_bed
+from tests.installation.host_beds import EXITING, FIRST, INVALID, KEYED, SECOND, SHARED, FakeBed, RealBed, real_bed
 
 Bed = FakeBed | RealBed
 STAMP = Stamp("installation", 7, "1.0", "change")
@@ -73,6 +73,31 @@ async def log_in_as_a_server(bed: Bed) -> None:
 
     await host.set_logins([replace(login, host_keys=(key.key,))])
     assert host.address in await host.try_logins([host.address])
+
+
+async def test_git_comes_and_the_age_key_goes_unless_it_is_in_use(bed: Bed) -> None:
+    host = bed.host
+    async with host.lock("ann"):
+        assert not (await host.examine()).has_git
+        await host.install_git()
+        await host.install_git()
+        await host.install_python()
+        await bed.prepare(FIRST)
+        await host.switch(FIRST)
+        await host.wait_until_up()
+        await bed.prepare(KEYED)
+        assert (await host.examine()).has_source
+        await host.remove_source()
+        await host.remove_source()
+        state = await host.examine()
+        assert (state.has_git, state.has_source, state.setup, state.is_up) == (True, False, FIRST, True)
+
+        await bed.prepare(KEYED)
+        await host.switch(KEYED)
+        with pytest.raises(RefusedError, match="still has a source"):
+            await host.remove_source()
+        await host.remove()
+    assert not (await host.examine()).has_source
 
 
 async def test_a_server_starts_goes_back_upgrades_moves_and_leaves(bed: Bed, tmp_path: Path) -> None:

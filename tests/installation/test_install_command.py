@@ -24,6 +24,7 @@ from skep.installation.server_settings import FolderSettings
 from skep.installation.stack_files import read_stacks
 from skep.model.errors import RefusedError
 from skep.model.restic import Repository
+from skep.specs.endpoints import SshTarget
 from tests.cli.shell import run_skep
 from tests.installation.folders import contents, make_folder, use_home
 from tests.sim.installation.site import MANAGER, WORKER, A, B, C, machines_file
@@ -150,6 +151,7 @@ def test_only_skipped_hosts_may_stay_unhealthy(machines: Machines) -> None:
     server = Server(group("prod", {A: "healthy"}), group("workers", {B: "unhealthy", C: "unhealthy"}))
     assert machines.unready(server, [B, C]) == []
     assert machines.unready(server, [B]) == ["group/workers is Progressing: a host is down"]
+    assert machines.late(server) == machines.unready(server, [])
     with pytest.raises(Failure, match="a host is down"):
         machines.apply(server, [B], [])
 
@@ -179,17 +181,19 @@ def test_the_names_of_a_restored_store_are_checked_once_its_server_runs(machines
 
 
 @pytest.mark.parametrize(("outages", "told"), [(3, "skep init --name edge"), (10**6, "cannot compare")])
+@pytest.mark.parametrize("servers", [[], [SshTarget(A)]])
 def test_an_adoption_waits_for_its_names_or_ends(
-    machines: Machines, monkeypatch: pytest.MonkeyPatch, outages: int, told: str
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, servers: list[SshTarget], outages: int, told: str
 ) -> None:
     server, left = Server(node=("edge", "")), iter(range(outages, 0, -1))
     get, silent = server.get, {"nodes": [], "errors": ["no manager responds"]}
     monkeypatch.setattr(server, "get", lambda path: silent if path == "/v1/nodes" and next(left, 0) else get(path))
     leader = ApiLeader(
-        machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", True, _clients={frozenset(): server}
+        machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", True, _clients={frozenset(servers): server}
     )
-    leader.preview([], [], [A], is_final=False)
     with pytest.raises((RefusedError, Failure), match=told):
+        leader.preview(servers, [], [A], is_final=False)
+        assert not servers, "a running server would be replaced before its names are known"
         leader.apply_machines([], [], [])
     assert not server.sent
 

@@ -97,7 +97,7 @@ def test_a_socket_path_has_at_most_107_bytes() -> None:
 
 def test_every_field_has_its_row_and_every_row_its_field(tmp_path: Path) -> None:
     settings = load({"state_dir": str(tmp_path)}, {}, uid=0, cores=1)
-    tables = ["notify", "repositories", "doctor", "installation"]
+    tables = ["notify", "repositories", "doctor", "installation", "source"]
     assert [*(row.name for row in SETTINGS), *tables] == list(settings.__slots__)
 
 

@@ -18,7 +18,8 @@ from skep.installation.surroundings import Preview, Program, Surroundings
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
 from skep.model.installation import Database, Membership, StoreKind, SwarmState
 from skep.planner.installation.survey import Consent
-from skep.settings.installed import KEY_FILE
+from skep.settings.installed import AGE_KEY_FILE, KEY_FILE
+from skep.model.source import SourceOptions
 from skep.specs.endpoints import SshTarget
 from skep.specs.parse import SourceFile
 from tests.fakes.installed_host import FakeHost, FakeHosts
@@ -77,7 +78,8 @@ class Site:
         self._managed: set[str] = set()
         self.kill_at: int | None = None
         self.agrees, self.output, self.expected = True, "", dict[str, str]()
-        self.is_rebuild = False
+        self.is_rebuild, self.is_settled = False, True
+        self.source: SourceOptions | None = None
 
     # --- The user
 
@@ -85,11 +87,17 @@ class Site:
         self.listed = dict.fromkeys(managers, MANAGER) | dict.fromkeys(workers, WORKER)
         return self
 
+    def follow(self, url: str = "git@example.org:ops/prod.git") -> "Site":
+        """An empty URL removes the source."""
+        self.source = SourceOptions(url) if url else None
+        return self
+
     def install(self, *, kill_at: int | None = None, is_dry: bool = False, **consent: bool) -> bool:
         self.points, self.kill_at, self.output = [], kill_at, ""
         self.is_rebuild = False
         self.network.changes.clear()
-        settings = FolderSettings("prod", {}, {}, self.settings, {KEY_FILE: STORE_KEY})
+        files = {KEY_FILE: STORE_KEY} | ({AGE_KEY_FILE: b"key"} if self.source else {})
+        settings = FolderSettings("prod", {}, {}, self.settings, files, self.source)
         outside = Surroundings(self.connect, self, self, Program(self.version, self.build, self.fetch), "ann")
         return run(Installer(self.folder, settings, outside, Consent(**consent), is_dry=is_dry).run)
 
@@ -195,7 +203,8 @@ class Site:
     def preview(
         self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], *, is_final: bool
     ) -> Preview:
-        return Preview({}, not servers or self._groups(skipped) != self.applied, self.stack != self.deployed)
+        machines_differ = not servers or self._groups(skipped) != self.applied
+        return Preview({}, machines_differ, self.stack != self.deployed, self.is_settled)
 
     def announce(self, servers: Sequence[SshTarget]) -> None:
         self.point("", "announce", "before")
@@ -255,6 +264,8 @@ class Site:
             assert state.swarm.membership is self.listed.get(address, Membership.NONE)
             assert (state.stamp and state.stamp.serial) == (marker.serial if is_listed else None)
             assert {key.address for key in state.authorized} == set(self.managers if is_listed else ())
+            assert state.has_source == (bool(self.source) and address in self.managers)
+            assert state.has_git or not state.has_source
             if address not in self.managers:
                 assert not (state.setup or state.key or state.builds or host.prepared)
                 continue
@@ -270,6 +281,12 @@ def _store_of(host: FakeHost) -> str:
 
 def installed(managers: Sequence[str] = (A, B, C), workers: Sequence[str] = ()) -> Site:
     site = Site().list(managers, workers)
+    site.install()
+    return site
+
+
+def with_source() -> Site:
+    site = Site().list([A, B, C], [D]).follow()
     site.install()
     return site
 

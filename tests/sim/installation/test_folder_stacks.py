@@ -64,7 +64,7 @@ class Laptop(Client):
         scope |= {"headers": [(b"content-type", b"application/json")], "state": {"peer": "ann", "may_change": True}}
         self.run(self.app(scope, receive, send))
         if path == "/v1/apply":
-            self.steps.append(f"deploy {' '.join(json.loads(request.body or b'')['marks'])}")
+            self.steps.append(f"deploy {' '.join(json.loads(request.body or b'').get('marks', ()))}")
         elif path.endswith("/confirm"):
             self.steps.append(f"ready {path.split('/')[-2]}")
         if request.path in self.faults:
@@ -297,7 +297,7 @@ def test_secrets_rotate_and_reach_no_plan(laptop: Laptop, capsys: pytest.Capture
 def test_a_plan_needs_no_server(laptop: Laptop) -> None:
     laptop.write("shop")
     line = "stack/shop: deploy, if it is new or changed (web)"
-    assert plan_stacks(None, laptop.read()) == StacksPlan([line], has_work=True)
+    assert plan_stacks(None, laptop.read()) == StacksPlan([line], has_work=True, is_settled=False)
     laptop.faults["/v1/deliveries"] = NoServer("gone")
     assert laptop.plan() == f"{line}\nThe stacks could not be compared with the server's: gone"
 

@@ -10,7 +10,7 @@ import pytest
 
 from skep.model.errors import SkepError
 from skep.model.installation import Database, ForeignSkep, StoreKind
-from tests.sim.installation.site import STORE_KEY, A, B, C, D, E, KilledError, Site, formed_by_hand, installed
+from tests.sim.installation.site import STORE_KEY, A, B, C, D, E, KilledError, Site, formed_by_hand, installed, with_source
 
 
 @dataclass(frozen=True)
@@ -81,6 +81,9 @@ SCENARIOS = {
     "upgrade": Scenario(lambda: upgraded(installed())),
     "upgrade of stopped servers": Scenario(lambda: upgraded(stopped(installed()))),
     "upgrade beside a dead host": Scenario(lambda: upgraded(dead(installed(), A)), error=f"skipped {A}"),
+    "a source is added": Scenario(lambda: installed().follow()),
+    "a source is removed": Scenario(lambda: with_source().follow("")),
+    "a manager with a source is replaced": Scenario(lambda: with_source().list([A, B, D], [C])),
     "a rebuilt manager": Scenario(lambda: rebuilt(installed(), A)),
     "adoption of a Swarm": Scenario(formed_by_hand, consent=ADOPT),
     "adoption of a unit": Scenario(lambda: with_units(StoreKind.SQLITE, B), consent=ADOPT),
@@ -154,6 +157,12 @@ def test_a_plain_install_cannot_continue_a_killed_rebuild() -> None:
             assert site.is_rebuild
         site.install(**RESTORE)
         assert not site.install()
+
+
+@pytest.mark.slow
+def test_a_source_that_is_dropped_after_a_kill_leaves_no_key() -> None:
+    for site in killed(installed().follow()):
+        finish(site.follow(""), Scenario(Site))
 
 
 @pytest.mark.slow

@@ -7,6 +7,7 @@ import pytest
 from skep.model.errors import RefusedError, RejectedError, SkepError, UnavailableError
 from skep.model.installation import Database, ForeignSkep, Membership, Stamp, StoreKind, SwarmState
 from skep.planner.installation.refusals import release_order
+from tests.sim.installation.site import with_source
 from tests.sim.installation.site import MANAGER, A, B, C, D, E, Site, formed_by_hand, installed
 from tests.sim.installation.test_kills import dead, rebuilt, stopped, upgraded, with_units, without_swarm
 
@@ -428,3 +429,33 @@ def test_nothing_is_delivered_after_the_lock_is_lost() -> None:
     with pytest.raises(RejectedError, match="lost its lock"):
         site.install()
     assert site.deployed == "shop:1"
+
+
+# --- The source, and dry runs
+
+
+@pytest.mark.parametrize("scheme", ["https", "http"])
+def test_the_plan_says_who_gets_the_key_and_who_gets_root(scheme: str) -> None:
+    site = installed([A], [B])
+    assert "git" not in site.output
+    site.follow(f"{scheme}://example.org/prod.git").install()
+    assert "Managers get the installation's age key" in site.output and "Whoever can push" in site.output
+    assert (site.changed("install_git"), "on the network path" in site.output) == ([A], scheme == "http")
+
+
+def test_a_manager_that_is_off_loses_the_key_later() -> None:
+    site = with_source().follow("")
+    site.power(C, on=False)
+    with pytest.raises(RejectedError, match=f"skipped {C}"):
+        site.install()
+    assert f"{C} keeps the age key" in site.output
+    site.power(C, on=True)
+    site.install()
+    site.check_installed()
+
+
+def test_a_dry_run_counts_work_that_has_no_step() -> None:
+    site = installed([A])
+    assert not site.install(is_dry=True)
+    site.is_settled = False
+    assert site.install(is_dry=True)

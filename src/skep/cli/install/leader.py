@@ -37,7 +37,7 @@ class ApiLeader:
     _clients: dict[frozenset[SshTarget], Client] = field(default_factory=dict)
     _told: Sequence[str] = ()
     _unchecked: Collection[str] = ()
-    """The hosts of an adopted store whose names no server could tell before the plan."""
+    """The hosts of an adopted store that had no server to tell its names before the plan."""
     rebuilder: Rebuilder | None = None
     _rebuild_plan: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """Empty unless this install is a rebuild."""
@@ -60,11 +60,13 @@ class ApiLeader:
         self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], *, is_final: bool
     ) -> Preview:
         client, groups = self._client(servers) if servers else None, ["apply machines.yaml"]
-        self._unchecked = known if self.adopt else ()
+        self._unchecked = known if self.adopt and not client else ()
+        if client and self.adopt:
+            self.machines.await_names(client, known)
         try:
-            if client:
+            if client and not self.adopt:
                 self.machines.check_names(client, known)
-                self._unchecked = ()
+            if client:
                 groups = self.machines.plan(client, skipped)
         except Failure as error:
             if is_final and not is_outage(error):

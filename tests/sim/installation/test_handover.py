@@ -1,0 +1,240 @@
+"""An install hands the stacks over to the source, through the real API, on a simulated Swarm."""
+
+import asyncio
+import json
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from skep.cli import polling
+from skep.cli.commands.resume import resume
+from skep.cli.errors import Failure, NoServer, Refusal
+from skep.cli.install import machines, source
+from skep.cli.install.leader import ApiLeader
+from skep.cli.install.source import Handover
+from skep.installation.surroundings import Preview
+from skep.model.commit import CommitStack
+from skep.model.source import SourceOptions
+from skep.specs.endpoints import SshTarget
+from skep.specs.parse import SourceFile
+from tests.sim.installation.served_site import EXPECTED
+from tests.sim.installation.test_folder_stacks import DEPLOYED, KilledError
+from tests.sim.installation.test_rebuild import Admin, new_site
+from tests.sim.own_hosts import A, B, C, managers
+
+pytestmark = pytest.mark.slow
+
+OPTIONS = SourceOptions("git@example.org:ops/prod.git", interval_s=10)
+SERVERS = [SshTarget(A)]
+
+
+class Team:
+    """The folder has a shop without data. `after` is called with the method and path of each answered request."""
+
+    def __init__(self, admin: Admin, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.admin, self.git, self.setup = admin, admin.site.sim.git, {"skep.toml": "first"}
+        self.options: SourceOptions | None = OPTIONS
+        self.after: Callable[[str], object] = lambda _: None
+        self._call = admin._call
+        monkeypatch.setattr(admin, "_call", self._watched)
+        for module in (machines, source):
+            monkeypatch.setattr(module, "time", polling.time)
+        (admin.folder.stacks_path / "wiki/compose.yaml").unlink()
+        self.edit("1")
+        self.restart_server()
+
+    def _watched(self, method: str, path: str, *arguments: Any) -> Any:
+        response = self._call(method, path, *arguments)
+        self.after(f"{method} {path}")
+        return response
+
+    def restart_server(self) -> None:
+        self.admin.site.sim.source = self.options
+        self.admin.restart_server()
+        self.wait(10)
+
+    def edit(self, version: str) -> None:
+        self.admin.write("shop", web={"image": "web:1", "environment": {"VERSION": version}})
+
+    def push(self) -> None:
+        commit = self.git.push()
+        stacks = {stack.spec.name: CommitStack(stack.file, stack.spec, stack.mark) for stack in self.admin.read()}
+        self.git.commits[commit] = replace(self.git.commits[commit], stacks=stacks, setup=self.setup)
+
+    def leader(self, *, is_new: bool = False, rebuilds: bool = False) -> ApiLeader:
+        admin, file = self.admin, SourceFile("machines.yaml", json.dumps(managers(A, B, C)))
+        groups = machines.Machines("managers", file, lambda *_: None, adopt=False)
+        leader = ApiLeader(groups, admin.settings, admin.read(), "build", False, {frozenset(SERVERS): admin})
+        leader.handover = Handover(self.options, self.setup, is_new=is_new or rebuilds)
+        if rebuilds:
+            leader.rebuilder = admin.rebuilder()
+            leader.expect_rebuild([])
+        return leader
+
+    def preview(self) -> Preview:
+        return self.leader().preview(SERVERS, [], [A, B, C], is_final=True)
+
+    def is_up_to_date(self) -> bool:
+        preview = self.preview()
+        return preview.is_settled and not (preview.machines_differ or preview.content_differs)
+
+    def install(self, **flags: bool) -> list[str]:
+        self.admin.steps = []
+        self.leader(**flags).deliver(SERVERS, [], EXPECTED.settings, lambda: None)
+        return self.admin.steps
+
+    def wait(self, seconds: float = 90) -> None:
+        self.admin.run(asyncio.sleep(seconds))
+
+    def lasting_version(self) -> str:
+        self.wait()
+        spec = self.admin.site.site.swarm.services.named("shop_web").spec
+        return str(spec["TaskTemplate"]["ContainerSpec"]["Env"][0].removeprefix("VERSION="))
+
+    def source(self, name: str) -> Any:
+        return self.admin.get("/v1/source")[name]
+
+
+@pytest.fixture
+def team(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Team]:
+    with new_site(tmp_path) as admin:
+        yield Team(admin, monkeypatch)
+
+
+@pytest.fixture
+def synced(team: Team) -> Team:
+    team.push()
+    assert team.install() == DEPLOYED
+    assert (team.source("state"), team.admin.get("/v1/stacks/shop")["generation"]) == ("synced", 1)
+    return team
+
+
+def test_an_old_checkout_undoes_nothing_until_it_drops_the_source(synced: Team) -> None:
+    synced.edit("2")
+    synced.push()
+    assert (synced.lasting_version(), synced.is_up_to_date()) == ("2", True)
+    synced.edit("1")
+    assert "this folder's version is not deployed" in synced.preview().sections["Source"][1]
+    assert (synced.install(), synced.lasting_version()) == ([], "2")
+    synced.options = replace(OPTIONS, branch="next")
+    assert 'branch changes from "main" to "next"' in synced.preview().sections["Source"][1]
+    synced.options = None
+    assert "undoes each commit" in synced.preview().sections["Source"][1]
+    with pytest.raises(Failure, match="the leader still has a source"):
+        synced.install()
+    synced.restart_server()
+    assert (synced.install(), synced.lasting_version()) == (DEPLOYED, "1")
+
+
+def test_the_source_starts_only_with_a_branch_like_the_folder(team: Team) -> None:
+    with pytest.raises(Failure, match=r"cannot read the source: .* has no branch main"):
+        team.install()
+    team.push()
+    team.edit("2")
+    with pytest.raises(Failure, match="stack/shop: its files differ"):
+        team.install()
+    assert (team.lasting_version(), team.source("hasSynced"), team.is_up_to_date()) == ("2", False, False)
+    team.push()
+    assert (team.install(), team.source("hasSynced")) == ([], True)
+
+
+def test_an_install_ends_the_call_for_it_and_reports_an_outage(synced: Team) -> None:
+    synced.setup = {"skep.toml": "second"}
+    synced.push()
+    synced.wait()
+    assert (synced.source("needsInstall"), synced.is_up_to_date()) == (["skep.toml"], False)
+    synced.install()
+    synced.wait()
+    assert (synced.source("needsInstall"), synced.is_up_to_date()) == ([], True)
+    synced.git.is_reachable = False
+    with pytest.raises(Failure, match=r"cannot read the source: .*Connection refused"):
+        synced.install()
+    assert not synced.is_up_to_date()
+
+
+def test_nothing_is_deployed_if_the_state_cannot_be_read(synced: Team) -> None:
+    synced.edit("0")
+    synced.admin.faults["/v1/source"] = Refusal(409, {"error": "damaged"})
+    with pytest.raises(Failure, match="state cannot be read: damaged"):
+        synced.install()
+    assert synced.lasting_version() == "1"
+
+
+def at_request(number: int, act: Callable[[], object]) -> Callable[[str], object]:
+    numbers = count()
+    return lambda _: next(numbers) == number and act()
+
+
+def fail(error: BaseException) -> None:
+    raise error
+
+
+@pytest.mark.parametrize("request_number", range(4))
+def test_a_first_sync_in_flight_and_an_install_never_both_deploy(team: Team, request_number: int) -> None:
+    team.push()
+    team.git.delay_s = 20
+    team.admin.post("/v1/installation/servers", {"build": "build", "settings": {}, "setup": team.setup})
+    team.wait(1)
+    team.edit("2")
+    team.after = at_request(request_number, team.wait)
+    with suppress(Failure):
+        team.install()
+    expected = (DEPLOYED, "2", False) if request_number else ([], "1", True)
+    assert (team.admin.steps, team.lasting_version(), team.source("hasSynced")) == expected
+
+
+@pytest.mark.parametrize("post_number", range(7))
+def test_a_killed_handover_can_be_repeated(team: Team, post_number: int) -> None:
+    team.push()
+    kill = at_request(post_number, lambda: fail(KilledError()))
+    team.after = lambda request: request.startswith("POST") and kill(request)
+    with pytest.raises(KilledError):
+        team.install()
+    team.wait()
+    assert team.is_up_to_date() == team.source("hasSynced")
+    team.install()
+    assert (team.lasting_version(), team.source("state"), team.is_up_to_date()) == ("1", "synced", True)
+
+
+@pytest.mark.parametrize("flag", ["is_new", "rebuilds"])
+def test_a_new_swarm_gets_the_folder_and_leaves_git_alone(team: Team, flag: str, capsys) -> None:
+    team.push()
+    team.edit("2")
+    assert team.install(**{flag: True}) == DEPLOYED
+    resume(team.admin, dry_run=False, confirmed=True)
+    told = capsys.readouterr().out
+    assert ("has not finished" in told, "The source stays paused" in told) == (False, flag == "rebuilds")
+    team.install()
+    assert (team.lasting_version(), team.source("state"), team.git.reads + team.git.heads) == ("2", "paused", 0)
+    team.admin.post("/v1/source/resume", {})
+    assert team.lasting_version() == "1"
+
+
+def test_resume_warns_of_a_rebuild_that_has_only_begun(team: Team, capsys) -> None:
+    team.leader(rebuilds=True).apply_machines(SERVERS, [], [])
+    team.restart_server()
+    resume(team.admin, dry_run=True, confirmed=False)
+    assert "--restore` has not finished" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("options", [OPTIONS, None])
+def test_a_plan_with_a_gap_or_open_work_is_not_up_to_date(team: Team, options: SourceOptions | None) -> None:
+    (team.admin.folder.stacks_path / "shop/compose.yaml").unlink()
+    team.options, team.admin.site.sim.repositories, requests = options, {}, list[str]()
+    team.restart_server()
+    team.push()
+    team.install()
+    team.after = requests.append
+    assert team.is_up_to_date()
+    for number, request in enumerate(requests):
+        team.after = at_request(number, lambda: fail(NoServer("gone")))
+        assert not team.is_up_to_date(), request
+    team.admin.post("/v1/installation/announce")
+    assert not team.is_up_to_date()
+    team.install()
+    assert team.is_up_to_date()
