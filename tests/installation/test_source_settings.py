@@ -79,7 +79,10 @@ BAD_URLS = (
     ("text", "keys"),
     [
         *((f'url = "{url}"', "url") for url in BAD_URLS),
-        ('branch = "a b"\npath = "../a"\ninterval = 5\nprune = "no"\ntoken = "Zq7X"', "branch interval path prune token url"),
+        (
+            'branch = "a b"\npath = "../a"\ninterval = 5\nprune = "no"\ntoken = "Zq7X"',
+            "branch interval path prune token url",
+        ),
         ('url = 7\nbranch = ""\npath = "/a"\ninterval = "0s"\nca_file = [1]', "branch ca_file interval path url"),
         (f'{SSH}username = "ann"', "host_keys ssh_key_file username"),
         (f'{SSH}ssh_key_file = "Zq7X"\nhost_keys = []', "host_keys ssh_key_file"),

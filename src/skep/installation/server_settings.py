@@ -24,6 +24,7 @@ from skep.installation.folder import Folder
 from skep.installation.secrets import STORE_KEY, Secrets
 from skep.model.errors import Fault, InvalidError, SkepError, did_you_mean
 from skep.model.restic import Repository
+from skep.model.source import SourceOptions
 from skep.model.user_text import decode
 from skep.notify import apprise_process
 from skep.settings.definitions import PEER_PORT
@@ -33,7 +34,6 @@ from skep.settings.receivers import read_receivers
 from skep.settings.repositories import read_repositories
 from skep.settings.source import SOURCE_FILES, read_source
 from skep.source.login import pem_text
-from skep.model.source import SourceOptions
 from skep.specs.endpoints import listen_address
 from skep.store.swarm_format import KEY_BYTES_MIN
 

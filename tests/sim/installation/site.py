@@ -17,9 +17,9 @@ from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Preview, Program, Surroundings
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
 from skep.model.installation import Database, Membership, StoreKind, SwarmState
+from skep.model.source import SourceOptions
 from skep.planner.installation.survey import Consent
 from skep.settings.installed import AGE_KEY_FILE, KEY_FILE
-from skep.model.source import SourceOptions
 from skep.specs.endpoints import SshTarget
 from skep.specs.parse import SourceFile
 from tests.fakes.installed_host import FakeHost, FakeHosts

@@ -10,7 +10,19 @@ import pytest
 
 from skep.model.errors import SkepError
 from skep.model.installation import Database, ForeignSkep, StoreKind
-from tests.sim.installation.site import STORE_KEY, A, B, C, D, E, KilledError, Site, formed_by_hand, installed, with_source
+from tests.sim.installation.site import (
+    STORE_KEY,
+    A,
+    B,
+    C,
+    D,
+    E,
+    KilledError,
+    Site,
+    formed_by_hand,
+    installed,
+    with_source,
+)
 
 
 @dataclass(frozen=True)

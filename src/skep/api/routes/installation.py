@@ -1,6 +1,6 @@
 """The routes of `skep install` and `skep resume`."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Annotated
 
 from fastapi import APIRouter, Request
@@ -74,6 +74,12 @@ def installation_router(feature: InstallationFeature | None, pause: PauseFeature
             raise RefusedError("this server was not set up by `skep install`")
         return feature
 
+    _add_install_routes(router, installed)
+    _add_rebuild_routes(router, installed, pause, parser)
+    return router
+
+
+def _add_install_routes(router: APIRouter, installed: Callable[[], InstallationFeature]) -> None:
     @router.post("/announce", response_model=answer(ExpectedServers), operation_id="announce_install")
     async def announce() -> ExpectedServers:
         """Say that servers are about to change. For 30 minutes, a missing or different one is no new problem."""
@@ -99,6 +105,10 @@ def installation_router(feature: InstallationFeature | None, pause: PauseFeature
         """Test new secrets, and use those that open their repository. This can take minutes. See each `change`."""
         return await installed().repositories.deliver(body.offers(), who(request), may_create=body.may_create)
 
+
+def _add_rebuild_routes(
+    router: APIRouter, installed: Callable[[], InstallationFeature], pause: PauseFeature, parser: FileParser
+) -> None:
     @router.get("/pause", response_model=answer(PauseView), operation_id="get_site_pause")
     async def get_pause() -> PauseView:
         """Show whether the site is paused after a rebuild, and what a resume would start."""
@@ -129,5 +139,3 @@ def installation_router(feature: InstallationFeature | None, pause: PauseFeature
         """Forget these choices, so that no later deploy restores anything."""
         await installed().rebuilds.finish()
         return RebuildView()
-
-    return router

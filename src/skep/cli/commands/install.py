@@ -12,8 +12,8 @@ from skep.cli.errors import Failure
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import RESUME, Rebuilder
-from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.install.source import Handover, ignored_files
+from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import say
 from skep.installation.folder import Folder, shown
 from skep.installation.hosts.ssh_host import connected
@@ -70,7 +70,14 @@ def install(
     program = Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
     machines = Machines(before.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
     leader = ApiLeader(
-        machines, settings, stacks, program.build, allowed.adopt, no_backup=no_backup, handover=handover, rebuilder=rebuilder
+        machines,
+        settings,
+        stacks,
+        program.build,
+        allowed.adopt,
+        no_backup=no_backup,
+        handover=handover,
+        rebuilder=rebuilder,
     )
     with closing(leader), interruptible():
         outside = Surroundings(connected, leader, terminal, program, lock_holder("install"))

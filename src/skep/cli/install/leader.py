@@ -12,8 +12,8 @@ from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.cli.install.servers import announce_install, expect_servers, is_recorded
 from skep.cli.install.source import Handover
-from skep.cli.output import plain
 from skep.cli.install.stacks import StacksPlan, deliver_stacks, plan_stacks
+from skep.cli.output import plain
 from skep.cli.polling import reject_stale
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Preview

@@ -13,10 +13,10 @@ from http import HTTPStatus
 from pathlib import Path
 
 from skep.cli.client import Client
-from skep.cli.commands.source import PATH, PLAN_S
 from skep.cli.command_table import WAIT_S
-from skep.cli.install.machines import WHY
+from skep.cli.commands.source import PATH, PLAN_S
 from skep.cli.errors import Failure, Refusal
+from skep.cli.install.machines import WHY
 from skep.cli.install.servers import RESUME_SOURCE, SERVERS_PATH
 from skep.cli.output import INDENT, plain, say
 from skep.cli.polling import poll
@@ -118,7 +118,9 @@ class Handover:
                 yield f"Warning: {change}. The next sync acts on that, without a further plan"
 
     def _warnings(self) -> list[str]:
-        return [f"Warning: git ignores {plain(name)}, so the source reads its stack without it" for name in self.ignored]
+        return [
+            f"Warning: git ignores {plain(name)}, so the source reads its stack without it" for name in self.ignored
+        ]
 
     # --- The steps
 
@@ -202,4 +204,6 @@ def _require_same(plan: View, stacks: Sequence[FolderStack]) -> None:
             lines.append(INDENT + plain(f"stack/{stack['name']}: {'; '.join(stack['faults']) or 'its files differ'}"))
     if lines:
         heading = f"the source was not started, because commit {short(plan['commit']['id'])} differs from this folder:"
-        raise Failure("\n".join([heading, *lines, f"Push all files of these stacks, or pull the branch, and {_AGAIN}."]))
+        raise Failure(
+            "\n".join([heading, *lines, f"Push all files of these stacks, or pull the branch, and {_AGAIN}."])
+        )

@@ -12,8 +12,8 @@ import shlex
 from collections.abc import Mapping
 
 from skep.model.installation import SOURCE_CACHE
-from skep.settings.installed import AGE_KEY_FILE
 from skep.plugins.ssh import scripts as docker_scripts
+from skep.settings.installed import AGE_KEY_FILE
 
 REFUSED = 75
 """The exit code of a script that has changed nothing, because that would do harm."""
