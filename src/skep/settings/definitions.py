@@ -458,7 +458,7 @@ table, and outside an installation, a server uses the `docker login` of its own 
 
 ## Source
 
-With a source, the servers deploy the stacks from git. The managers then get the installation's key, and
+With a source, the servers deploy the stacks [from git](git.md). The managers then get the installation's key, and
 **whoever can push to the branch has root on all hosts**.
 
     [source]

@@ -566,6 +566,8 @@ export interface PauseView {
   schedules: Array<PausedSchedule>;
   heartbeats: Array<string>;
   repositories: Array<string>;
+  isRebuilding: boolean;
+  hasSource: boolean;
 }
 
 export interface PausedSchedule {
@@ -887,6 +889,7 @@ export interface ScheduleView {
 export interface ServersBody {
   build: string;
   settings: Record<string, string>;
+  setup?: Record<string, string>;
 }
 
 export interface ServiceChangeBody {
