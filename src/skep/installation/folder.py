@@ -6,8 +6,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from skep.installation.machines import FolderHost, read_hosts
-from skep.installation.marker import MACHINES_FILE, MARKER_FILE, Marker, damaged, find_marker, read_marker
+from skep.installation.marker import Marker, damaged, find_marker, read_marker
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError
+from skep.model.folder import MACHINES_FILE, MARKER_FILE
 from skep.model.state import Role
 from skep.model.user_text import decode
 from skep.specs.endpoints import SshTarget, is_address, ssh_target

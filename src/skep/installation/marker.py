@@ -9,17 +9,9 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from skep.model.errors import Fault, InvalidError, RefusedError
+from skep.model.folder import FORMAT, KIND, MACHINES_FILE, MARKER_FILE
 from skep.model.user_text import decode
 from skep.system.files import unreadable
-
-MARKER_FILE = "installation.json"
-MACHINES_FILE = "machines.yaml"
-
-KIND = "skep-installation"
-"""Tells the marker from another program's file of that name."""
-
-FORMAT = 1
-"""Of the whole folder. Raise it if an older skep would misread the folder, or drop a new field of the marker."""
 
 _PATTERNS = {
     "id": r"[\w-]+",

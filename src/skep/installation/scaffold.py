@@ -12,10 +12,11 @@ import pyrage
 
 from skep.installation.folder import PUBLIC_MODE, Folder, shown, writing
 from skep.installation.machines import HOSTS_PLUGIN, SWARM_FLAVOR
-from skep.installation.marker import MACHINES_FILE, MARKER_FILE, Marker
+from skep.installation.marker import Marker
 from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
-from skep.installation.secrets import KEY_FILE_VARIABLE, KEY_VARIABLE, STORE_KEY, STORE_KEY_BYTES, SUFFIX, key_path
+from skep.installation.secrets import KEY_FILE_VARIABLE, KEY_VARIABLE, STORE_KEY_BYTES, key_path
 from skep.model.errors import Fault
+from skep.model.folder import MACHINES_FILE, MARKER_FILE, STORE_KEY, SUFFIX
 from skep.model.state import Role
 from skep.specs.endpoints import SshTarget, ssh_endpoint
 from skep.specs.short_forms import name_fault

@@ -21,8 +21,9 @@ from cryptography.x509 import load_pem_x509_certificates
 
 from skep.docker.registry_auth import DOCKER_HUB
 from skep.installation.folder import Folder
-from skep.installation.secrets import STORE_KEY, Secrets
+from skep.installation.secrets import Secrets
 from skep.model.errors import Fault, InvalidError, SkepError, did_you_mean
+from skep.model.folder import STORE_KEY
 from skep.model.restic import Repository
 from skep.model.source import SourceOptions
 from skep.model.user_text import decode

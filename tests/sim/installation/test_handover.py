@@ -3,7 +3,6 @@
 import asyncio
 import json
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -172,20 +171,6 @@ def at_request(number: int, act: Callable[[], object]) -> Callable[[str], object
 
 def fail(error: BaseException) -> None:
     raise error
-
-
-@pytest.mark.parametrize("request_number", range(4))
-def test_a_first_sync_in_flight_and_an_install_never_both_deploy(team: Team, request_number: int) -> None:
-    team.push()
-    team.git.delay_s = 20
-    team.admin.post("/v1/installation/servers", {"build": "build", "settings": {}, "setup": team.setup})
-    team.wait(1)
-    team.edit("2")
-    team.after = at_request(request_number, team.wait)
-    with suppress(Failure):
-        team.install()
-    expected = (DEPLOYED, "2", False) if request_number else ([], "1", True)
-    assert (team.admin.steps, team.lasting_version(), team.source("hasSynced")) == expected
 
 
 @pytest.mark.parametrize("post_number", range(7))

@@ -18,13 +18,13 @@ from skep.cli.output import say
 from skep.installation.folder import Folder, shown
 from skep.installation.hosts.ssh_host import connected
 from skep.installation.installer import Installer
-from skep.installation.marker import MARKER_FILE
 from skep.installation.program import build_id, fetch
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings, read_settings
 from skep.installation.stack_files import read_stacks, setup_of
 from skep.installation.surroundings import Program, Surroundings
 from skep.model.errors import Fault, InvalidError
+from skep.model.folder import MARKER_FILE
 from skep.planner.installation.survey import Consent
 from skep.specs.compose.folder import FolderStack
 

@@ -9,7 +9,8 @@ import tty
 from skep.cli.errors import Failure
 from skep.cli.output import Table, emit, printing, say, show
 from skep.installation.folder import Folder, shown
-from skep.installation.secrets import STORE_KEY, STORE_KEY_BYTES, Secrets, previous_files, secret_names
+from skep.installation.secrets import STORE_KEY_BYTES, Secrets, previous_files, secret_names
+from skep.model.folder import STORE_KEY
 
 VALUE_BYTES_MAX = 500 * 1024 - 1
 """The largest secret that a Swarm accepts."""

@@ -22,8 +22,9 @@ from skep.cli.output import INDENT, plain, say
 from skep.cli.polling import poll
 from skep.cli.source_tables import short, state_text
 from skep.cli.tables import View
+from skep.model.folder import STACKS
 from skep.model.source import SourceOptions, SourceState, SyncAction
-from skep.specs.compose.folder import STACKS, FolderStack
+from skep.specs.compose.folder import FolderStack
 
 RETRY_S = 15.0
 """For a git server that the install has just deployed, or a change of leader."""
