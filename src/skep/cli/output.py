@@ -14,6 +14,7 @@ from unicodedata import combining, east_asian_width
 
 from skep.cli.errors import Failure
 from skep.model.phrases import NEXT_TRY
+from skep.model.user_text import plain as plain  # noqa: PLC0414 - commands take it from here
 
 Given = TypeVar("Given")
 
@@ -250,12 +251,6 @@ def moment(seconds: float) -> str:
     find the later columns of a table where they were."""
     text = time.strftime("%Y-%m-%d %H:%M:%S%z", time.localtime(seconds))
     return f"{text[:-2]}:{text[-2:]}".replace("+00:00", "Z")
-
-
-def plain(text: str) -> str:
-    """Reduce untrusted text from engines and plugins to one line without control characters."""
-    shown = "".join(one if one.isprintable() else " " for one in text)
-    return " ".join(shown.split())
 
 
 RESET = "\x1b[0m"

@@ -14,8 +14,6 @@ from skep.model.user_text import decode
 from skep.source.age_key import KEY_PATTERN, AgeKey
 from skep.system.files import lock_folder, unreadable, write_atomically
 
-__all__ = ["STORE_KEY", "SUFFIX"]
-
 STORE_KEY_BYTES = 32
 
 KEY_VARIABLE, KEY_FILE_VARIABLE = "SKEP_AGE_KEY", "SKEP_AGE_KEY_FILE"
