@@ -42,7 +42,7 @@ PARTS = (
     Part("infrakit", "InfraKit's protocol, programs and documents", "infrakit"),
     Part("hosts", "People's own hosts, over SSH", "engines/test_ssh_hosts.py contract/test_host_control.py"),
     Part("installation", "The folder, its secrets, and skep install", "installation"),
-    Part("source", "Deploys from git", "source contract/test_source.py"),
+    Part("source", "Deploys from git", "source planner/source contract/test_source.py"),
     Part("releases", "Rollouts, rollbacks, images and drift"),
     Part("stacks", "Stack files and their deploys", "specs/compose planner/stacks contract/test_url_probes.py"),
     Part("jobs", "Runs and schedules", "planner/runs"),

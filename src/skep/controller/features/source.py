@@ -16,7 +16,7 @@ from skep.controller.source.source import Source
 from skep.controller.source.standings import StackObserver
 from skep.model.errors import RefusedError
 from skep.model.source import SourcePause
-from skep.model.spec import Kind
+from skep.model.spec import Key, Kind
 from skep.planner.source.reports import advised, problems
 
 
@@ -50,12 +50,17 @@ class SourceFeature(Feature):
         for listeners in (self._records.listeners, self._servers.listeners, self._core.pause.listeners):
             listeners.append(alarm.ring)
         self._core.catalog.listeners.append(lambda key, _: alarm.ring() if key.kind is Kind.STACK else None)
-        self._records.listeners.append(self._report)
+        self._records.listeners.extend((self._report, self._renew_views))
         supervisor.repeat(SYNCS, self._step, alarm)
 
     async def _step(self) -> float:
         self._report()  # time alone can hand an outage to the user
         return await self._driver.step()
+
+    def _renew_views(self, _: str) -> None:
+        """A stack can get its commit without any change of its own, as in the first sync."""
+        for name in self._records.known.stacks:
+            self._core.status.cache.changed(Key(Kind.STACK, name))
 
     def _report(self, *_: object) -> None:
         self._core.publish(SYNCS, [*problems(self._records.site, self._records.known, self._core.clock.wall_s())])

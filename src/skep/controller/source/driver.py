@@ -22,14 +22,14 @@ from skep.model.source import SourceOptions, SourcePause, SourceRecord, SyncStat
 from skep.model.views import Caller
 from skep.planner.explain.installed_problems import is_installing
 from skep.planner.source import commits, progress
-from skep.planner.source.progress import ABSENT, BUSY, DETAIL_MAX, Blocked, Standings
+from skep.planner.source.progress import ABSENT, DETAIL_MAX, Blocked, Standings, Syncs
 from skep.planner.source.reports import title
 
 SYNCS = "the deploys from git"
 """The name of this work."""
 
 LOOK_S = 2.0
-"""The interval of steps while a stack is on its way."""
+"""The interval of steps while a stack is being deployed."""
 
 RETRY_S = 30.0
 """The interval of attempts while the git server, the cluster or an image is missing."""
@@ -73,15 +73,20 @@ class SourceDriver:
         """Returns the wall time of the next step."""
         await self._parts.hold_rebuilt_site()
         record = await self._records.get()
-        is_active = not (record.paused or await self._parts.awaits_install(record))
-        if is_active and (record.requests != self._served or self._clock.monotonic_s() >= self._poll_s):
+        is_due = record.requests != self._served or self._clock.monotonic_s() >= self._poll_s
+        if is_due and await self._is_active(record):
             await self._poll(record)
-        record, standings = await self._catch_up(record, is_active)
+        syncs, standings = await self._follow(record.stacks)
+        is_active = await self._is_active(record)  # an install may have begun meanwhile
+        record = await self._store(syncs, standings, is_active)
         if is_active and isinstance(self._newest, Commit) and record.commit == self._newest.info and not record.held:
             await self._start_due(record, self._newest, standings)
         wait_s = self._poll_s - self._clock.monotonic_s() if is_active else RETRY_S
-        is_busy = any(sync.state in BUSY for sync in record.stacks.values())
-        return self._clock.wall_s() + (min(wait_s, LOOK_S) if is_busy else wait_s)
+        is_deploying = any(sync.state is SyncState.DEPLOYING for sync in record.stacks.values())
+        return self._clock.wall_s() + min(wait_s, LOOK_S if is_deploying else RETRY_S)
+
+    async def _is_active(self, record: SourceRecord) -> bool:
+        return not (record.paused or await self._parts.awaits_install(record))
 
     # --- Observing
 
@@ -101,24 +106,27 @@ class SourceDriver:
         self._outage, self._served, self._poll_s = outage, record.requests, self._clock.monotonic_s() + wait_s
         self.polled_at_s = self.polled_at_s if outage else self._clock.wall_s()
 
-    async def _catch_up(self, record: SourceRecord, is_active: bool) -> tuple[SourceRecord, Standings]:
-        """Store the results of earlier work, and the work of the newest commit."""
-        observer, setup = self._parts.observer, (await self._parts.installed()).setup
-        standings = await observer.observe(
-            [name for name, sync in record.stacks.items() if sync.state is SyncState.DEPLOYING]
-        )
-        syncs = progress.followed(record.stacks, standings, self._clock.wall_s())
+    async def _follow(self, syncs: Syncs) -> tuple[Syncs, Standings]:
+        """Find the results of earlier work, and confirm its successes."""
+        observer = self._parts.observer
+        standings = await observer.observe([name for name, sync in syncs.items() if sync.state is SyncState.DEPLOYING])
+        syncs = progress.followed(syncs, standings, self._clock.wall_s())
         for name in (name for name, sync in syncs.items() if sync.state is SyncState.SYNCED):
             if (delivery := standings[name].delivery) and not delivery.confirmed:
                 confirmed = await observer.deliveries.confirm(name, delivery.mark)
                 standings = {**standings, name: replace(standings[name], delivery=confirmed)}
+        return syncs, standings
+
+    async def _store(self, syncs: Syncs, standings: Standings, is_active: bool) -> SourceRecord:
+        """Add the work of the newest commit, unless a request has come since its poll."""
+        setup = (await self._parts.installed()).setup
 
         def caught_up(stored: SourceRecord) -> SourceRecord:
             stored = replace(stored, stacks=syncs)
             is_current = is_active and not stored.paused and stored.requests == self._served
             return self._with_poll(stored, standings, setup) if is_current else stored
 
-        return await self._records.change(caught_up), standings
+        return await self._records.change(caught_up)
 
     def _with_poll(self, record: SourceRecord, standings: Standings, setup: Mapping[str, str]) -> SourceRecord:
         since_s = (record.outage_s or self._clock.wall_s()) if self._outage else 0.0

@@ -8,8 +8,9 @@ from skep.controller.source.driver import SourceDriver, SourceParts
 from skep.controller.source.plans import plan_sync
 from skep.controller.source.standings import version_of
 from skep.model.errors import RefusedError
-from skep.model.source import SourcePause, SourcePlanView, SourceRecord, SourceStackView, SourceView
-from skep.model.views import Caller
+from skep.model.source import SourcePause, SourcePlanView, SourceRecord, SourceStackView, SourceState, SourceView
+from skep.model.views import Caller, KeyView
+from skep.planner.explain.messages import DEPLOYED_ELSEWHERE
 from skep.planner.source.reports import state_of
 from skep.store.documents import SpecDocument
 
@@ -23,7 +24,7 @@ class Source:
     async def view(self) -> SourceView:
         options, record = self._parts.options, await self._records.get()
         state, detail = state_of(record)
-        if not record.paused and await self._parts.awaits_install(record):
+        if state in (SourceState.SYNCING, SourceState.SYNCED) and await self._parts.awaits_install(record):
             detail = "skep reads the branch once `skep install` has finished"
         stacks = (
             SourceStackView(name, sync.state, sync.commit.id, sync.detail) for name, sync in record.stacks.items()
@@ -45,8 +46,10 @@ class Source:
             polled_at_s=self._driver.polled_at_s,
         )
 
-    async def commit_of(self, stack: SpecDocument) -> str:
+    async def commit_of(self, stack: SpecDocument, view: KeyView) -> str:
         """The commit of a stack's present contents, also after a rollback. Empty if no commit has had them."""
+        if any(condition.reason == DEPLOYED_ELSEWHERE for condition in view.conditions):
+            return ""
         with suppress(RefusedError):
             if sync := (await self._records.get()).stacks.get(stack.key.name):
                 return sync.commits.get(version_of(stack.spec), "")

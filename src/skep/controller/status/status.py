@@ -53,7 +53,7 @@ class Status:
     ) -> None:
         self._schedules = schedules
         self.url_of: Callable[[Key], UrlView | None] = lambda key: None
-        self.commit_of: Callable[[SpecDocument], Awaitable[str]] | None = None
+        self.commit_of: Callable[[SpecDocument, KeyView], Awaitable[str]] | None = None
         self._store, self._catalog, self._observations, self._kinds = store, catalog, observations, kinds
         self._event_log, self._engines, self._secrets, self._wakeups = event_log, engines, secrets, wakeups
         self._clusters, self._static, self._clock = sources.clusters, sources.static, sources.clock
@@ -83,7 +83,7 @@ class Status:
 
     async def _completed(self, view: KeyView, document: SpecDocument) -> KeyView:
         if self.commit_of and document.key.kind is Kind.STACK:
-            view = replace(view, commit=await self.commit_of(document))
+            view = replace(view, commit=await self.commit_of(document, view))
         schedule, url = await self._schedules.of(document), self.url_of(document.key)
         return replace(view, schedule=schedule, url=url) if schedule or url else view
 

@@ -38,6 +38,7 @@ JITTER_S = 1.0
 _PATIENCE_S = {reason: rule.patience_s for reason, rule in RULES.items()} | {
     "ServerMissing": RESTART_S,
     "ServerDiffers": RESTART_S,
+    "CommitFailing": WAITING_S,
     "ClusterUnreachable": RETRYING_S,
     "MachineStopped": WAITING_S,
     "MachineLost": WAITING_S,

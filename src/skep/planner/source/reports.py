@@ -10,6 +10,7 @@ from skep.planner.explain.installed_problems import INSTALL, in_installation
 from skep.planner.explain.messages import EventText
 from skep.planner.explain.object_problems import listing
 from skep.planner.source.progress import BUSY, is_refused
+from skep.planner.stacks.deploy import TOLERATED_S
 
 SOURCE = "source"
 """The kind of its problems and events. Their subject is the installation."""
@@ -95,9 +96,17 @@ def advised(site: str, record: SourceRecord, problem: ProblemView) -> ProblemVie
     sync = record.stacks.get(problem.name) if problem.kind == "stack" else None
     if sync and sync.undone and problem.reason == "RollFailed":
         return _failure(site, record, sync.undone)
+    if problem.reason in TOLERATED_S and problem.kind == "workload" and _is_deploying(record, problem.name):
+        step = "the commit fails if this lasts"  # and is then the only alert
+        return replace(problem, attention=Attention.UNDER_WAY, reason="CommitFailing", next=step, next_at_s=0.0)
     if record.has_synced and problem.reason in _ADVICE and problem.kind != "group":
         return replace(problem, advice=_ADVICE[problem.reason].format(advice=problem.advice).strip())
     return in_installation(problem)
+
+
+def _is_deploying(record: SourceRecord, service: str) -> bool:
+    stacks = record.stacks.items()
+    return any(sync.state is SyncState.DEPLOYING and service.startswith(f"{name}_") for name, sync in stacks)
 
 
 def _problem(site: str, reason: str, cause: str, advice: str, command: str = "skep source status") -> ProblemView:
@@ -117,7 +126,8 @@ def _own_problems(site: str, record: SourceRecord, now_s: float) -> Iterator[Pro
         yield replace(problem, attention=attention, error=record.outage, since_s=record.outage_s, next="skep retries")
     if record.commit and (error := record.refusal or hold_text(record.held)):
         reason, cause = "CommitHeld" if record.held else "CommitRefused", f"{_short(record.commit.id)} changes no stack"
-        yield replace(_problem(site, reason, cause, "Push a correction."), error=error)
+        problem = _problem(site, reason, cause, "Push a correction.")
+        yield replace(problem, id=f"{problem.id}/{record.commit.id}", error=error)
     if record.needs_install:
         cause = f"the branch differs from the last install in {' and '.join(record.needs_install)}"
         advice = f"Pull the branch, and run `{INSTALL}`. If the installed version is the newer one, push that."

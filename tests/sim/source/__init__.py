@@ -1,0 +1,1 @@
+"""Deploys from git, on a simulated Swarm."""
