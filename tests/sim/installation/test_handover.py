@@ -3,6 +3,7 @@
 import asyncio
 import json
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -123,19 +124,37 @@ def test_an_old_checkout_undoes_nothing_until_it_drops_the_source(synced: Team) 
     synced.options = replace(OPTIONS, branch="next")
     assert 'branch changes from "main" to "next"' in synced.preview().sections["Source"][1]
     synced.options = None
-    assert "undoes each commit" in synced.preview().sections["Source"][1]
-    with pytest.raises(Failure, match="the leader still has a source"):
+    assert "stop following" in synced.preview().sections["Source"][0]
+    with pytest.raises(Failure, match="the leader has missed a change"):
         synced.install()
     synced.restart_server()
     assert (synced.install(), synced.lasting_version()) == (DEPLOYED, "1")
 
 
+def test_a_source_that_returns_has_a_new_handover(synced: Team) -> None:
+    synced.options = None
+    synced.restart_server()
+    synced.install()
+    synced.edit("2")
+    synced.push()
+    synced.edit("3")
+    synced.options = OPTIONS
+    with pytest.raises(Failure, match="no stack was deployed"):
+        synced.install()
+    synced.restart_server()
+    with pytest.raises(Failure, match="its files differ"):
+        synced.install()
+    assert synced.lasting_version() == "3"
+
+
 def test_the_source_starts_only_with_a_branch_like_the_folder(team: Team) -> None:
     with pytest.raises(Failure, match=r"cannot read the source: .* has no branch main"):
         team.install()
+    team.admin.write("blog")
     team.push()
     team.edit("2")
-    with pytest.raises(Failure, match="stack/shop: its files differ"):
+    (team.admin.folder.stacks_path / "blog").rename(team.admin.folder.stacks_path / "news")
+    with pytest.raises(Failure, match=r"(?s)blog: only the branch.*news: only the folder.*shop: its files differ"):
         team.install()
     assert (team.lasting_version(), team.source("hasSynced"), team.is_up_to_date()) == ("2", False, False)
     team.push()
@@ -171,6 +190,20 @@ def at_request(number: int, act: Callable[[], object]) -> Callable[[str], object
 
 def fail(error: BaseException) -> None:
     raise error
+
+
+@pytest.mark.parametrize("request_number", range(4))
+def test_a_first_sync_in_flight_and_an_install_never_both_deploy(team: Team, request_number: int) -> None:
+    team.push()
+    team.git.delay_s = 20
+    team.admin.post("/v1/installation/servers", {"build": "build", "settings": {}, "setup": team.setup})
+    team.wait(1)
+    team.edit("2")
+    team.after = at_request(request_number, team.wait)
+    with suppress(Failure):
+        team.install()
+    expected = (DEPLOYED, "2", False) if request_number else ([], "1", True)
+    assert (team.admin.steps, team.lasting_version(), team.source("hasSynced")) == expected
 
 
 @pytest.mark.parametrize("post_number", range(7))

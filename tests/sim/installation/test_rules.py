@@ -447,7 +447,7 @@ def test_a_manager_that_is_off_loses_the_key_later() -> None:
     site.power(C, on=False)
     with pytest.raises(RejectedError, match=f"skipped {C}"):
         site.install()
-    assert f"{C} keeps the age key" in site.output
+    assert f"{C} keeps the age key" in site.output and "undoes each commit" in site.output
     site.power(C, on=True)
     site.install()
     site.check_installed()

@@ -93,7 +93,7 @@ def _add_install_routes(router: APIRouter, installed: Callable[[], InstallationF
     @router.post("/servers", response_model=answer(ExpectedServers), operation_id="expect_servers")
     async def expect(body: ServersBody) -> ExpectedServers:
         """Say which servers an install has left. This ends its announcement."""
-        return await installed().servers.expect(ExpectedServers(body.build, body.settings, setup=body.setup))
+        return await installed().record_install(ExpectedServers(body.build, body.settings, setup=body.setup))
 
     @router.post("/repositories/plan", response_model=answers(RepositoryDelivery), operation_id="plan_repositories")
     async def plan(body: RepositoriesBody) -> Sequence[RepositoryDelivery]:

@@ -33,6 +33,7 @@ Expect = Callable[[Mapping[str, str]], None]
 """Records the servers, with this `setup`."""
 
 _AGAIN = "run `skep install` again"
+_OLD_LEADER = f"the leader has missed a change of [source]. Once its host answers, {_AGAIN}"
 
 
 def source_of(client: Client) -> View | None:
@@ -85,7 +86,7 @@ class Handover:
         try:
             view = source_of(client) if client else None
             if not self.options:
-                return SourcePlan(_removal(view), has_work=True) if view else SourcePlan()
+                return SourcePlan([f"stop following {plain(view['url'])}"], has_work=True) if view else SourcePlan()
             if client and view and (view["hasSynced"] or view["paused"]):
                 return self._compare(client, view, stacks)
             return SourcePlan([self._start(self.options), *self._warnings()], has_work=True)
@@ -136,8 +137,8 @@ class Handover:
         except Failure as error:
             expect({})
             raise Failure(f"no stack or repository was changed: the source's state cannot be read: {error}") from error
-        if view and not self.options:
-            raise Failure(f"no stack was deployed, because the leader still has a source. Once it answers, {_AGAIN}")
+        if bool(view) != bool(self.options):
+            raise Failure(f"no stack was deployed, because {_OLD_LEADER}")
         if not self.has_stacks:
             expect({})
             if view:
@@ -148,7 +149,7 @@ class Handover:
         if not self.options:
             return
         if (view := self._look(client)) is None:
-            raise Failure(f"the leader does not have [source] yet. Once its host answers, {_AGAIN}")
+            raise Failure(_OLD_LEADER)
         if view["paused"]:
             expect(self.setup)
             say(f"The source is paused, so its login was not tested. {RESUME_SOURCE}")
@@ -181,12 +182,6 @@ class Handover:
         raise Failure(f"the source has not synced yet: {state_text(view)}. See `skep source status`")
 
 
-def _removal(view: View) -> list[str]:
-    lines = [plain(f"stop following the branch {view['branch']} of {view['url']}")]
-    undone = "Warning: this folder's stacks replace the branch's. That undoes each commit that it lacks, so pull first"
-    return [*lines, undone] if view["hasSynced"] else lines
-
-
 def _read_branch(client: Client) -> View:
     """The source's plan, which changes nothing and retries no failed commit."""
     try:
@@ -198,13 +193,13 @@ def _read_branch(client: Client) -> View:
 
 
 def _require_same(plan: View, stacks: Sequence[FolderStack]) -> None:
-    """The first sync would otherwise undo a deploy that the user has just confirmed."""
-    names, lines = {stack.spec.name for stack in stacks}, []
-    for stack in plan["stacks"]:
-        if stack["name"] in names and stack["action"] in (SyncAction.DEPLOY, SyncAction.FAIL):
-            lines.append(INDENT + plain(f"stack/{stack['name']}: {'; '.join(stack['faults']) or 'its files differ'}"))
-    if lines:
+    """The first sync would otherwise undo a deploy that the user has confirmed, or make one that no plan has shown."""
+    names = {stack.spec.name for stack in stacks}
+    causes = dict.fromkeys(names - {stack["name"] for stack in plan["stacks"]}, "only the folder has it")
+    for stack in (stack for stack in plan["stacks"] if stack["action"] in (SyncAction.DEPLOY, SyncAction.FAIL)):
+        cause = "its files differ" if stack["name"] in names else "only the branch has it"
+        causes[stack["name"]] = "; ".join(stack["faults"]) or cause
+    if causes:
         heading = f"the source was not started, because commit {short(plan['commit']['id'])} differs from this folder:"
-        raise Failure(
-            "\n".join([heading, *lines, f"Push all files of these stacks, or pull the branch, and {_AGAIN}."])
-        )
+        lines = (INDENT + plain(f"stack/{name}: {causes[name]}") for name in sorted(causes))
+        raise Failure("\n".join([heading, *lines, f"Push all their files, or pull the branch, and {_AGAIN}."]))

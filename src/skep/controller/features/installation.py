@@ -9,10 +9,10 @@ from skep.controller.installation.repositories import RepositoryDeliveries
 from skep.controller.installation.servers import SERVERS, InstalledServers
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.documents import Documents
-from skep.model.installed import Installed
+from skep.model.installed import ExpectedServers, Installed
 from skep.model.rebuild import Rebuild
 from skep.planner.explain.installed_problems import in_installation
-from skep.store.documents import REBUILDS_PATH
+from skep.store.documents import REBUILDS_PATH, SOURCES_PATH
 
 
 class InstallationFeature(Feature):
@@ -20,6 +20,7 @@ class InstallationFeature(Feature):
 
     def __init__(self, core: Core, backups: BackupFeature, sets: SetFeature, own: Installed) -> None:
         world, monitor, clock = core.world, core.status.monitor, core.clock
+        self._core, self._own = core, own
         self._access, monitor.advise = core.repositories.access, in_installation
         self.servers = InstalledServers(own, core.store, world.ask_server, monitor, core.maintenance_records, clock)
         self.repositories = RepositoryDeliveries(
@@ -49,6 +50,14 @@ class InstallationFeature(Feature):
         self.gate = RebuildGate(
             rebuilds, core.catalog, world.clusters, core.pins, backups.transfers, sets.transfers, clock
         )
+
+    async def record_install(self, expected: ExpectedServers) -> ExpectedServers:
+        """An install without a source takes the stacks back. A later source then begins with a handover of its own."""
+        store, own = self._core.store, self._own
+        is_dropped = self._core.options.source is None and expected.settings.get(own.address) == own.digest
+        if is_dropped and (stored := await store.get(SOURCES_PATH + own.name)):
+            await store.delete(stored.key, version=stored.version, term=store.term)
+        return await self.servers.expect(expected)
 
     async def begin(self, *, is_restored: bool) -> None:
         await self._access.load()

@@ -110,9 +110,10 @@ def _source_notes(survey: Survey, plan: Plan) -> Iterator[str]:
         yield f"Whoever can push to the branch {source.branch} of {source.url} has root on all hosts."
         if source.url.startswith("http://"):
             yield "Warning: with http://, anyone on the network path can read the login and get root. Use HTTPS or SSH."
-    absent = [address for address in survey.wanted.managers if address in survey.skipped]
-    for address in absent if plan.hosts_of(Act.REMOVE_SOURCE) else ():
-        yield f"Warning: {address} keeps the age key until an install reaches it. If it leads, it deploys from git."
+    if plan.hosts_of(Act.REMOVE_SOURCE):
+        yield "Warning: without [source], this folder is deployed. That undoes each commit that it lacks: pull first."
+        for address in (address for address in survey.wanted.managers if address in survey.skipped):
+            yield f"Warning: {address} keeps the age key until an install reaches it. If it leads, it deploys from git."
 
 
 def shortfalls(survey: Survey, plan: Plan) -> Iterator[str]:
