@@ -50,7 +50,7 @@ def test_the_commented_settings_are_valid(tmp_path: Path) -> None:
     for name in ("alerts", "backup-password", "backup-s3"):
         secrets.put(name, b"https://example.org/hook")
     path = secrets.folder.settings_path
-    path.write_text(re.sub(r"(?m)^# (?=\[|\w+ = )", "", path.read_text()))
+    path.write_text(re.sub(r"(?m)^# (?=\[|\w+ = )", "", path.read_text().partition("# [source]")[0]))
     assert len(read_settings(secrets.folder, secrets).repositories) == 1
 
 

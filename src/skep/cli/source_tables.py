@@ -10,6 +10,11 @@ from skep.model.durations import duration_text
 
 _UNDER_WAY = ("pending", "waiting", "deploying", "removing")
 
+PATH = "/v1/source"
+
+PLAN_S = 600.0
+"""For a plan, the server fetches the branch, and asks the registries."""
+
 
 def short(commit: str) -> str:
     """Abbreviate a commit's ID, as events do."""

@@ -61,10 +61,9 @@ def install(
     folder, terminal, allowed = Folder.open(path), Terminal(is_confirmed=confirmed), Consent(**consent)
     if (empty or at_s) and not allowed.restore:
         raise Failure(f"{'--at' if at_s else '--start-empty'} needs --restore")
-    secrets, handover = Secrets.unlock(folder), Handover()
+    secrets = Secrets.unlock(folder)
     settings, stacks = _read(folder, secrets)
-    if settings.source:
-        handover = Handover(settings.source, setup_of(folder, secrets), ignored_files(folder.path), allowed.may_found)
+    handover = _handover(secrets, settings, allowed)
     rebuilder = Rebuilder(settings, stacks, terminal, empty, at_s) if allowed.restore else None
     before, wheels = folder.marker, wheels or os.environ.get("SKEP_WHEELS")
     program = Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
@@ -90,6 +89,13 @@ def install(
     say(_result(before.name, handover, has_changes=has_changes, is_dry=dry_run))
     if rebuilder and rebuilder.is_paused:
         say(RESUME)
+
+
+def _handover(secrets: Secrets, settings: FolderSettings, allowed: Consent) -> Handover:
+    if settings.source is None:
+        return Handover()
+    folder = secrets.folder
+    return Handover(settings.source, setup_of(folder, secrets), ignored_files(folder.path), is_new=allowed.may_found)
 
 
 def _result(name: str, handover: Handover, *, has_changes: bool, is_dry: bool) -> str:

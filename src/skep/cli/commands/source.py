@@ -8,15 +8,10 @@ from skep.cli.client import Client
 from skep.cli.errors import Failure
 from skep.cli.output import emit, flush, plain
 from skep.cli.polling import poll, wait_ended
-from skep.cli.source_tables import plan_lines, progress_text, short, state_text, status_lines
+from skep.cli.source_tables import PATH, PLAN_S, plan_lines, progress_text, short, state_text, status_lines
 from skep.cli.tables import View
 from skep.cli.wait import open_progress
 from skep.model.durations import duration_text
-
-PATH = "/v1/source"
-
-PLAN_S = 600.0
-"""For a plan, the server fetches the branch, and asks the registries."""
 
 GOES_ON = "The server goes on. See `skep source status`."
 

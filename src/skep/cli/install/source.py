@@ -14,13 +14,12 @@ from pathlib import Path
 
 from skep.cli.client import Client
 from skep.cli.command_table import WAIT_S
-from skep.cli.commands.source import PATH, PLAN_S
 from skep.cli.errors import Failure, Refusal
 from skep.cli.install.machines import WHY
 from skep.cli.install.servers import RESUME_SOURCE, SERVERS_PATH
 from skep.cli.output import INDENT, plain, say
 from skep.cli.polling import poll
-from skep.cli.source_tables import short, state_text
+from skep.cli.source_tables import PATH, PLAN_S, short, state_text
 from skep.cli.tables import View
 from skep.model.folder import STACKS
 from skep.model.source import SourceOptions, SourceState, SyncAction
