@@ -469,7 +469,11 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
     given = _from_file(document, config, faults) | outer
     words = {name: _words(row, flags, env) for name, row in _REPEATED.items()}
     settings = _settings(given, words, state_dir, config, faults, Path.read_bytes)
-    source = settings.source and settings.installation and with_key(settings.source, document["installation"], config)
+    source = (
+        with_key(settings.source, document["installation"], config)
+        if settings.source and settings.installation
+        else None
+    )
     if settings.source and not source:
         faults.append(given["source"].fault("is only for the folder of an installation: see `skep init`"))
     if faults:
