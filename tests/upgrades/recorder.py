@@ -17,7 +17,10 @@ from typing import Any
 
 import apsw
 
+from skep.docker.node_image import RESTIC_IMAGE
+from skep.model.upkeep import UpkeepRecord
 from skep.planner.render.service_spec import FORMAT
+from skep.store.documents import UPKEEP_PATH, decode
 from tests.e2e.machine import ask
 from tests.e2e.skep import Skep
 from tests.e2e.waiting import eventually
@@ -25,7 +28,7 @@ from tests.e2e.world import World
 from tests.engines.etcd import etcd_cluster
 from tests.engines.host import HostEngine, host_engine
 from tests.engines.ports import reserved_port
-from tests.upgrades import golden, stored
+from tests.upgrades import golden, laptop, stored
 from tests.upgrades.recorded import CONTENTS, CONTROLLER, HOME, digest, folder_of, observed
 from tests.upgrades.scenario import ROUTES, User, play
 
@@ -33,6 +36,12 @@ SETTINGS = f"""\
 controller = "{CONTROLLER}"
 engine = "unix://{HOME}/e.sock"
 web_listen = "off"
+backup_image = "{RESTIC_IMAGE}"
+
+[repositories.offsite]
+url = "{HOME}/repository"
+secrets = {{RESTIC_PASSWORD_FILE = "password"}}
+check = "never"
 
 [clusters.plain]
 endpoints = ["unix://{HOME}/e.sock"]
@@ -41,6 +50,7 @@ endpoints = ["unix://{HOME}/e.sock"]
 endpoints = ["unix://{HOME}/own/e.sock"]
 """
 
+SETS = "stacks/diary/backups?stored=true"
 STATE_FILES = ("skep.db", "skep.toml", "m/*.tags.json", "instances/*")
 
 UNREAD = frozenset({"TLSInfo", "RegistryConfig", "Plugins", "GraphDriver", "MaskedPaths", "ReadonlyPaths", "Warnings"})
@@ -70,17 +80,20 @@ def record(commit: str, target: Path) -> None:
         user = User(skep, HOME / "files")
         with _serving(skep):
             play(user, own)
+            eventually(lambda: _is_pruned(skep), True, poll_s=5)
             told = _told(skep) | {"commit": commit, "format": FORMAT, "commands": [*user.repeatable.values()]}
             skep.run("backup", str(target / "backup.db"))
         _copy(target / "state", *STATE_FILES)
-        documents = {"backup": _digests(target / "backup.db"), "sqlite": _documents(skep)}
+        documents = {"backup": _read(target / "backup.db"), "sqlite": _documents(skep)}
         documents["etcd"] = _move(skep, str(HOME), in_etcd := f"etcd://{etcd.endpoints[0]}")
         everything = etcd.call("kv/range", dict.fromkeys(("key", "range_end"), b64encode(b"\0").decode()))
         _write(target / "etcd.json", {one["key"]: one["value"] for one in everything["kvs"]})
         documents["swarm"] = _move(skep, in_etcd, "swarm://own")
         _copy(target / "state", "host-id")
         _copy(target, "files/*", "store.key")
-        _write(target / "told.json", told | {"documents": documents})
+        shutil.copytree(HOME / "laptop", target / "laptop")
+        digests = {store: {path: digest(value) for path, value in found.items()} for store, found in documents.items()}
+        _write(target / "told.json", told | {"documents": digests, "folder": laptop.facts(HOME / "laptop")})
         _write(target / "world.json", _world(user, own))
     (target / "specs.jsonl").write_text(golden.lines())
     _write(target / "samples.json", stored.encoded())
@@ -88,7 +101,7 @@ def record(commit: str, target: Path) -> None:
 
 def _server(host: HostEngine, own: HostEngine, peer: str) -> Server:
     HOME.mkdir(mode=0o700)
-    for folder in ("own", "files"):
+    for folder in ("own", "files", "repository"):
         (HOME / folder).mkdir()
     for name, engine in (("host", host), ("own", own)):
         (folder_of(HOME, name) / "e.sock").symlink_to(engine.folder / "docker.sock")
@@ -105,7 +118,7 @@ def _serving(skep: Server) -> Iterator[None]:
     skep.stop()
 
 
-def _move(skep: Server, source: str, store: str) -> dict[str, str]:
+def _move(skep: Server, source: str, store: str) -> dict[str, bytes]:
     """A server leads on the new store once, so that it has a lease, the servers' settings and the groups' homes."""
     skep.run("store", "copy", source, store)
     skep.settings["SKEP_STORE"] = store
@@ -128,19 +141,27 @@ def _told(skep: Server) -> dict[str, Any]:
     views = observed(skep.socket)
     histories = {key: ask(skep.socket, f"/v1/{key.replace('/', 's/')}/history") for key in views}
     answers = {route: ask(skep.socket, f"/v1/{route}") for route in ROUTES}
+    backups = ask(skep.socket, f"/v1/{SETS}")
+    answers[SETS] = {name: backups[name] for name in ("sets", "transfers", "lastProof")}
     assert all(answers.values()), answers
     return {"views": views, "histories": histories, "answers": answers}
 
 
-def _documents(skep: Server) -> dict[str, str]:
+def _is_pruned(skep: Server) -> bool:
+    """Otherwise a job would fall due in the recording."""
+    upkeep = decode(UpkeepRecord, _documents(skep)[f"{UPKEEP_PATH}offsite"])
+    return bool(upkeep.pruned_s) and not upkeep.has_garbage
+
+
+def _documents(skep: Server) -> dict[str, bytes]:
     """The documents of the current store, as the release reads them."""
     skep.run("backup", str(copy := HOME.with_name("documents.db")))
-    return _digests(copy)
+    return _read(copy)
 
 
-def _digests(backup: Path) -> dict[str, str]:
+def _read(backup: Path) -> dict[str, bytes]:
     with closing(apsw.Connection(str(backup), flags=apsw.SQLITE_OPEN_READONLY)) as store:
-        return {key: digest(value) for key, value in store.execute("SELECT key, value FROM document")}
+        return dict(store.execute("SELECT key, value FROM document"))
 
 
 def _copy(target: Path, *patterns: str) -> None:

@@ -8,11 +8,16 @@ import json
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from skep.cli.client import Client
+from skep.cli.install.stacks import deliver_stacks
 from tests.e2e.machine import docker
+from tests.e2e.shop import create_secret
 from tests.e2e.skep import Skep
 from tests.e2e.waiting import WITHIN_S, eventually
 from tests.e2e.world import World
+from tests.engines import restic
 from tests.engines.host import HostEngine
+from tests.upgrades import laptop
 
 IMAGE = "skep/web:1"
 WAIT = ("--wait", "--timeout", f"{WITHIN_S:g}s")
@@ -58,6 +63,7 @@ def play(user: User, own: HostEngine) -> None:
     user.skep.run("image", "example")
     user.skep.engine.docker("save", "-o", tar := str(own.folder / "image.tar"), IMAGE)
     own.docker("load", "-i", tar)
+    _deliver_and_back_up(user, own)
     manager = _form_swarm(user)
     _run_workloads(user)
     _release_and_roll_back(user)
@@ -67,6 +73,17 @@ def play(user: User, own: HostEngine) -> None:
     _leave_and_stop_stacks(user, own)
     user.skep.run("certs", "revoke", "ann")
     _pause(user, own)
+
+
+def _deliver_and_back_up(user: User, own: HostEngine) -> None:
+    """A stack arrives as from `skep install`, and gets a set with a dump and a proof. The restore marks its node."""
+    laptop.write(home := user.skep.state / "laptop")
+    restic.build_restic(own)
+    create_secret(own.folder / "docker.sock", "password", laptop.PASSWORD)
+    deliver_stacks(Client(user.skep.socket), [laptop.stacks(home)["diary"]], timeout_s=WITHIN_S)
+    for command in (["backup"], ["drill"], ["restore", "--yes", "--no-save"]):
+        user.skep.run("stack", *command, "diary", *WAIT)
+    user.secrets |= dict.fromkeys(own.docker("secret", "ls", "--quiet").split(), laptop.PASSWORD)
 
 
 def _group(name: str, allocation: object, role: str, zone: str) -> object:

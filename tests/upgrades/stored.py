@@ -17,9 +17,11 @@ from skep.api.revocations import CERTIFICATES_PATH, LINKS_PATH
 from skep.controller.loop.late_calls import LATE_PATH
 from skep.controller.operations.drain_queue import LABEL_MARK, MARK
 from skep.controller.repository.records import RESTORED_PATH
+from skep.controller.repository.site_pause import _SITE
 from skep.model.alerts import Outbox
 from skep.model.doctor import CheckupRecord
 from skep.model.hosts import HostRecord
+from skep.model.installation import Login, Stamp
 from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
 from skep.model.leadership import Home
 from skep.model.maintenance import Maintenance
@@ -62,7 +64,7 @@ KINDS: Mapping[str, type | None] = {
     documents.REBUILDS_PATH: Rebuild,
     documents.REPOSITORY_ACCESS_PATH: RepositoryAccess,
     documents.EXPECTED_SERVERS_PATH: ExpectedServers,
-    documents.PAUSES_PATH: PauseRecord,
+    documents.PAUSES_PATH + _SITE: PauseRecord,
     documents.UPKEEP_PATH: UpkeepRecord,
     documents.CHECKUPS_PATH: CheckupRecord,
     documents.URLS_PATH: UrlRecord,
@@ -77,8 +79,13 @@ KINDS: Mapping[str, type | None] = {
     **dict.fromkeys((documents.SWARMS_PATH, documents.PROBES_PATH, LATE_PATH, MARK, LABEL_MARK, RESTORED_PATH)),
     **dict.fromkeys((KEY_DOCUMENT, PEERS_DOCUMENT, HOST_KEYS, CERTIFICATES_PATH, LINKS_PATH)),
     documents.WRITE_TEST_PATH: None,
+    "stamp.json": Stamp,
+    "logins.json": Login,
 }
-"""The type of each document, by a path or prefix that today's code builds. None stands for plain bytes."""
+"""The type of each document, by a path or prefix that today's code builds. None stands for plain bytes.
+
+The last two are files that `skep install` leaves on the hosts.
+"""
 
 _BY_FOLDER = {path.partition("/")[0]: kind for path, kind in KINDS.items()}
 _PLAIN = {NoneType: None, bool: True, int: 3, float: 0.5, str: "text", bytes: b"bytes"}

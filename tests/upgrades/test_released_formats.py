@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, get_args, get_type_hints
 
 import pytest
@@ -12,7 +13,7 @@ from skep.planner.render import container_spec, service_spec
 from skep.specs.canonical import from_json, to_json
 from skep.store import documents
 from tests.fakes.tasks import with_defaults
-from tests.upgrades import stored
+from tests.upgrades import laptop, stored
 from tests.upgrades.golden import image_of, keyed_hash, lines, made_of, names_of
 from tests.upgrades.recorded import RECORDED, RELEASES, told_by
 
@@ -77,6 +78,17 @@ def test_every_kind_of_document_keeps_its_path_and_fields(release: str) -> None:
     samples = SAMPLES.get(release) or stored.encoded()
     assert samples.keys() - stored.KINDS.keys() == set()
     assert {field for path in samples for one in samples[path] for field in stored.unread(path, one.encode())} == set()
+
+
+@pytest.mark.parametrize("release", [*(one for one in RECORDED if "folder" in told_by(one)), "next"])
+def test_a_folder_opens_and_its_stacks_keep_their_marks(release: str, tmp_path: Path) -> None:
+    """With another mark, the next install or sync would deploy the stack, and undo a rollback by hand."""
+    if release == "next":
+        laptop.write(tmp_path / "first")
+        wanted, home = laptop.facts(tmp_path / "first"), (tmp_path / "first").rename(tmp_path / "moved")
+    else:
+        wanted, home = told_by(release)["folder"], RELEASES / release / "laptop"
+    assert stored.lost(wanted, laptop.facts(home), "folder") == []
 
 
 def test_the_next_recording_has_every_kind_of_document() -> None:

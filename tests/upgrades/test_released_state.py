@@ -9,8 +9,11 @@ from typing import Any
 
 import pytest
 
+from skep.cli.client import Client
+from skep.cli.install.stacks import plan_stacks
 from tests.conditions import until
 from tests.e2e.machine import ask
+from tests.upgrades import laptop
 from tests.upgrades.recorded import RECORDED, RELEASES, Object, digest, observed, told_by
 from tests.upgrades.stored import lost, unread
 from tests.upgrades.upgraded import STORES, WITHIN_S, Upgraded, upgraded
@@ -98,6 +101,10 @@ async def test_the_same_files_change_nothing_and_rotate_nothing(release: str) ->
         for command in told["commands"]:
             changes = json.loads(await skep.run(*map(skep.moved, command), "-o", "json"))
             assert {one["change"] for one in changes} == {"unchanged"}, changes
+        if "folder" in told:
+            delivered = [laptop.stacks(skep.recording / "laptop")["diary"]]
+            plan = await asyncio.to_thread(plan_stacks, Client(skep.socket), delivered)
+            assert [line for line in plan.lines if "diary" in line] == []
         assert await get(skep, "status?fresh=true")
         assert await shown(skep) == facts(told["views"])
 
