@@ -207,6 +207,7 @@ missing_dev_packages() {
   has chromium || printf '%s\n' chromium fonts-inter fonts-dejavu-core
   has pk12util || echo libnss3-tools
   has pebble || echo pebble
+  has pipx || echo pipx
   has npm || echo npm
   has docker-registry || echo docker-registry
   compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || echo postgresql

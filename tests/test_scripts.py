@@ -178,7 +178,7 @@ FOR_TESTS = (
     "need docker.io client iptables iproute2 busybox-static age curl git openssl shellcheck openssh-server etcd-server"
 )
 FOR_PARTS = (
-    "mmdebstrap vagrant chromium fonts-inter fonts-dejavu-core libnss3-tools pebble npm docker-registry postgresql"
+    "mmdebstrap vagrant chromium fonts-inter fonts-dejavu-core libnss3-tools pebble pipx npm docker-registry postgresql"
 )
 
 

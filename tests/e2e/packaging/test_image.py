@@ -16,6 +16,7 @@ from ruamel.yaml import YAML
 from skep import __version__
 from skep.docker.engine import DockerEngine
 from skep.docker.node_image import build_example_image
+from tests.e2e.packaging.artifacts import IMAGES, MANAGER, RELEASE, ROOT, build_images
 from tests.e2e.waiting import WITHIN_S, eventually
 from tests.engines import conda
 from tests.engines.certificates import Authority
@@ -24,24 +25,19 @@ from tests.engines.sshd import sshd
 
 pytestmark = pytest.mark.docker
 
-ROOT = Path(__file__).parents[3]
-UID = 4321
-BUILD_WITHIN_S = 600
+UID = 10001 if RELEASE else 4321
 ADDED_BYTES_MAX = 105_000_000
 """skep and its locked dependencies add 101 MB to the base, whose size depends on this host's Python."""
-MANAGER = "skep/swarm-cluster-state-manager"
 LOCKED = ("--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges")
 
 
 @pytest.fixture(scope="module")
 def images(host_engine: HostEngine) -> HostEngine:
-    """The engine, with both images on a base of this host's Python."""
-    subprocess.run(
-        [ROOT / "scripts" / "image", "--base", "host", "--uid", str(UID)],
-        env=os.environ | {"DOCKER_HOST": host_engine.endpoint},
-        check=True,
-        timeout=BUILD_WITHIN_S,
-    )
+    """The engine with both images: the release's, or new ones on a base of this host's Python."""
+    if RELEASE:
+        host_engine.docker("load", "-i", f"{RELEASE}/{IMAGES}")
+    else:
+        build_images(host_engine, "--base", "host", "--uid", str(UID))
     return host_engine
 
 
@@ -97,8 +93,8 @@ def test_it_reaches_an_engine_with_the_ssh_files_of_its_user(images: HostEngine,
 
 @pytest.mark.parametrize("image", ["skep/skep", MANAGER])
 def test_it_adds_little_to_its_base(images: HostEngine, image: str) -> None:
-    size, base = map(int, images.docker("image", "inspect", "-f", "{{.Size}}", image, "skep/base:host").split())
-    assert size - base < ADDED_BYTES_MAX
+    *added, _base = map(int, images.docker("history", "--human=false", "--format", "{{.Size}}", image).split())
+    assert 0 < sum(added) < ADDED_BYTES_MAX
 
 
 @pytest.mark.slow
