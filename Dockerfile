@@ -15,10 +15,11 @@ RUN python3 -m venv --without-pip /opt/skep \
     && uv pip install --quiet --no-deps --require-hashes --requirement requirements.lock
 COPY LICENSE README.md pyproject.toml ./
 COPY src src
-# Remove the build tools. Compile bytecode now, because the directory is read-only at run time.
+# Remove the build tools, and apsw's tests and programs. Compile bytecode now, because the directory is read-only at run time.
 # skep highlights no code, so the hundreds of lexers need no bytecode.
 RUN uv pip install --quiet --no-deps --no-build-isolation . \
     && uv pip uninstall --quiet editables hatchling pathspec pluggy trove-classifiers \
+    && rm -rf /opt/skep/lib/python3*/site-packages/apsw/tests /opt/skep/lib/python3*/site-packages/apsw/sqlite_extra_binaries \
     && python3 -m compileall -q -j 0 -x /pygments/lexers/ /opt/skep/lib
 
 FROM ${BASE} AS runtime

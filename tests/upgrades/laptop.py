@@ -36,7 +36,7 @@ x-skep:
 services:
   db:
     image: skep/web:1
-    entrypoint: [sh, -c, "echo row >/data/rows; trap 'exit 0' TERM; sleep 999999 & wait"]
+    entrypoint: [sh, -c, "echo row >/data/rows; trap 'exit 0' TERM; httpd -f -p 8080 & wait"]
     deploy: {endpoint_mode: dnsrr}
     healthcheck: {test: test -s /data/rows, interval: 2s, retries: 30}
     env_file: ../../secrets/env.age

@@ -27,7 +27,7 @@ pytestmark = pytest.mark.docker
 
 UID = 10001 if RELEASE else 4321
 ADDED_BYTES_MAX = 105_000_000
-"""skep and its locked dependencies add 101 MB to the base, whose size depends on this host's Python."""
+"""skep and its locked dependencies add about 100 MB to the base, which is one layer."""
 LOCKED = ("--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges")
 
 

@@ -59,7 +59,7 @@ def packages(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return Path(RELEASE) if RELEASE else build_packages(tmp_path_factory.mktemp("packages"))
 
 
-@pytest.mark.parametrize("origin", ["./clone", "git+file://{}"], ids=["clone", "url"])
+@pytest.mark.parametrize("origin", ["./clone", "git+file://localhost{}"], ids=["clone", "url"])
 @pytest.mark.parametrize("installer", INSTALL)
 def test_an_upgrade_gets_a_new_commit_of_the_same_version(installer: str, origin: str, tmp_path: Path) -> None:
     computer, clone = Computer(tmp_path), tmp_path / "clone"
