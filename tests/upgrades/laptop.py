@@ -25,6 +25,15 @@ secrets = {RESTIC_PASSWORD_FILE = "password"}
 username = "ann"
 password_file = "secrets/password.age"
 
+[source]
+url = "https://git.example.org/ops/own.git"
+branch = "live"
+path = "own"
+interval = "5m"
+prune = true
+username = "ann"
+password_file = "secrets/password.age"
+
 [notify.ops]
 url = "https://alerts.example.org"
 secret_file = "secrets/password.age"
