@@ -1,80 +1,112 @@
-"""Take the README's screenshots of the web page, on a real Swarm of three nodes. Needs root.
+"""Take the manual's screenshots of the web page on the tests' site. Needs root.
 
 .venv/bin/python -m scripts.screenshots [DIRECTORY]
 
-With a directory, it saves every screen there instead: light and dark, at desktop and phone width.
+With a directory, it also saves every screen there: light and dark, at desktop and phone width.
 """
 
 import json
 import os
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import product
 from pathlib import Path
 
-from playwright.sync_api import Browser, ViewportSize, expect
-from tests.e2e.skep import Skep
-from tests.e2e.specs import changed, document, quickstart
+from playwright.sync_api import Page, expect
+from ruamel.yaml import YAML
+from tests.e2e.laptop import Laptop, laptop
+from tests.e2e.site.customers import visiting
+from tests.e2e.site.installation import DOMAIN, FILES, NIGHTLY, Site, installed_site
+from tests.e2e.waiting import WITHIN_S
+from tests.engines.gitea import Gitea, gitea
 from tests.engines.host import host_engine
 from tests.web.browser import DESKTOP, PHONE, checked_page, chromium, visit
 
-DEMO = Path(__file__).with_name("demo")
-README_IMAGES = Path(__file__).parents[1] / "docs" / "images"
-SCREENS = ("overview", "service/shop_api", "service/search", "stack/shop", "group/workers", "apply/workload/mailer")
+IMAGES = Path(__file__).parents[1] / "docs" / "images"
+SCREENS = ("overview", "service/shop_db", "stack/shop", "data", "source")
 SETTLE_MS = 3000
-IMAGES = (
-    *("shop/frontend:5.1", "shop/api:2.3", "shop/api:2.4", "shop/db:16", "shop/search:8.1", "shop/mailer:1.2"),
-    *("ops/agent:1.8", "ops/metrics:3.2", "ops/proxy:3.0", "ops/proxy:3.1"),
-)
-PROXY = "{Name: proxy, Image: 'ops/proxy:VERSION', Count: 3, Updating: {Delay: 2h, ProgressDeadline: 8h}}"
-MAILER = "{Name: mailer, Image: 'shop/mailer:1.2', Count: 2}"
-SEARCH = "{Name: search, Image: 'shop/search:8.1', Count: 1, Constraints: ['node.labels.disk==ssd']}"
+LIMITS = {"web": {"cpus": "1", "memory": "256M"}, "uploads": {"memory": "128M"}, "db": {"cpus": "2", "memory": "512M"}}
 
 
-def populate(skep: Skep) -> None:
-    """Form a Swarm with two stacks, an unplaceable workload, a slow rollout and a paused workload."""
-    skep.run("image", "example")
-    for image in IMAGES:
-        skep.engine.docker("tag", "skep/web:1", image)
-    specs = changed(quickstart(skep), "[skep/web:1]", json.dumps(["skep/web:1", *IMAGES]), 2)
-    groups = [document(specs, "ID: managers"), document(specs, "ID: workers")]
-    skep.apply("\n---\n".join([*groups, MAILER, PROXY.replace("VERSION", "3.0")]))
-    shop = (DEMO / "shop.yaml").read_text()
-    deploy = ("stack", "deploy", "--wait", "-c", "-")
-    skep.run(*deploy, "monitoring", text=(DEMO / "monitoring.yaml").read_text())
-    skep.run(*deploy, "shop", text=changed(shop, "api:2.4", "api:2.3", 1))
-    skep.run(*deploy, "shop", "--why", "faster checkout", text=shop)
-    skep.run("workload", "pause", "mailer", "--why", "release freeze during the newsletter")
-    skep.changes("\n---\n".join([SEARCH, PROXY.replace("VERSION", "3.1")]))
+def write_shop(site: Site, release: int) -> None:
+    """The shop with limits, a dump and a drill. Only `web` changes with the release."""
+    shop, sets = (YAML(typ="safe").load(FILES / "shop" / name) for name in ("compose.yaml", "sets.yaml"))
+    services = shop["services"]
+    services["db"] |= sets.pop("services")["db"]
+    services["web"]["image"] = f"example/shop:{release}"
+    services["report"]["x-skep"]["schedule"] = "@every 2m"
+    for name, limits in LIMITS.items():
+        services[name]["deploy"]["resources"] = {"limits": limits}
+    site.laptop.write("stacks/shop/compose.yaml", json.dumps(shop | sets, indent=2))
+    site.laptop.write("stacks/shop/.env", f"DOMAIN={DOMAIN}\nRELEASE=1\nNIGHTLY={NIGHTLY}\n")
 
 
-def take(browser: Browser, link: str, screen: str, theme: str, viewport: ViewportSize, path: Path) -> None:
-    """Wait until the use of the nodes is measured, and save one screen."""
-    with checked_page(browser, viewport=viewport, color_scheme=theme, device_scale_factor=1.5) as page:
-        visit(page, link)
-        expect(page.locator(".node-load .sr-only")).to_have_count(0)
-        page.goto(f"{link.partition('#')[0]}#/{screen}")
-        page.wait_for_timeout(SETTLE_MS)
-        page.screenshot(path=path, full_page=viewport is PHONE)
+def deploy_from_git(site: Site, server: Gitea) -> None:
+    """Install the shop with a source, and push its second release."""
+    admin = site.laptop
+    write_shop(site, 1)
+    admin.skep("secret", "set", "git", text=server.ssh_key)
+    login = f'ssh_key_file = "secrets/git.age"\nhost_keys = ["{server.host_key}"]'
+    admin.write("skep.toml", f'[source]\nurl = "{server.ssh_url}"\ninterval = "10s"\n{login}\n', append=True)
+    server.push(admin.folder, "Add the shop")
+    admin.install()
+    write_shop(site, 2)
+    admin.skep("source", "status", "--wait-for", server.push(admin.folder, "Speed up the checkout"))
+
+
+@contextmanager
+def opened_page(admin: Laptop) -> Iterator[Page]:
+    """Follow the advice of `skep open`: start its tunnel, and visit its link."""
+    printed = admin.call("skep", "open")
+    tunnel = [word for word in printed.stderr.splitlines()[-1].split() if word != "-N"]
+    with admin.start(*tunnel, "echo open; cat") as ssh:
+        assert ssh.stdout
+        assert ssh.stdout.readline() == "open\n"
+        with (
+            admin.network.engine.network(),
+            chromium(timeout_s=WITHIN_S) as browser,
+            checked_page(browser, device_scale_factor=1.5) as page,
+        ):
+            visit(page, printed.stdout.strip())
+            yield page
+
+
+def take(page: Page, screen: str, path: Path, *, is_dark: bool = False, is_whole: bool = False) -> None:
+    """Save one screen."""
+    page.emulate_media(color_scheme="dark" if is_dark else "light")
+    page.evaluate("(screen) => location.hash = `#/${screen}`", screen)
+    page.wait_for_timeout(SETTLE_MS)
+    page.screenshot(path=path, full_page=is_whole)
+
+
+def take_all(page: Page) -> None:
+    """Wait for the measurements and for the problem of the last commit."""
+    expect(page.locator(".problem", has_text="example/shop:3")).to_be_visible()
+    expect(page.locator(".matrix")).not_to_contain_text("?")
+    take(page, "overview", IMAGES / "web-overview.png")
+    take(page, "service/shop_db", IMAGES / "web-service.png", is_dark=True)
+    page.set_viewport_size({"width": DESKTOP["width"], "height": 420})
+    take(page, "data", IMAGES / "web-data.png")
+    for folder, screen, theme, size in product(sys.argv[1:2], SCREENS, ("light", "dark"), (DESKTOP, PHONE)):
+        page.set_viewport_size(size)
+        path = Path(folder, f"{screen.replace('/', '-')}-{theme}-{size['width']}.png")
+        take(page, screen, path, is_dark=theme == "dark", is_whole=True)
 
 
 def main() -> None:
-    """Form the Swarm, take the screenshots, and remove everything."""
-    os.environ["FONTCONFIG_FILE"] = str(DEMO.absolute() / "fonts.conf")
-    with host_engine() as engine, chromium() as browser:
-        skep = Skep(engine, "10.20.0")
-        try:
-            skep.start()
-            populate(skep)
-            link = skep.run("open", "--print").strip()
-            if not sys.argv[1:]:
-                take(browser, link, "overview", "light", DESKTOP, README_IMAGES / "web-overview.png")
-                take(browser, link, "service/shop_api", "dark", DESKTOP, README_IMAGES / "web-service.png")
-                return
-            for screen, theme, viewport in product(SCREENS, ("light", "dark"), (DESKTOP, PHONE)):
-                name = f"{screen.replace('/', '-')}-{theme}-{viewport['width']}.png"
-                take(browser, link, screen, theme, viewport, Path(sys.argv[1]) / name)
-        finally:
-            skep.remove()
+    """Deploy, back up and drill the shop. Then push a release before its image is built."""
+    os.environ["FONTCONFIG_FILE"] = str(Path(__file__).absolute().with_name("fonts.conf"))
+    with host_engine() as engine, laptop(engine) as admin, installed_site(admin) as site, gitea(engine) as server:
+        deploy_from_git(site, server)
+        with visiting(site) as customers:
+            customers.await_served("2")
+            admin.skep("stack", "backup", "shop", "--wait")
+            admin.skep("stack", "drill", "shop", "--wait")
+            write_shop(site, 3)
+            server.push(admin.folder, "Add gift cards")
+            with opened_page(admin) as page:
+                take_all(page)
 
 
 if __name__ == "__main__":

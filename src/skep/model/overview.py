@@ -64,7 +64,7 @@ class Remedy:
 class ProblemView:
     """One cause of a difference between the specs and reality. Its `id` stays the same until it is resolved.
 
-    `kind` is workload, stack, group, node or cluster. `subject` is the ID of that item, and `name` its name.
+    `kind` is, for example, workload, stack, node or source. `subject` is the ID of that item, and `name` its name.
     `reason` has fixed values for programs. `cause` is for people. `error` quotes the engine or plugin.
     `next` is the next automatic step and `then` the one after it. Both may be empty, or have no set time.
     `advice` says what a user can do, and `command` is the command to start with.
@@ -198,6 +198,14 @@ class ServiceSummary:
 
 
 @dataclass(frozen=True, slots=True)
+class StackSummary:
+    """A stack. `id` is its name. `commit` is as in KeyView."""
+
+    id: str
+    commit: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class ServiceUse:
     """The cores and bytes that the service `id` uses: in total, and as the most of any one replica.
 
@@ -249,6 +257,7 @@ class Overview:
     replicas: tuple[ReplicaSummary, ...] = ()
     unmanaged: tuple[UnmanagedStackView, ...] = ()
     uses: tuple[ServiceUse, ...] = ()
+    stacks: tuple[StackSummary, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -263,6 +272,7 @@ class RemovedItems:
     replicas: tuple[str, ...] = ()
     unmanaged: tuple[str, ...] = ()
     uses: tuple[str, ...] = ()
+    stacks: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

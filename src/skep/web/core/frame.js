@@ -4,6 +4,7 @@ import { announce, byId, h, icon, patch } from "./dom.js";
 import { counted } from "./format.js";
 import { ATTENTION_LABELS } from "./parts.js";
 import { breadcrumbs, routerEvents } from "./router.js";
+import { hasSource } from "./source.js";
 import { load, save } from "./storage.js";
 import { byUrgency, store } from "./store.js";
 import { since } from "./time.js";
@@ -37,10 +38,13 @@ export function startFrame(signal) {
     drawBreadcrumbs();
     drawConnection();
     drawTab();
+    byId("source").hidden = !hasSource();
   };
   routerEvents.addEventListener("breadcrumbs", draw, { signal });
   store.subscribe(
-    (change) => (change.all || change.problems.size || change.clusters.size || change.groups.size) && draw(),
+    (change) =>
+      (change.all || change.problems.size || change.clusters.size || change.groups.size || change.stacks.size) &&
+      draw(),
     signal,
   );
   announceChanges(signal);

@@ -94,7 +94,7 @@ export function nameInStack({ id, stack }) {
 
 /** Whether the page has a screen for a problem's subject. @param {string} kind @param {string} id */
 export function hasScreen(kind, id) {
-  return kind === "node" ? store.nodes.has(id) : ["workload", "stack", "group", "volume"].includes(kind);
+  return kind === "node" ? store.nodes.has(id) : ["workload", "stack", "group", "volume", "source"].includes(kind);
 }
 
 /** A link to an item's screen, with its name as the text. @param {string} kind @param {string} id @param {Props} [props] */

@@ -15,7 +15,7 @@ import { countdown, localTimes, since } from "./time.js";
 
 const NAMES_SHOWN = 4;
 /** Commands whose output is one click away on this page. */
-const READS_ONLY = /^skep (wait|\w+ (describe|history|logs|ls))\b/;
+const READS_ONLY = /^skep (wait|source status|\w+ (describe|history|logs|ls))\b/;
 
 /** @param {ListedProblem} problem @param {Child} [button] The action that most probably helps. */
 export function problemRow(problem, button) {

@@ -559,6 +559,7 @@ export interface Overview {
   replicas: Array<ReplicaSummary>;
   unmanaged: Array<UnmanagedStackView>;
   uses: Array<ServiceUse>;
+  stacks: Array<StackSummary>;
 }
 
 export interface PauseView {
@@ -1183,6 +1184,11 @@ export interface StackServiceView {
 }
 
 export type StackStep = "queued" | "dump" | "fetch" | "copy" | "load" | "verify" | "finish" | "volumes" | "init" | "save" | "seal" | "abort" | "clean" | "done";
+
+export interface StackSummary {
+  id: string;
+  commit: string;
+}
 
 export interface StackTotalsView {
   created: number;

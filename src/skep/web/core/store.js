@@ -6,7 +6,8 @@ import { sortedBy } from "./format.js";
 /** @import { Child } from './dom.js' */
 /** @import { Attention, ClusterSummary, Event, GroupSummary, NodeSummary, Overview } from './schema.js' */
 /** @import { ProblemView, ReplicaSummary, ServiceSummary, ServiceUse, Session, UnmanagedStackView } from './schema.js' */
-/** @typedef {'problems' | 'clusters' | 'groups' | 'nodes' | 'services' | 'replicas' | 'unmanaged' | 'uses'} ListName */
+/** @import { StackSummary } from './schema.js' */
+/** @typedef {'problems' | 'clusters' | 'groups' | 'nodes' | 'services' | 'replicas' | 'unmanaged' | 'uses' | 'stacks'} ListName */
 /** @typedef {Overview & {removed?: Record<ListName, string[]>}} Update A snapshot, or a change if it has `removed`. */
 /** @typedef {ProblemView & {resolvedSeconds?: number}} ListedProblem */
 /**
@@ -71,6 +72,8 @@ class Store {
   nodes = new Map();
   /** @type {Map<string, ServiceSummary>} */
   services = new Map();
+  /** @type {Map<string, StackSummary>} */
+  stacks = new Map();
   /** @type {Map<string, ReplicaSummary>} */
   replicas = new Map();
   /** @type {Map<string, UnmanagedStackView>} */
@@ -207,6 +210,7 @@ class Store {
     merge(this.services, update.services, removed?.services, change.services);
     merge(this.unmanaged, update.unmanaged, removed?.unmanaged, change.unmanaged);
     merge(this.uses, update.uses ?? [], removed?.uses, change.uses); // An older leader lists none.
+    merge(this.stacks, update.stacks ?? [], removed?.stacks, change.stacks);
     this.#applyReplicas(update);
     if (isRegrouped || update.problems.length || removed?.problems.length) this.#applyProblems(update, newIds);
     this.version = update.version;
@@ -381,6 +385,7 @@ function emptyChange() {
     replicas: new Set(),
     unmanaged: new Set(),
     uses: new Set(),
+    stacks: new Set(),
     events: [],
     all: false,
   };

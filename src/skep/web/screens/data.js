@@ -26,7 +26,7 @@ const DATA = {
   title: "Volumes and paths",
   columns: [
     { title: "Name", cell: nameCell },
-    { title: "Used by", class: "name labelled", cell: ({ services }) => services.map(serviceLink) },
+    { title: "Used by", class: "name", cell: ({ services }) => services.map(serviceLink) },
     {
       title: "Cluster",
       class: "dim",
@@ -68,7 +68,9 @@ export function render(_argument, signal) {
       h(
         "p",
         { class: "dim" },
-        message("Disposable volumes are left out. `skep doctor` also finds files in the anonymous volumes of images."),
+        message(
+          "Disposable volumes and those declared on network storage are left out. `skep doctor` also finds files in the anonymous volumes of images.",
+        ),
       ),
     );
   }

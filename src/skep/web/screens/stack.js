@@ -7,17 +7,18 @@ import { builds, readyCount } from "../core/parts.js";
 import { RESOURCES, useCell } from "../core/resources.js";
 import { href } from "../core/router.js";
 import { scheduleLine } from "../core/runs.js";
+import { commitCode, commitLink, hasSource, syncBadge } from "../core/source.js";
 import { store } from "../core/store.js";
 import { urlLine } from "../core/urls.js";
 import { Description, Resource } from "./details/description.js";
-import { Pager, portList, section, Table } from "./details/lists.js";
+import { Pager, portList, properties, section, Table } from "./details/lists.js";
 import { revisionList } from "./details/revisions.js";
 import { DetailScreen } from "./details/screen.js";
 import { stackBackups } from "./details/stack-backups.js";
 import { objectPanel, problemNotes, readiness } from "./details/status.js";
 import { mayAffectVolumes, volumeList } from "./details/volumes.js";
 
-/** @import { KeyView, MemberView, ServiceSummary, StackServiceView } from "../core/schema.js" */
+/** @import { KeyView, MemberView, ServiceSummary, SourceView, StackServiceView } from "../core/schema.js" */
 /** @import { TableOptions } from "./details/lists.js" */
 
 /**
@@ -58,6 +59,8 @@ export function render(name, signal) {
   /** @type {Resource<StackServiceView[]>} */
   const published = new Resource(`${description.status.path}/services`, screen.redraw, signal);
   description.perRollout.push(published);
+  /** @type {Resource<SourceView>} */
+  const source = new Resource("/v1/source", screen.redraw, signal, ({ state }) => state === "syncing");
   const table = new Table(SERVICES, screen.redraw);
   const pagers = {
     volumes: new Pager(screen.redraw),
@@ -70,10 +73,14 @@ export function render(name, signal) {
     hasEvent: ({ key }) => key === `stack/${name}` || owns(key.replace("workload/", "")),
     isAffected: (change) =>
       change.problems.has(`stack/${name}`) ||
+      change.stacks.has(name) ||
+      [...change.problems, ...change.events.map(({ key }) => key)].some((key) => key.startsWith("source/")) ||
       [...change.services].some(owns) ||
       mayAffectVolumes(change, description.status.value?.volumes),
-    // The overview does not list a stack that has no services yet, so only the server knows whether it exists.
-    refresh: () => description.refresh(true),
+    refresh() {
+      description.refresh(true); // A new stack reaches the overview later, so only the server knows whether it exists.
+      if (hasSource() || source.value) source.refresh();
+    },
     content(events) {
       const { value: view, notFound, error } = description.status;
       const rows = serviceRows(name, view);
@@ -85,10 +92,11 @@ export function render(name, signal) {
       return {
         breadcrumbs: [{ label: name }],
         badge: readyCount("stack", name),
-        facts: [`stack of ${counted(rows.length, "service")}`, cluster && `cluster ${cluster}`],
+        facts: [`stack of ${counted(rows.length, "service")}`, cluster && `cluster ${cluster}`, commitLink(name)],
         status: objectPanel(description, { ...readiness(count, "service"), cluster, events }),
         main: table.draw(rows),
         side: [
+          sourceSection(name, source.value),
           urlList(rows),
           stackBackups(member, member?.policy),
           volumeList(view?.volumes, pagers.volumes),
@@ -112,6 +120,18 @@ function serviceRows(stack, view) {
     const member = members.get(id);
     return { id, name: member?.slot ?? id.slice(stack.length + 1), service: store.services.get(id), member };
   });
+}
+
+/**
+ * Says why the stack differs from the branch. After a failed commit, the stack itself can be healthy.
+ * @param {string} name
+ * @param {SourceView | undefined} source
+ */
+function sourceSection(name, source) {
+  const stack = source?.stacks.find((one) => one.name === name);
+  if (!stack || stack.state === "synced") return null;
+  const commit = h("a", { href: href("source", "") }, commitCode(stack.commit));
+  return section("Source", null, properties({ Commit: commit, State: syncBadge(stack), Detail: stack.detail }));
 }
 
 /** @param {Row[]} rows */

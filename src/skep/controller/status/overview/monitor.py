@@ -361,6 +361,7 @@ class Monitor:
         if (new.machines, new.is_unreachable) != (old.machines, old.is_unreachable):
             self.cluster_changed(new.cluster)
         self._feed.stage("groups", old.groups, new.groups)
+        self._feed.stage("stacks", old.stacks, new.stacks)
         self._feed.stage("services", old.services, new.services)
         self._feed.stage("replicas", old.replicas, new.replicas)
         self._stage_use(key, old.uses, new, self._measurements)

@@ -23,6 +23,7 @@ from skep.model.overview import (
     ReplicaSummary,
     ServiceSummary,
     ServiceUse,
+    StackSummary,
 )
 from skep.model.spec import GroupSpec, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, ConditionType, Life, Member
@@ -46,6 +47,7 @@ class ObjectSummary:
     generation: int = 0
     machines: tuple[tuple[str, bool], ...] = ()
     groups: tuple[GroupSummary, ...] = ()
+    stacks: tuple[StackSummary, ...] = ()
     services: tuple[ServiceSummary, ...] = ()
     replicas: tuple[ReplicaSummary, ...] = ()
     places: tuple[Place, ...] = ()
@@ -68,7 +70,9 @@ def summarise(
     summary = ObjectSummary(view.cluster, bool(seen and seen.observed.silent), view.generation, tasks=tasks_of(seen))
     shortfalls: tuple[Shortfall, ...] = ()
     is_unlisted = view.kind != Kind.STACK and (seen is None or EVERYTHING in seen.observed.silent)
-    if isinstance(spec, GroupSpec):
+    if view.kind == Kind.STACK:
+        summary.stacks = (StackSummary(view.name, view.commit),)
+    elif isinstance(spec, GroupSpec):
         summary.groups = (GroupSummary(view.name, view.cluster, view.role, view.desired, view.ready),)
         summary.machines = tuple((m.id, m.healthy) for m in seen.observed.members) if seen else ()
         shortfalls = tuple(_missing_machines(state, now))

@@ -32,7 +32,7 @@ import { timeline } from "./events.js";
 
 /** Further problems are collapsed. */
 const PROBLEMS_SHOWN = 3;
-const SHOWN_BY_PAGE = /^skep (wait|(workload|stack|group|job|volume) (describe|history|logs)) /;
+const SHOWN_BY_PAGE = /^skep (wait|(workload|stack|group|job|volume) (describe|history|logs)) |^skep source status$/;
 
 /** @param {Status} status */
 export function statusPanel(status) {

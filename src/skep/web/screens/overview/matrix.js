@@ -6,6 +6,7 @@ import { builds, link, nameInStack, readyCount } from "../../core/parts.js";
 import { RESOURCES, useCell } from "../../core/resources.js";
 import { href } from "../../core/router.js";
 import { scheduleLine } from "../../core/runs.js";
+import { commitLink } from "../../core/source.js";
 import { store } from "../../core/store.js";
 import { Excerpt } from "./list-controls.js";
 import { columnClass, emptyGroups, matrixHead } from "./matrix-head.js";
@@ -122,8 +123,9 @@ export class Matrix {
   /** @param {string} stack @param {ServiceSummary[]} services */
   #stackRow(stack, services) {
     const remark = stackRemark(services);
+    const commit = h("span", { class: "wide-only" }, " ", commitLink(stack));
     const name = stack ? link("stack", stack, { class: this.#search.isActive ? null : "row" }) : "Workloads";
-    const title = h("th", { scope: "rowgroup", colspan: 3 }, name, " ", h("span", { class: "dim" }, remark));
+    const title = h("th", { scope: "rowgroup", colspan: 3 }, name, " ", h("span", { class: "dim" }, remark), commit);
     const cells = this.#nodes.map((node) => h("td", { class: columnClass(node) }));
     return h("tr", { class: "stack-row" }, title, cells, h("td", null));
   }

@@ -79,8 +79,8 @@ class OverviewScreen {
 }
 
 /** @param {Change} change */
-function hasItems({ problems, clusters, groups, nodes, services, unmanaged, uses }) {
-  return [problems, clusters, groups, nodes, services, unmanaged, uses].some((ids) => ids.size > 0);
+function hasItems({ problems, clusters, groups, nodes, services, unmanaged, uses, stacks }) {
+  return [problems, clusters, groups, nodes, services, unmanaged, uses, stacks].some((ids) => ids.size > 0);
 }
 
 /** @param {Search} search */
@@ -100,5 +100,5 @@ function notice(search) {
 
 function legend() {
   const entries = Object.entries(STATE_LABELS).map(([state, label]) => h("span", null, stateSquare(state), label));
-  return h("p", { class: "legend", "aria-hidden": true }, entries);
+  return h("p", { class: "legend", "aria-hidden": true }, entries, h("span", null, "? not measured"));
 }

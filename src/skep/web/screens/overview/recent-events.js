@@ -20,5 +20,5 @@ export function recentEvents() {
 /** @param {string} key */
 function subject(key) {
   const [kind, name = key] = key.split("/");
-  return ["workload", "stack", "group"].includes(kind) ? link(kind, name) : h("b", null, name);
+  return ["workload", "stack", "group", "source"].includes(kind) ? link(kind, name) : h("b", null, name);
 }
