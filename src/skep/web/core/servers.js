@@ -82,7 +82,8 @@ async function move(last) {
 /** @param {LeaderView} view */
 function drawLeader({ server, role, leader, term, store: place }) {
   const lead = role === "leader" ? "skep leader" : leader ? `follows ${leader}` : "no leader";
-  patch(byId("server"), h("span", { title: `Term ${term}, store ${place}` }, h("b", null, server), ` · ${lead}`));
+  const parts = [h("b", null, server), h("span", { class: "wide-label" }, ` · ${lead}`)];
+  patch(byId("server"), h("span", { title: `Term ${term}, store ${place}` }, parts));
   byId("server").hidden = false;
 }
 
