@@ -178,7 +178,7 @@ class Resource:
         return [*line, (GREY, f"; {use['measured']} of {replicas} measured" if use["measured"] < replicas else "")]
 
     def _figure(self, use: Item, part: str) -> str:
-        return "≥" * (use["measured"] < use["replicas"]) + self.text(use[self.field + part])
+        return ("≥" if use["measured"] < use["replicas"] else "") + self.text(use[self.field + part])
 
 
 RESOURCES = (
