@@ -6,6 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from skep.cli.client import Client
+from skep.cli.errors import Refusal
 from skep.model.commit import CommitInfo
 from skep.model.errors import NotReadyError, SkepError, UnavailableError
 from skep.model.source import (
@@ -127,6 +129,16 @@ def test_the_texts_of_a_commit_stay_text(shell: Shell, front: FrontDouble) -> No
     front.source.planned = SourcePlanView("main", commit, plans, notes=("the source is paused",))
     status, plan = shell.skep("source", "status"), shell.skep("source", "plan")
     check_golden("source", f"{status.out}\n{plan.out}{plan.err}")
+
+
+def test_a_viewer_of_an_older_server_gets_no_source_line(shell: Shell, front: FrontDouble, monkeypatch) -> None:
+    def forbidding(client: Client, path: str, get=Client.get) -> object:
+        if path == "/v1/source":
+            raise Refusal(403, {"error": "this route requires skep:admin"})
+        return get(client, path)
+
+    monkeypatch.setattr(Client, "get", forbidding)
+    assert shell.skep("status").out.splitlines()[1] == ""
 
 
 def test_skep_status_has_a_line_only_with_a_source(shell: Shell, front: FrontDouble) -> None:

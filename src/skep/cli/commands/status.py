@@ -31,14 +31,14 @@ def status(client: Client, form: str) -> None:
 
 def _source(client: Client) -> list[str]:
     try:
-        return [source_tables.summary(client.get("/v1/source"))]
+        return [source_tables.summary(client.get(source_tables.PATH))]
     except Failure as error:
         return _omitted(error, "Cannot show the source")
 
 
 def _omitted(error: Failure, heading: str) -> list[str]:
-    """The status is worth printing without a part. A server that is older, or lacks the part, answers 404."""
-    is_absent = isinstance(error, Refusal) and error.status == 404
+    """The status is worth printing without a part. A server that lacks it answers 404, or 403 to a viewer."""
+    is_absent = isinstance(error, Refusal) and error.status in (403, 404)
     return [] if is_absent else f"{heading}: {plain(str(error))}".split("\n")
 
 
