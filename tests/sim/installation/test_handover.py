@@ -3,7 +3,7 @@
 import asyncio
 import json
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from skep.cli import polling
+from skep.cli.commands import source as commands
 from skep.cli.commands.resume import resume
 from skep.cli.errors import Failure, NoServer, Refusal
 from skep.cli.install import machines, source
@@ -24,7 +25,9 @@ from skep.specs.endpoints import SshTarget
 from skep.specs.parse import SourceFile
 from tests.sim.installation.served_site import EXPECTED
 from tests.sim.installation.test_folder_stacks import DEPLOYED, KilledError
-from tests.sim.installation.test_rebuild import Admin, new_site
+from tests.sim.installation.test_rebuild import BACK, Admin, new_site
+from tests.sim.installation.test_rebuild import admin as admin  # noqa: PLC0414 - a fixture
+from tests.sim.installation.test_rebuild import saved as saved  # noqa: PLC0414 - a fixture
 from tests.sim.own_hosts import A, B, C, managers
 
 pytestmark = pytest.mark.slow
@@ -34,7 +37,7 @@ SERVERS = [SshTarget(A)]
 
 
 class Team:
-    """The folder has a shop without data. `after` is called with the method and path of each answered request."""
+    """`after` is called with the method and path of each answered request."""
 
     def __init__(self, admin: Admin, monkeypatch: pytest.MonkeyPatch) -> None:
         self.admin, self.git, self.setup = admin, admin.site.sim.git, {"skep.toml": "first"}
@@ -42,10 +45,8 @@ class Team:
         self.after: Callable[[str], object] = lambda _: None
         self._call = admin._call
         monkeypatch.setattr(admin, "_call", self._watched)
-        for module in (machines, source):
+        for module in (commands, machines, source):
             monkeypatch.setattr(module, "time", polling.time)
-        (admin.folder.stacks_path / "wiki/compose.yaml").unlink()
-        self.edit("1")
         self.restart_server()
 
     def _watched(self, method: str, path: str, *arguments: Any) -> Any:
@@ -102,8 +103,12 @@ class Team:
 
 @pytest.fixture
 def team(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Team]:
+    """The folder has a shop without data."""
     with new_site(tmp_path) as admin:
-        yield Team(admin, monkeypatch)
+        (admin.folder.stacks_path / "wiki/compose.yaml").unlink()
+        team = Team(admin, monkeypatch)
+        team.edit("1")
+        yield team
 
 
 @pytest.fixture
@@ -170,9 +175,13 @@ def test_an_install_ends_the_call_for_it_and_reports_an_outage(synced: Team) -> 
     synced.wait()
     assert (synced.source("needsInstall"), synced.is_up_to_date()) == ([], True)
     synced.git.is_reachable = False
-    with pytest.raises(Failure, match=r"cannot read the source: .*Connection refused"):
+    synced.admin.post("/v1/installation/announce")
+    with pytest.raises(Failure, match=r"(?s)cannot read the source: .*Connection refused.*held back no step"):
         synced.install()
     assert not synced.is_up_to_date()
+    synced.git.is_reachable = True
+    synced.wait()
+    assert synced.is_up_to_date()
 
 
 def test_nothing_is_deployed_if_the_state_cannot_be_read(synced: Team) -> None:
@@ -231,6 +240,61 @@ def test_a_new_swarm_gets_the_folder_and_leaves_git_alone(team: Team, flag: str,
     assert (team.lasting_version(), team.source("state"), team.git.reads + team.git.heads) == ("2", "paused", 0)
     team.admin.post("/v1/source/resume", {})
     assert team.lasting_version() == "1"
+
+
+@pytest.mark.parametrize("is_pulled", [True, False])
+def test_a_rebuild_gets_its_data_back_without_git(admin: Admin, monkeypatch, is_pulled: bool) -> None:
+    """A stack that only the branch has must not start empty."""
+    team, wiki = Team(admin, monkeypatch), admin.folder.stacks_path / "wiki/compose.yaml"
+    team.push()
+    team.git.is_reachable = False
+    if not is_pulled:
+        wiki.unlink()
+    team.install(rebuilds=True)
+    back = {volume: rows for volume, rows in BACK.items() if is_pulled or volume != "wiki_pages"}
+    assert (admin.rows(), team.source("state")) == (back, "paused")
+    with pytest.raises(Refusal, match="`skep resume` first"):
+        admin.post("/v1/source/resume", {})
+    resume(admin, dry_run=False, confirmed=True)
+    team.git.is_reachable = True
+    with nullcontext() if is_pulled else pytest.raises(Failure, match="wiki did not succeed"):
+        commands.resume(admin, "", True, 120, "table")
+    assert (admin.rows(), admin.get("/v1/stacks/shop")["generation"]) == (back, 1)
+
+
+def test_a_rebuild_that_ends_after_a_sync_creates_no_repository(synced: Team) -> None:
+    synced.admin.run(synced.admin.site.set_url("s3:https://s3.example.org/mistyped"))
+    synced.restart_server()
+    with pytest.raises(Failure, match="--restore creates none"):
+        synced.install(rebuilds=True)
+
+
+def test_the_plan_says_pull_until_the_source_has_synced(team: Team) -> None:
+    def warns() -> bool:
+        return any("pull first" in line for line in team.preview().sections["Source"])
+
+    team.push()
+    assert warns()
+    team.install(is_new=True)
+    assert warns()
+    commands.resume(team.admin, "", True, 120, "table")
+    assert not warns()
+
+
+def test_an_abandoned_deploy_is_not_up_to_date(team: Team) -> None:
+    team.options = None
+    team.restart_server()
+    team.install()
+    assert team.is_up_to_date()
+    team.edit("2")
+    team.admin.faults["/v1/apply?large=true"] = KilledError()
+    with pytest.raises(KilledError):
+        team.install()
+    team.admin.post("/v1/stacks/shop/rollback", {})
+    team.wait()
+    preview = team.preview()
+    assert "no install has seen the folder's version succeed" in preview.sections["Stacks"][0]
+    assert (preview.content_differs, preview.sections["Unfinished"], preview.is_settled) == (False, [], False)
 
 
 def test_resume_warns_of_a_rebuild_that_has_only_begun(team: Team, capsys) -> None:

@@ -28,7 +28,7 @@ def set_secret(name: str, extra: tuple[str, ...], path: str | None, replace: boo
     """Encrypt a value from standard input or a prompt.
 
     A single line of text loses its line end, so `echo` adds nothing to a password. Other values are stored exactly.
-    The hosts get the value with the next `skep install`.
+    The hosts get the value with the next `skep install`. With a [source], push a stack's secret instead.
 
     \b
     Examples:

@@ -126,7 +126,9 @@ class ApiLeader:
         self.handover.pause_if_new(client)
         self.handover.hold(client, expect)
         if self.handover.has_stacks:
-            failures += dict.fromkeys(deliver_repositories(client, self.settings).values())
+            failures += dict.fromkeys(
+                deliver_repositories(client, self.settings, may_create=not self.rebuilder).values()
+            )
         elif self.rebuilder:
             self.rebuilder.deliver(client, require_lock, self._told, adopt=self.adopt, no_backup=self.no_backup)
         else:

@@ -33,6 +33,12 @@ Expect = Callable[[Mapping[str, str]], None]
 
 _AGAIN = "run `skep install` again"
 _OLD_LEADER = f"the leader has missed a change of [source]. Once its host answers, {_AGAIN}"
+_PULL = "Warning: this folder's stacks are deployed, even if the branch has newer ones: pull first"
+_CHECK = f"Push the folder, check [source] in skep.toml, and {_AGAIN}."
+_GOES_ON = (
+    "That has held back no step of this install, and the source keeps trying. Check the git server and the branch. If "
+    f"[source] in skep.toml is wrong, correct it, and {_AGAIN}."
+)
 
 
 def source_of(client: Client) -> View | None:
@@ -109,7 +115,7 @@ class Handover:
     def _start(self, options: SourceOptions) -> str:
         branch = f"the branch {options.branch} of {options.url}"
         if self.is_new:
-            return f"set up {branch}, and leave it paused. The stacks come from this folder"
+            return f"set up {branch}, and leave it paused"
         return f"follow {branch}. Push this folder first. From then on, `skep install` deploys no stack"
 
     def _move(self, view: View) -> Iterator[str]:
@@ -119,8 +125,10 @@ class Handover:
                 yield f"Warning: {change}. The next sync acts on that, without a further plan"
 
     def _warnings(self) -> list[str]:
+        """A push raises no serial, so nothing refuses an old checkout after the loss of a store."""
         return [
-            f"Warning: git ignores {plain(name)}, so the source reads its stack without it" for name in self.ignored
+            *(() if self.has_stacks else (_PULL,)),
+            *(f"Warning: git ignores {plain(name)}, so the source reads its stack without it" for name in self.ignored),
         ]
 
     # --- The steps
@@ -155,9 +163,9 @@ class Handover:
             return
         if self.has_stacks:
             expect(self.setup)
-            seen = _read_branch(client)
+            seen = _read_branch(client, _GOES_ON)
         elif is_delivered:
-            _require_same(_read_branch(client), stacks)
+            _require_same(_read_branch(client, _CHECK), stacks)
             expect(self.setup)
             seen = self._await_first_sync(client)
         else:
@@ -181,14 +189,12 @@ class Handover:
         raise Failure(f"the source has not synced yet: {state_text(view)}. See `skep source status`")
 
 
-def _read_branch(client: Client) -> View:
+def _read_branch(client: Client, advice: str) -> View:
     """The source's plan, which changes nothing and retries no failed commit."""
     try:
         return dict(next(poll(client, lambda: client.post(f"{PATH}/plan", {}, PLAN_S), say, outage_s=RETRY_S)))
     except Failure as error:
-        raise Failure(
-            f"the servers cannot read the source: {error}\nPush the folder, check [source] in skep.toml, and {_AGAIN}."
-        ) from error
+        raise Failure(f"the servers cannot read the source: {error}\n{advice}") from error
 
 
 def _require_same(plan: View, stacks: Sequence[FolderStack]) -> None:
