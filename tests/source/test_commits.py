@@ -7,9 +7,11 @@ import pytest
 
 from skep.installation.stack_files import read_stacks, setup_of
 from skep.model.commit import Commit, CommitRefusedError
-from skep.model.errors import Fault
+from skep.model.errors import Fault, UnavailableError
 from skep.model.folder import FORMAT, MARKER_FILE
+from skep.source.git_program import GitError
 from skep.source.git_source import LINE_MAX, GitSource
+from skep.specs.compose.reader import read_stack
 from tests.engines.git import commit, git
 from tests.engines.git_http import GitHttp
 from tests.installation.test_stack_files import SHOP, VALUE, with_secret
@@ -168,3 +170,23 @@ async def test_the_setup_follows_values_and_named_secrets(checkout: Checkout, so
     folder.machines_path.unlink()
     found = await pushed(checkout, source)
     assert (list(found.stacks), set(found.setup.values())) == (["shop"], {""})
+
+
+async def test_a_bug_in_the_reader_stops_one_stack_and_quotes_nothing(
+    checkout: Checkout, source: GitSource, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    error: Exception = KeyError("hunter2")
+
+    def read(files, name, host):
+        if name == "blog":
+            raise error
+        return read_stack(files, name, host)
+
+    monkeypatch.setattr("skep.specs.compose.folder.read_stack", read)
+    checkout.write("stacks/blog/compose.yaml", web())
+    found = await pushed(checkout, source)
+    [fault] = found.unreadable["blog"]
+    assert ([*found.stacks], "KeyError" in str(fault), "hunter2" in str(fault)) == (["shop"], True, False)
+    error = GitError("the disk has failed")
+    with pytest.raises(UnavailableError, match="the disk has failed"):
+        await source.read("main")

@@ -1,17 +1,21 @@
 """git gets its login and nothing else of this machine, and each failure names its cause."""
 
 import asyncio
+import os
+import pwd
 import subprocess
 import threading
 import traceback
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
 from skep.model.commit import Remote
 from skep.model.errors import UnavailableError
+from skep.source import login
 from skep.source.git_source import GitSource
 from tests.conditions import until
 from tests.engines.git_http import BASIC, PASSWORD, GitHttp, git_http
@@ -63,6 +67,17 @@ async def test_ssh_trusts_only_the_stated_host_keys(checkout: Checkout) -> None:
             assert f"offers ssh-ed25519 {fingerprint}." in await failure(
                 checkout.source(replace(remote, host_keys=keys))
             )
+
+
+@pytest.mark.slow
+async def test_a_url_may_have_the_form_of_scp(checkout: Checkout, monkeypatch: pytest.MonkeyPatch) -> None:
+    user = pwd.getpwuid(os.getuid())
+    with checkout.over_ssh() as remote:
+        monkeypatch.setattr(login, "_SSH", f"{login._SSH} -p {urlsplit(remote.url).port}")  # this form has no port
+        relative = await asyncio.to_thread(os.path.relpath, checkout.path, user.pw_dir)
+        source = checkout.source(replace(remote, url=(url := f"{user.pw_name}@127.0.0.1:{relative}")))
+        assert list((await source.read("main")).stacks) == ["shop"]
+    assert (await failure(source)).startswith(f"cannot read {url}: ")
 
 
 @pytest.mark.slow

@@ -1,7 +1,9 @@
 """Reads the files of a commit into stacks, with the reader of `skep install`."""
 
 import json
-from collections.abc import Iterable
+import traceback
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import PurePosixPath
@@ -11,6 +13,7 @@ from skep.model.errors import Fault, InvalidError, NotFoundError
 from skep.model.folder import FORMAT, KIND, MARKER_FILE, SECRETS, SUFFIX
 from skep.model.user_text import decode, plain
 from skep.source.age_key import AgeKey, stack_secret
+from skep.source.git_program import GitError
 from skep.source.setup import setup_digests
 from skep.source.tree import Tree
 from skep.specs.compose.folder import FolderFiles, read_folder
@@ -21,7 +24,7 @@ def read_commit(info: CommitInfo, tree: Tree, installation: str, age_key: str) -
     try:
         cluster, key = _identify(tree, installation, age_key)
         files = FolderFiles(tree.read, tree.entries, partial(_secret, tree, key), key.digest)
-        found, faults = read_folder(files, cluster)
+        found, faults = read_folder(files, cluster, _contained)
     except InvalidError as error:
         raise CommitRefusedError(info, _printable(error.faults)) from error
     stacks = {
@@ -30,6 +33,19 @@ def read_commit(info: CommitInfo, tree: Tree, installation: str, age_key: str) -
     }
     unreadable = {name if name.isprintable() else ascii(name): _printable(faults[name]) for name in faults}
     return Commit(info, stacks, unreadable, setup_digests(files))
+
+
+@contextmanager
+def _contained(place: str) -> Iterator[None]:
+    """Turn a bug of the reader into a fault of one stack. The error's text may quote a secret, so it is dropped."""
+    try:
+        yield
+    except (InvalidError, GitError):
+        raise
+    except Exception as error:
+        frame = traceback.extract_tb(error.__traceback__)[-1]
+        bug = f"{type(error).__name__} in {PurePosixPath(frame.filename).name}:{frame.lineno}"
+        raise InvalidError([Fault(f"cannot be read, because of a bug in skep ({bug})", file=place)]) from None
 
 
 def _identify(tree: Tree, installation: str, age_key: str) -> tuple[str, AgeKey]:

@@ -3,6 +3,7 @@
 import errno
 import posixpath
 from collections.abc import Callable, Collection
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 
 from skep.model.errors import Fault, InvalidError
@@ -45,15 +46,21 @@ class FolderStack:
     mark: str
 
 
-def read_folder(files: FolderFiles, cluster: str) -> tuple[list[FolderStack], dict[str, tuple[Fault, ...]]]:
-    """The valid stacks, and the faults of the others by name. Raises InvalidError if they cannot be listed."""
+def read_folder(
+    files: FolderFiles, cluster: str, guard: Callable[[str], AbstractContextManager[object]] = nullcontext
+) -> tuple[list[FolderStack], dict[str, tuple[Fault, ...]]]:
+    """The valid stacks, and the faults of the others by name. Raises InvalidError if they cannot be listed.
+
+    `guard` gets the place of each stack, and surrounds its reading.
+    """
     stacks, faults = list[FolderStack](), dict[str, tuple[Fault, ...]]()
     names = _entries(files, STACKS) if STACKS in _entries(files, ".") else []
     for name in names:
         place, (stem, suffix) = f"{STACKS}/{name}", posixpath.splitext(name)
         try:
             if entries := _entries(files, place, may_be_file=True):
-                stacks.append(_read_stack(name, entries, files, cluster))
+                with guard(place):
+                    stacks.append(_read_stack(name, entries, files, cluster))
             elif suffix in (".yaml", ".yml"):
                 fault = Fault(f"each stack needs a folder: move it to {STACKS}/NAME/compose.yaml", file=place)
                 faults[name if stem in names or stem in faults else stem] = (fault,)
