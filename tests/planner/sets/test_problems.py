@@ -93,3 +93,10 @@ def test_the_drill_of_an_older_set_replaces_no_proof(set_day: int, proven: str) 
     running = StoredStackTransfer(replace(drill, state=TransferState.RUNNING))
     document = StoredStackTransfers("shop", transfers=(running,), last_good=good, last_proof=proof)
     assert with_change(document, StoredStackTransfer(drill)).last_proof.id == proven
+
+
+@pytest.mark.parametrize(("release", "id"), [(3, "stack/shop"), (0, "stack/shop/Backup")])
+def test_a_held_deploy_covers_only_the_failed_backups_of_releases(release: int, id: str) -> None:
+    last, first = record_of("backup failed 1, backup failed 2").transfers
+    record = StackTransferRecord("shop", (replace(last, release=release), replace(first, release=2)))
+    assert [problem.id for problem in stack_problems(record, SHOP, {}, 3 * DAY)] == [id]

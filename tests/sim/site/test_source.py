@@ -67,7 +67,7 @@ async def test_a_failed_backup_fails_the_commit_until_a_sync(site: Installation)
     site.sim.git.push(TWO)
     assert ((await settled(site.sim)).state, image(site)) == ("failed", "web:1")
     await site.clock.sleep(150)
-    assert [alert.kind for alert in site.alerts()] == ["stack", "stack"], "the backup and the deploy, as by hand"
+    assert [(alert.reason, "no space left" in alert.error) for alert in site.alerts()] == [("DeployFailed", True)]
     site.sim.world.databases.failures.clear()
     await site.core.source.sync(ANN)
 

@@ -372,7 +372,9 @@ def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
 def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
     """A failed deploy is a problem of the stack only if no failed workload explains it, and it is not stopped."""
     own = {"SpecUnreadable", "LookFailed", "DeployedElsewhere", "StackRemoved", "ObjectMissing", "Held", "Preparing"}
-    if not view.stopped and not any(one.life == "failed" and one.health != "unknown" for one in view.members):
+    has_failed = any(one.life == "failed" and one.health != "unknown" for one in view.members)
+    is_on_trial = any(one.life == "deploying" and one.health == "healthy" for one in view.members)  # as between crashes
+    if not (view.stopped or has_failed or is_on_trial):
         own |= {"DeployFailed", "ServiceFailed"}
     return next((reason for reason in RULES if reason in own and reason in stated), "")
 

@@ -39,6 +39,8 @@ def stack_problems(
         lasts = covered and covered.members and kind is not RESTORE
         if failed and (lasts or abs(now_s - failed[0].ended_s) < SHOWN_S):
             problem = _problem(record, failed[0].cluster, kind, _FAILED[kind], f"its last {kind} failed")
+            if all(transfer.release for transfer in failed):  # the problem of the held deploy covers it, while it lasts
+                problem = replace(problem, id=f"{Kind.STACK}/{record.stack}")
             problems.append(replace(problem, error=failed[0].error, since_s=failed[-1].ended_s))
         elif covered and kind in starts and now_s >= (late_s := _overdue_s(record, kind, starts[kind], now_s)):
             last = next((transfer for transfer in record.transfers if transfer.kind is kind), None)
