@@ -146,10 +146,11 @@ class StackSync:
 
     generation: of the stack when the commit came, or 0. A later change by hand wins over a commit that waits.
     is_sent: the stack has had this content. is_by_hand: a user has changed the stack since the commit.
-    since_s: the start of the wait for an image, or for the URLs once it is sent.
+    since_s: the start of the wait for an image, for the URLs once it is sent, or for the end of its removal.
     uid: of the stack that the source has deployed. No other one is pruned.
     undone: the commit that skep has rolled back, until the next deploy.
     commits: of the versions in the stack's history, by the hash of their contents.
+    heirs: the new stacks that may be this removed one under another name, and have yet to succeed.
     """
 
     state: SyncState
@@ -163,6 +164,7 @@ class StackSync:
     uid: str = ""
     undone: str = ""
     commits: Mapping[str, str] = field(default_factory=dict)
+    heirs: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

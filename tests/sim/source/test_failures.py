@@ -64,6 +64,15 @@ async def test_an_unplaceable_first_deploy_has_only_its_usual_alert(site: Follow
 
 
 @scenario
+async def test_a_crashing_first_deploy_has_only_its_usual_alert(site: Followed) -> None:
+    assert await site.push(BROKEN) == "failed"
+    for _ in range(200):  # its container is up for a moment after each restart
+        await site.sleep(0.5)
+        assert "DeployFailed" not in [problem.reason for problem in await site.core.status.problems()]
+    assert (await site.push(ONE), [alert.reason for alert in await site.alerts()]) == ("synced", ["CrashLooping"])
+
+
+@scenario
 async def test_a_refused_commit_removes_nothing_and_is_read_once(site: Followed) -> None:
     await site.push(ONE)
     assert await site.push(refused="it has no folder prod") == "failed"
@@ -228,6 +237,20 @@ async def test_a_restored_store_pauses_the_source(site: Followed) -> None:
     assert ((await site.source.view()).state, await site.generation()) == ("paused", 1)
     await site.source.resume(BOB)
     assert (await site.result(), site.tasks()) == ("synced", tasks)
+
+
+@scenario
+async def test_a_restored_stack_is_not_synced_while_another_version_runs(site: Followed) -> None:
+    await site.push(ONE)
+    copy = await backup(site.sim)
+    await site.push(TWO)
+    site.sim.store = copy
+    await site.restart()
+    site.git.push(refused="it has no folder prod")
+    await site.source.resume(BOB)
+    await site.result()
+    assert (await site.push(ONE), site.images()) == ("failed", {"web": "web:2"})
+    assert (await site.sync(), site.images()) == ("synced", {"web": "web:1"})
 
 
 @scenario

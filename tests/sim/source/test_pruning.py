@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model.spec import Key
-from tests.sim.source.followed import BOB, UNBUILT, Followed, play, scenario, stack
+from tests.sim.source.followed import BAD, BOB, UNBUILT, Followed, play, scenario, stack
 from tests.sim.stack_files import SHOP, service
 
 ONE, BLOG, WIKI = stack(), stack("blog", "web:2"), stack("wiki")
@@ -61,14 +61,50 @@ async def test_a_commit_that_removes_most_stacks_is_held(site: Followed) -> None
     assert (await site.result(), await site.attention()) == ("synced", {})
 
 
+@pytest.mark.slow
 @scenario
-async def test_a_renamed_stack_serves_until_the_new_one_can_start(site: Followed) -> None:
-    await site.push(stack(ports=["80:80"]), BLOG)
-    site.git.push(stack("store", UNBUILT, ports=["80:80"]), BLOG)
-    await site.sleep(90)
+async def test_a_renamed_stack_serves_until_the_new_one_has_succeeded(site: Followed) -> None:
+    await site.push(ONE, BLOG)
+    assert (await site.push(BLOG, unreadable={"my store": "bad name"}), "web" in site.images()) == ("failed", True)
+    assert (await site.push(stack("store", BAD), BLOG), "web" in site.images()) == ("failed", True)
+    site.git.push(stack("store", UNBUILT), BLOG)
+    await site.restart()
+    await site.sleep(40)
     assert "web" in site.images()
     site.build()
     assert (await site.result(), {*site.images()}) == ("synced", {"store_web", "blog_web"})
+
+
+@scenario
+async def test_a_renamed_stack_keeps_its_port_until_a_user_removes_it(site: Followed) -> None:
+    await site.push(stack(ports=["80:80"]), BLOG)
+    assert (await site.push(stack("store", ports=["80:80"]), BLOG), await site.sync()) == ("failed", "failed")
+    assert await site.actions() == {"blog": "unchanged", "shop": "keep", "store": "fail"}
+    assert await site.attention() == {"CommitFailed": "needs-you", "NotInSource": "on-purpose"}
+    await site.core.commands.delete(SHOP, BOB)
+    await site.sleep(40)
+    assert (await site.result(), {*site.images()}) == ("synced", {"store_web", "blog_web"})
+
+
+@scenario
+async def test_a_stack_that_was_broken_before_holds_back_no_removal(site: Followed) -> None:
+    await site.push(ONE, BLOG, unreadable={"odd": "bad YAML"})
+    assert (await site.push(BLOG, unreadable={"odd": "bad YAML"}), {*site.images()}) == ("failed", {"blog_web"})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_reverted", [False, True])
+def test_a_removal_that_cannot_end_fails_the_commit(is_reverted: bool) -> None:
+    async def steps(site: Followed) -> None:
+        app = stack("app", networks=["edge"], top={"networks": {"edge": {"external": True, "name": "shop_default"}}})
+        await site.push(ONE, app)
+        assert (await site.push(app), await site.sync()) == ("failed", "failed")
+        assert "shop_default" in await site.detail()
+        await site.sleep(250)
+        assert [alert.reason for alert in await site.alerts()] == ["Held"]
+        assert await site.push(*((ONE, app) if is_reverted else (stack("app"),))) == "synced"
+
+    play(steps)
 
 
 @scenario

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import RefusedError
+from skep.model.spec import StackSpec
 from tests.fakes.engine import FakeEngine
 from tests.sim.source.followed import BAD, BOB, INTERVAL_S, UNBUILT, Followed, play, scenario, stack
 from tests.sim.stack_files import SHOP
@@ -120,14 +121,55 @@ async def test_a_plan_of_a_branch_changes_nothing(site: Followed) -> None:
     before, plan = (await site.source.view()).stacks, await site.source.plan("next")
     rows = {row.name: row for row in plan.stacks}
     assert [f"{name} {row.action}" for name, row in rows.items()] == [
-        *("blog unchanged", "late fail", "new deploy", "odd fail", "old remove", "shop deploy")
+        *("blog unchanged", "late fail", "new deploy", "odd fail", "old keep", "shop deploy")
     ]
-    assert (rows["shop"].plan.stack.totals.restarts, rows["old"].plan.stack.totals.removed) == (1, 1)
+    site.git.push(ONE, BLOG, stack("new"), branch="renamed")
+    [old] = (row for row in (await site.source.plan("renamed")).stacks if row.action == "remove")
+    assert (rows["shop"].plan.stack.totals.restarts, old.plan.stack.totals.removed) == (1, 1)
     assert rows["odd"].faults == ("stacks/odd/compose.yaml: bad YAML",)
     assert rows["late"].notes == ("a sync waits up to 30m for the images",)
     assert "A renamed stack starts with empty volumes" in plan.notes[0]
     await site.sleep(30)
     assert ((await site.source.view()).stacks, await site.generation()) == (before, 1)
+
+
+# --- Anonymous volumes
+
+
+def with_data(image: str, *others: str, mounts: tuple[str, ...] = (), **web: object) -> StackSpec:
+    top = {"volumes": {"data": {}, "more": {}, "cache": {"x-skep": {"disposable": True}}}}
+    return stack("shop", image, *others, volumes=["data:/data", *mounts], top=top, **web)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_refused"),
+    [
+        (with_data("web:2"), with_data("web:3"), True),
+        (with_data("web:2"), with_data("web:2", mounts=("more:/files",)), True),
+        (with_data("web:2"), with_data("web:2", deploy={"replicas": 0}), True),
+        (with_data("web:2"), with_data("web:3", mounts=("cache:/files",)), False),
+        (with_data("web:2"), with_data("web:2", "added", deploy={"labels": {"a": "b"}}), False),
+        (with_data("web:1"), with_data("web:3"), False),
+        (TWO, THREE, False),
+    ],
+    ids=["image", "mount", "scale", "disposable", "no restart", "unwritten", "cache"],
+)
+def test_only_a_user_gives_up_anonymous_data(before: StackSpec, after: StackSpec, is_refused: bool) -> None:
+    async def steps(site: Followed) -> None:
+        site.world.probes.image_volumes |= {f"web:{n}": {"/files": n > 1} for n in (1, 2, 3)}
+        await site.push(before)
+        tasks = site.tasks()
+        assert await site.push(after) == ("failed" if is_refused else "synced")
+        if is_refused:
+            assert (await site.sync(), site.tasks(), "files in /files" in await site.detail()) == (
+                "failed",
+                tasks,
+                True,
+            )
+            await site.by_hand(after)
+            assert await site.sync() == "synced"
+
+    play(steps)
 
 
 # --- Pauses

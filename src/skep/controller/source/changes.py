@@ -23,10 +23,11 @@ from skep.model.errors import (
     RejectedError,
     UnavailableError,
 )
-from skep.model.spec import Key, Kind, StackSpec
+from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
 from skep.model.views import ApplyOptions, Caller, DryRun, PlanView
 from skep.planner.source.progress import Blocked, Obstacle
 from skep.planner.stacks.delivery import held_back
+from skep.planner.volumes.real_mounts import UnsavedFiles, is_disposable
 from skep.specs.hidden_values import HiddenValues
 from skep.specs.parse import SourceFile
 from skep.specs.stack import request_text
@@ -54,12 +55,26 @@ def blocked_by(error: Exception, stacks: Sequence[CommitStack] = ()) -> Blocked:
 
 @dataclass(frozen=True, slots=True)
 class Checked:
-    """A stack that may be deployed, with the options of the source."""
+    """A stack that may be deployed, with the options of the source. `unsaved` files come with their new spec."""
 
     name: str
     mark: str
     file: SourceFile
     notes: tuple[str, ...]
+    unsaved: Sequence[tuple[UnsavedFiles, WorkloadSpec]]
+
+
+def _refuse_losses(stacks: Sequence[Checked], plans: Sequence[PlanView]) -> None:
+    services = {service.name: service for plan in plans if plan.stack for service in plan.stack.services}
+    way = "Only a deploy by hand does that; run `skep source sync` after it"
+    faults = [
+        Fault(f"{spec.name} would lose the files in {files.place}. {way}. To keep the files, {files.remedy}")
+        for stack in stacks
+        for files, spec in stack.unsaved
+        if services[spec.name].restarts or (spec.mode == "replicated" and spec.count < services[spec.name].replicas)
+    ]
+    if faults:
+        raise InvalidError(faults)
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +99,10 @@ class StackChanges:
                 "a new volume could start empty although it has backups, because its repository has not opened. "
                 "Run `skep install`, and then `skep source sync`"
             )
-        return [await self._check(stack, specs) for stack in stacks]
+        checked = [await self._check(stack, specs) for stack in stacks]
+        if any(stack.unsaved for stack in checked):
+            _refuse_losses(checked, await self.plan(checked))
+        return checked
 
     async def _check(self, stack: CommitStack, request: Sequence[StackSpec]) -> Checked:
         survey = await self._survey(stack.spec, request)
@@ -94,7 +112,9 @@ class StackChanges:
         losses = await self._losses(survey, orphans) if orphans else []
         spec = replace(stack.spec, rollback_on_failure=True, prune=bool(orphans) and not losses)
         notes = tuple(f"no service is pruned, because {loss}" for loss in losses)
-        return Checked(spec.name, stack.mark, SourceFile(stack.file, request_text(spec)), notes)
+        return Checked(
+            spec.name, stack.mark, SourceFile(stack.file, request_text(spec)), notes, await self._unsaved(survey)
+        )
 
     async def plan(self, stacks: Sequence[Checked]) -> tuple[PlanView, ...]:
         return await self.dry_runs.plan([stack.file for stack in stacks], ApplyOptions(cached_images=True))
@@ -133,6 +153,13 @@ class StackChanges:
         if survey.unreachable:
             raise UnavailableError(survey.unreachable)
         return survey
+
+    async def _unsaved(self, survey: Survey) -> list[tuple[UnsavedFiles, WorkloadSpec]]:
+        """As for a restart, only the files of services with a named volume count. Many images keep a cache there."""
+        specs = {spec.name: spec for spec in survey.workloads if spec.name in survey.services}
+        report = await self.mounts.look(survey.cluster.name, specs, wanted=lambda container, _: container.has_data)
+        found = ((files, specs[files.service]) for files in report.files if files.container.has_data)
+        return [(files, spec) for files, spec in found if not is_disposable(spec.mounts, files.path)]
 
     async def _losses(self, survey: Survey, services: Collection[str]) -> list[str]:
         """The reasons why no commit could undo the removal of these services."""

@@ -8,7 +8,7 @@ from skep.controller.source.driver import SourceParts
 from skep.model.commit import Commit, CommitStack
 from skep.model.durations import duration_text
 from skep.model.source import IMAGE_WAIT_S, SourcePlanView, SourceStackPlan, StackSync, SyncAction, SyncState
-from skep.planner.source.commits import accepted, assigned
+from skep.planner.source.commits import accepted, assigned, heirs_text
 from skep.planner.source.progress import DUE, GONE, Obstacle, Standings, Syncs, followed
 from skep.planner.source.reports import hold_text
 from skep.planner.stacks.delivery import needs_of
@@ -40,6 +40,8 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
             plans.append(await _removal(parts.changes, name))
         else:
             plans.append(_untouched(commit, name, sync))
+    failing = {plan.name for plan in plans if plan.action is SyncAction.FAIL}
+    plans = [_kept_for(sorted(failing.intersection(syncs[plan.name].heirs)), plan) for plan in plans]
     notes = [*_rename_notes(syncs, standings)]
     notes += ["the source is paused: nothing changes until `skep source resume`"] if record.paused else []
     return SourcePlanView(branch, commit.info, tuple(plans), hold_text(after.held), after.needs_install, tuple(notes))
@@ -68,6 +70,10 @@ async def _removal(changes: StackChanges, name: str) -> SourceStackPlan:
     except OBSTACLES as error:
         notes = ("the commit removes this stack",)
         return SourceStackPlan(name, SyncAction.FAIL, faults=blocked_by(error).faults, notes=notes)
+
+
+def _kept_for(heirs: Sequence[str], plan: SourceStackPlan) -> SourceStackPlan:
+    return SourceStackPlan(plan.name, SyncAction.KEEP, notes=(heirs_text(heirs),)) if heirs else plan
 
 
 def _untouched(commit: Commit, name: str, sync: StackSync) -> SourceStackPlan:

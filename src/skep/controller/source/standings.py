@@ -46,7 +46,8 @@ class StackObserver:
 
     async def _observe(self, document: SpecDocument, view: KeyView) -> Standing:
         if document.removed:
-            return Standing(document.uid)
+            holds = (found.message for found in view.conditions if found.type is ConditionType.WAITING)
+            return Standing(document.uid, failure="; ".join((*holds, *view.doing)))
         delivery = self.deliveries.view(document)
         standing = _with_rollout(_from_history(document, delivery), document, view)
         if standing.is_rolled_out and delivery and not (delivery.confirmed or delivery.replaced):

@@ -1,12 +1,15 @@
 """Turns a commit into work for each stack. `progress.py` follows that work."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from skep.model.commit import Commit, CommitInfo, CommitRefusedError
 from skep.model.errors import shortened
 from skep.model.source import EARLIER_MAX, SourceRecord, StackSync, SyncState
-from skep.planner.source.progress import ABSENT, DETAIL_MAX, GONE, Standing, Standings, Syncs, moved, reconsidered
+from skep.planner.source.progress import ABSENT, BUSY, DETAIL_MAX, GONE, Standing, Standings, Syncs, moved, reconsidered
+
+_BEGUN = (SyncState.WAITING, SyncState.DEPLOYING)
+"""Without `pending`, which each commit makes of a stack that was refused long ago."""
 
 
 def refused(record: SourceRecord, error: CommitRefusedError) -> SourceRecord:
@@ -64,7 +67,8 @@ def assigned(syncs: Syncs, commit: Commit, standings: Standings, *, prune: bool,
             after[name] = old if (old.mark, old.detail) == (new.mark, new.detail) else new
         else:
             after[name] = _removed(old if old.state in GONE else replace(new, undone=""), prune, retries)
-    return after
+    leaving = (name for name, sync in after.items() if sync.state is SyncState.REMOVING and standings[name].exists)
+    return after | {name: _with_heirs(after[name], after, commit.info) for name in leaving}
 
 
 def _declared(old: StackSync, new: StackSync, stack: Standing, retries: bool) -> StackSync:
@@ -81,6 +85,27 @@ def _declared(old: StackSync, new: StackSync, stack: Standing, retries: bool) ->
 
 def _removed(sync: StackSync, prune: bool, retries: bool) -> StackSync:
     if not prune:
-        return moved(sync, SyncState.ORPHANED, "no longer in the source, and stays because prune is off")
-    is_decided = sync.state is SyncState.REMOVING or (sync.state is SyncState.HELD and not retries)
+        detail = "no longer in the source, and stays because prune is off"
+        return moved(replace(sync, heirs=()), SyncState.ORPHANED, detail)
+    is_decided = sync.state is SyncState.REMOVING or (sync.state is SyncState.HELD and not (retries or sync.heirs))
     return sync if is_decided else moved(sync, SyncState.REMOVING)
+
+
+def _with_heirs(removed: StackSync, syncs: Syncs, commit: CommitInfo) -> StackSync:
+    """A new stack may be a renamed one, so the old one serves until that has succeeded, also over later commits."""
+    unfinished = {name: sync for name, sync in syncs.items() if sync.state in (BUSY - GONE) | {SyncState.FAILED}}
+    heirs = tuple(
+        name
+        for name, sync in unfinished.items()
+        if name in removed.heirs or (not sync.generation and (sync.commit == commit or sync.state in _BEGUN))
+    )
+    failed = [name for name in heirs if syncs[name].state is SyncState.FAILED]
+    return replace(moved(removed, SyncState.HELD, heirs_text(failed)) if failed else removed, heirs=heirs)
+
+
+def heirs_text(failed: Sequence[str]) -> str:
+    """Why a removed stack stays."""
+    return (
+        f"no longer in the source, and stays until its possible successor has succeeded: {', '.join(failed)}. "
+        "If that needs its ports or volumes, remove it with `skep stack rm`"
+    )

@@ -15,6 +15,14 @@ from skep.planner.stacks.delivery import Verdict, awaited_first, judge, needs_of
 DETAIL_MAX = 1000
 """Characters of a stack's stored errors. A plan has all of them."""
 
+REMOVAL_S = 300.0
+"""A longer removal needs a user. It waits without end for a network that another stack uses."""
+
+_DOUBTS = {
+    Verdict.INCOMPLETE: "parts of it are missing from the Swarm",
+    Verdict.RESTORED: "its state was restored from a backup, and no sync has deployed it since",
+}
+
 DUE = frozenset({SyncState.PENDING, SyncState.WAITING})
 BUSY = DUE | {SyncState.DEPLOYING, SyncState.REMOVING}
 GONE = frozenset({SyncState.REMOVING, SyncState.ORPHANED, SyncState.HELD})
@@ -23,12 +31,12 @@ GONE = frozenset({SyncState.REMOVING, SyncState.ORPHANED, SyncState.HELD})
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """A stack as the server has it. The default is one that does not exist. One that is being deleted has only a `uid`.
+    """A stack as the server has it. The default is one that does not exist. Nor does one that is being deleted.
 
     versions: the hashes of the contents in its history. `delivered` is that of its `delivery`.
     changed_in: the generation in which a request gave it the present contents, or 0.
     undone: the failure for which skep has rolled back the delivery.
-    reasons: those of its conditions. failure: why it needs a user.
+    reasons: those of its conditions. failure: why it needs a user, or what its deletion waits for.
     silent_urls: describes the URLs that have yet to answer. remark: a limit of its success.
     """
 
@@ -100,10 +108,9 @@ def next_requests(syncs: Syncs, standings: Standings, specs: Sequence[StackSpec]
 
 
 def next_removals(syncs: Syncs, standings: Standings) -> list[str]:
-    """A new stack may be a renamed one, so the old one serves until that deploy has ended."""
-    if any(sync.state in BUSY - GONE and not sync.generation for sync in syncs.values()):
-        return []
-    return [name for name, sync in syncs.items() if sync.state is SyncState.REMOVING and standings[name].exists]
+    """The due removals that wait for no new stack."""
+    due = (name for name, sync in syncs.items() if sync.state is SyncState.REMOVING and not sync.heirs)
+    return [name for name in due if standings[name].exists]
 
 
 def attempted(sync: StackSync, blocked: Blocked | None, now_s: float) -> StackSync:
@@ -144,7 +151,9 @@ def followed(syncs: Syncs, standings: Standings, now_s: float) -> Syncs:
     seen = {name: standings.get(name, ABSENT) for name in syncs}
     is_rolling = any(sync.state is SyncState.DEPLOYING and not seen[name].is_rolled_out for name, sync in syncs.items())
     after = {
-        name: sync if sync.state in GONE else _followed(sync, seen[name], now_s, is_rolling)
+        name: _leaving(sync, seen[name], now_s)
+        if sync.state in GONE
+        else _followed(sync, seen[name], now_s, is_rolling)
         for name, sync in syncs.items()
         if sync.state not in GONE or (sync.uid == seen[name].uid and seen[name].changed_in <= sync.generation)
     }
@@ -167,11 +176,19 @@ def _followed(sync: StackSync, stack: Standing, now_s: float, is_rolling: bool) 
     match verdict:
         case Verdict.REPLACED | Verdict.ABANDONED:
             return _by_hand(sync, stack, has_succeeded=verdict is Verdict.REPLACED)
-        case Verdict.INCOMPLETE:
-            return moved(sync, SyncState.FAILED, "parts of it are missing from the Swarm")
+        case Verdict.INCOMPLETE | Verdict.RESTORED:
+            return moved(sync, SyncState.FAILED, _DOUBTS[verdict])
         case Verdict.UNCONFIRMED:
             return _rolled_back(sync, stack) if stack.undone else _awaited(sync, stack, now_s, is_rolling)
     return moved(sync, SyncState.SYNCED, stack.remark)
+
+
+def _leaving(sync: StackSync, stack: Standing, now_s: float) -> StackSync:
+    if stack.exists or sync.state is not SyncState.REMOVING:
+        return sync
+    sync = replace(sync, since_s=sync.since_s or now_s, heirs=())
+    detail = ": ".join(filter(None, (f"its removal has not ended within {duration_text(REMOVAL_S)}", stack.failure)))
+    return moved(sync, SyncState.HELD, detail) if now_s - sync.since_s >= REMOVAL_S else sync
 
 
 def _by_hand(sync: StackSync, stack: Standing, *, has_succeeded: bool) -> StackSync:

@@ -152,11 +152,11 @@ def _stack_problem(site: str, name: str, sync: StackSync) -> ProblemView | None:
         problem = _problem(site, "ChangedByHand", f"stack {name} was {sync.detail}", advice)
         return replace(problem, attention=Attention.ON_PURPOSE)
     match sync.state:
-        case SyncState.ORPHANED:
+        case state if state is SyncState.ORPHANED or (state is SyncState.HELD and sync.heirs):  # an heir has the alert
             advice = "Remove the stack, or bring its folder back."
             problem = _problem(site, "NotInSource", f"stack {name} is {sync.detail}", advice, remove)
             return replace(problem, attention=Attention.ON_PURPOSE)
-        case SyncState.HELD:
+        case SyncState.HELD if not sync.since_s:  # a removal that has begun has the problems of its stack
             advice = "Save what you need, and remove the stack by hand. `skep source sync` checks again."
             problem = _problem(site, "PruneHeld", f"stack {name} stays, although {commit} removes it", advice, remove)
             return replace(problem, error=sync.detail)
