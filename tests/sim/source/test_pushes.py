@@ -176,6 +176,13 @@ def test_only_a_user_gives_up_anonymous_data(before: StackSpec, after: StackSpec
 
 
 @scenario
+async def test_a_resume_without_a_pause_shows_no_earlier_success(site: Followed) -> None:
+    await site.push(ONE)
+    site.git.push(TWO)
+    assert (await site.source.resume(BOB)).state == "syncing"
+
+
+@scenario
 async def test_a_pause_holds_pushes_and_outlasts_the_leader(site: Followed) -> None:
     await site.push(ONE)
     assert (await site.source.pause(BOB)).detail == "paused by bob: an incident"

@@ -82,7 +82,8 @@ class Source:
                 "the site is paused after `skep install --restore`. If the old site is gone for good, run "
                 "`skep resume` first"
             )
-        if (await self._records.get()).paused:
-            await self._records.change(lambda record: replace(record, paused=None, requests=record.requests + 1))
+        was_paused = (await self._records.get()).paused
+        await self._records.change(lambda record: replace(record, paused=None, requests=record.requests + 1))
+        if was_paused:
             await self._records.announce("SourceResumed", attribution(by.who, by.why))
         return await self.view()
