@@ -269,6 +269,13 @@ def test_a_rebuild_that_ends_after_a_sync_creates_no_repository(synced: Team) ->
         synced.install(rebuilds=True)
 
 
+def test_a_resume_without_a_pause_awaits_the_newest_commit(synced: Team) -> None:
+    synced.edit("2")
+    synced.push()
+    commands.resume(synced.admin, "", True, 120, "table")
+    assert synced.admin.get("/v1/stacks/shop")["generation"] == 2
+
+
 def test_the_plan_says_pull_until_the_source_has_synced(team: Team) -> None:
     def warns() -> bool:
         return any("pull first" in line for line in team.preview().sections["Source"])
