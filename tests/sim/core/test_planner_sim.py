@@ -27,6 +27,8 @@ NUMBERED = {
 """What only numbered members come to."""
 OF_HOSTS = {NoteKind.HOST_DOWN}
 """test_own_hosts.py covers these."""
+OF_SWARM_TASKS = {NoteKind.SERVER_EXITED}
+"""test_service_alerts.py covers these."""
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 
@@ -53,7 +55,7 @@ def test_the_simulation_sees_every_kind_of_action_reason_and_note() -> None:
 
     for seed in range(100):
         run(seed, watched)
-    assert {*ActionKind, *Reason, *NoteKind} - seen == NUMBERED | OF_HOSTS
+    assert {*ActionKind, *Reason, *NoteKind} - seen == NUMBERED | OF_HOSTS | OF_SWARM_TASKS
 
 
 def test_a_seed_gives_the_same_run_each_time() -> None:
