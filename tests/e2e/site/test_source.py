@@ -109,8 +109,10 @@ def rest(site: Site, server: Gitea, _: Customers) -> None:
     requests for that image do not count, nor does the greeting with which Docker begins each lookup.
     """
     hub, before = site.laptop.network.hub, (site.containers(), history(site))
+    assert "/v2/example/shop/manifests/2" in hub.requests()
+    for host in site.hosts:  # or the scheduled job pulls it later, on a host without a replica
+        host.docker("pull", "example/shop:2")
     earlier = hub.requests()
-    assert "/v2/example/shop/manifests/2" in earlier
     await_polls(server, 100)
     asked = Counter(hub.requests()[len(earlier) :])
     print("requests to the registry during 100 polls:", dict(asked))
