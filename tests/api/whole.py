@@ -23,7 +23,7 @@ class WholeFront:
     """Everything that a core can do; `start` and `stop` are called on the server's loop."""
 
     server, observations = replace(SERVER, info=Info("skep", "0.1.0", "", "/var/lib/skep", 1)), FIRST_TERM
-    installed = installation = site_pause = None
+    installed = installation = source = None
 
     def __init__(self, *, overview: bool = False) -> None:
         self._life: Life | None = None

@@ -449,6 +449,7 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/leader/take",
         *(f"/v1/installation/{rest}" for rest in ("announce", "servers", "repositories", "repositories/plan")),
         *(f"/v1/installation/{rest}" for rest in ("pause", "resume", "rebuild", "rebuild/finish")),
+        *(f"/v1/source{rest}" for rest in ("", "/plan", "/sync", "/pause", "/resume")),
         "/v1/receivers/{name}/test",
         "/v1/revocations",
         "/v1/web/link",
