@@ -15,6 +15,7 @@ from tests.planner.alerts.samples import HOSTILE, MARKUP, NODE_DOWN, NOON_S, mes
 RESOLVED = replace(NODE_DOWN, state=AlertState.RESOLVED, since_s=NOON_S - 4000, ended_s=NOON_S - 60)
 OPEN = replace(NODE_DOWN, state=AlertState.OPEN, name="worker-3")
 DEPLOYED = Notice(NOON_S, "stack/shop", "Deployed", "generation 4 by ann: new prices")
+UNDONE = Notice(NOON_S - 30, "stack/shop", "RolledBack", "generation 2 failed")
 FAILED = Notice(NOON_S - 60, "workload/shop_report", "RunFailed", "exit code 3")
 
 
@@ -44,6 +45,10 @@ def test_a_resolution_names_the_problems_that_are_left() -> None:
     ]
 
 
+def test_a_url_gets_no_capital_letter() -> None:
+    assert text_of(message(replace(NODE_DOWN, cause="https://shop.test does not answer"))).startswith("https://")
+
+
 def test_failed_results_come_first() -> None:
     assert shown(replace(message(), events=(DEPLOYED, FAILED), dropped=7)).split("\n\n") == [
         "Run failed: workload shop_report\nRun failed: workload shop_report\nExit code 3\nAt: 15 Jan 11:59 UTC",
@@ -62,6 +67,10 @@ def test_failed_results_come_first() -> None:
         (replace(message(), events=(DEPLOYED, replace(DEPLOYED, key="workload/web"))), "Deployed: shop, web"),
         (message(replace(NODE_DOWN, kind="cluster", name="prod")), "Needs you: cluster prod"),
         (replace(message(), events=(DEPLOYED,)), "Deployed: stack shop"),
+        (replace(message(), events=(UNDONE, DEPLOYED)), "Rolled back: stack shop, then deployed"),
+        (replace(message(), events=(UNDONE, DEPLOYED, replace(UNDONE, at_s=NOON_S))), "Rolled back: stack shop"),
+        (replace(message(), events=(replace(UNDONE, key="stack/blog"), UNDONE, DEPLOYED)), "Rolled back: blog, shop"),
+        (replace(message(), events=(FAILED, replace(DEPLOYED, key=FAILED.key))), "Run failed: workload shop_report"),
         (message(), "Test from skep"),
     ],
 )

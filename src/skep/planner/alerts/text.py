@@ -74,7 +74,14 @@ def _news(message: Message) -> str:
     if not message.events:
         return "Test from skep"
     events = _worst_first(message.events)
-    return inert(_headline([event for event in events if event.reason == events[0].reason]))
+    worst = [event for event in events if event.reason == events[0].reason]
+    return inert(_headline(worst) + ", then deployed" * all(_is_mended(event, events) for event in worst))
+
+
+def _is_mended(event: Notice, events: Sequence[Notice]) -> bool:
+    """Whether a failed deploy's object has had a successful one since. A deploy mends no run."""
+    newest = max((one for one in events if one.key == event.key), key=lambda one: one.at_s)
+    return has_failed(event) and event.reason not in ("RunFailed", "RunMissed") and newest.reason == "Deployed"
 
 
 def text_of(message: Message) -> str:
@@ -161,7 +168,7 @@ def _headline(events: Sequence[Notice]) -> str:
 
 
 def _sentence(text: str) -> str:
-    return text[:1].upper() + text[1:]
+    return text if re.match(r"\w+://", text) else text[:1].upper() + text[1:]
 
 
 def _time(at_s: float) -> str:
