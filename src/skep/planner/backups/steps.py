@@ -441,7 +441,7 @@ def _stay_up(stored: StoredTransfer, facts: Facts) -> Turn:
         return restarted if facts.idle_s < STALL_S else Wait(f"{services} keeps restarting", STALL_S)
     if transfer.kind is TransferKind.BACKUP or stored.outcome or not 0 <= age_s - transfer.outage_s < UP_S:
         return _next(stored, facts.now_s)
-    return Wait(f"checking that {services} stays up", STALL_S + UP_S)
+    return Wait(f"checking that {services} {'stays' if len(transfer.services) == 1 else 'stay'} up", STALL_S + UP_S)
 
 
 def _end(stored: StoredTransfer, facts: Facts) -> Turn:
