@@ -141,6 +141,11 @@ def test_a_viewer_of_an_older_server_gets_no_source_line(shell: Shell, front: Fr
     assert shell.skep("status").out.splitlines()[1] == ""
 
 
+def test_skep_status_says_why_the_source_waits(shell: Shell, front: FrontDouble) -> None:
+    front.source.states[0] = replace(SYNCED, state=SourceState.SYNCING, detail="awaits an install")
+    assert shell.skep("status").out.splitlines()[1].endswith(": syncing: awaits an install")
+
+
 def test_skep_status_has_a_line_only_with_a_source(shell: Shell, front: FrontDouble) -> None:
     front.source.states.extend([SYNCED, UnavailableError("the store is busy")])
     assert [shell.skep("status").out.splitlines()[1] for _ in range(3)] == [

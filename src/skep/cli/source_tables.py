@@ -31,8 +31,9 @@ def state_text(view: View) -> str:
 
 
 def summary(view: View) -> str:
-    """The line in `skep status`. Its problems have the details."""
-    return plain(f"source {view['url']}, {_position(view)}: {view['state']}")
+    """The line in `skep status`. Problems have the details, but a source that awaits an install has none."""
+    state = state_text(view) if view["state"] in ("syncing", "synced") else view["state"]
+    return plain(f"source {view['url']}, {_position(view)}: {state}")
 
 
 def progress_text(view: View) -> str:

@@ -32,6 +32,7 @@ async def test_a_failed_commit_is_one_alert_and_is_not_tried_again(site: Followe
     assert (await site.push(*specs, unreadable=odd), await site.generation()) == ("failed", 3)
     [alert] = await site.alerts()
     assert (alert.reason, bad[:8] in alert.cause) == ("CommitFailed", True)
+    assert "`skep stack logs blog`" in alert.advice
     assert (await site.sync(), await site.generation()) == ("failed", 5)
     assert (await site.push(ONE, BLOG, stack("wiki")), await site.attention()) == ("synced", {})
 

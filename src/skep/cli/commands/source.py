@@ -16,7 +16,7 @@ from skep.model.durations import duration_text
 GOES_ON = "The server goes on. See `skep source status`."
 
 _ADVICE = {
-    "failed": "Push a correction, or try again with `skep source sync`.",
+    "failed": "`skep status` has advice. Push a correction, or try again with `skep source sync`.",
     "paused": "To deploy the newest commit, run `skep source resume`.",
     "unreachable": "The server keeps trying.",
 }

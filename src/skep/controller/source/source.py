@@ -25,7 +25,7 @@ class Source:
         options, record = self._parts.options, await self._records.get()
         state, detail = state_of(record)
         if state in (SourceState.SYNCING, SourceState.SYNCED) and await self._parts.awaits_install(record):
-            detail = "skep reads the branch once `skep install` has finished"
+            detail = "skep reads the branch once `skep install` has succeeded. If none is running, run it again"
         stacks = (
             SourceStackView(name, sync.state, sync.commit.id, sync.detail) for name, sync in record.stacks.items()
         )

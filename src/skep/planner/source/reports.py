@@ -140,8 +140,9 @@ def _failure(site: str, record: SourceRecord, commit: str) -> ProblemView:
         for name, sync in record.stacks.items()
         if sync.undone == commit or (is_refused(sync) and sync.commit.id == commit)
     }
-    problem = _problem(site, "CommitFailed", f"{_short(commit)} has failed for {listing([*errors])}", _PUSH)
     first = next(iter(errors))
+    logs = f"`skep stack logs {first}` may show the cause. " if record.stacks[first].undone == commit else ""
+    problem = _problem(site, "CommitFailed", f"{_short(commit)} has failed for {listing([*errors])}", logs + _PUSH)
     return replace(problem, id=f"{problem.id}/{commit}", error=f"{first}: {errors[first]}")
 
 
