@@ -159,7 +159,8 @@ class Handover:
             raise Failure(_OLD_LEADER)
         if view["paused"]:
             expect(self.setup)
-            say(f"The source is paused, so its login was not tested. {RESUME_SOURCE}")
+            advice = "Leave it so while the old site runs. " if self.is_new else ""
+            say(f"The source is paused, so its login was not tested. {advice}{RESUME_SOURCE}")
             return
         if self.has_stacks:
             expect(self.setup)

@@ -41,7 +41,8 @@ def plan_lines(survey: Survey, plan: Plan) -> list[str]:
         for address, text in _changes(survey, plan, step):
             hosts_by_text.setdefault(text, []).append(address)
         lines += [f"{text}: {', '.join(hosts)}" for text, hosts in hosts_by_text.items()]
-    return lines or [f"raise the serial: {', '.join(step.hosts)}" for step in plan.steps if step.act is Act.STAMP]
+    stamped = (", ".join(step.hosts) for step in plan.steps if step.act is Act.STAMP)
+    return lines or [f"record this install, so that older copies of the folder are refused: {on}" for on in stamped]
 
 
 def _changes(survey: Survey, plan: Plan, step: Step) -> Iterator[tuple[str, str]]:
