@@ -11,7 +11,7 @@ from tests.sim import stack_files
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import Site
 from tests.web.test_details import region
-from tests.web.test_transfers import FOR_EVER_S, open_shop
+from tests.web.test_transfers import FOR_EVER_S, SCREEN, open_shop
 from tests.web.test_volumes import DATA
 
 pytestmark = pytest.mark.slow
@@ -42,3 +42,18 @@ def test_a_stack_and_its_volume_follow_backups_and_drills(page: Page, site: Site
     expect(backups).to_contain_text(f"Drilling set {start('drill', wait_s=0)}")
     assert site.call(site.core.stack_transfers.get, "shop").is_active
     assert_usable_in_all_looks(page)
+
+
+def test_a_volume_shows_the_failed_backup_of_an_abandoned_release(page: Page, site: Site) -> None:
+    def deploy(image: str) -> None:
+        shop = stack_files.shop(stack_files.service("api", image, replicas=2), stack_files.service("db", Mounts=[DATA]))
+        site.deploy(replace(shop, contents=replace(shop.contents, backup=StackPolicy("offsite", before_release=True))))
+        site.skip(120)
+
+    open_shop(site)
+    deploy("web:1")
+    site.world.restic.repository.full = True
+    deploy("web:2")
+    deploy("web:1")
+    site.open(page, SCREEN)
+    expect(region(page, "Status")).to_contain_text("The next good backup ends this problem")

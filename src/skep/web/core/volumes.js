@@ -23,15 +23,16 @@ const STATES = {
   unknown: ["unknown", "under-way"],
 };
 
-/** The ends of the IDs of the problems with a stack's data. */
-const STACK_TOPICS = /\/(Backup|Restore|Drill)$/;
+/** The reasons of the problems with a stack's data. */
+const STACK_REASONS = new Set(["BackupFailed", "BackupOverdue", "RestoreFailed", "DrillFailed", "DrillOverdue"]);
 
 /** A volume's own problems, the waits for it, and those of its stack's backups. @param {VolumeView} volume */
 export function dataProblems({ cluster, name, services, stackBackups }) {
+  const ofStack = stackBackups ? store.problemsOf("stack", stackBackups.stack) : [];
   return [
     ...store.problemsOf("volume", `${cluster}/${name}`),
     ...services.flatMap((id) => store.problemsOf("workload", id)).filter(({ reason }) => reason === "WaitingForVolume"),
-    ...(stackBackups ? store.problemsOf("stack", stackBackups.stack) : []).filter(({ id }) => STACK_TOPICS.test(id)),
+    ...ofStack.filter(({ reason }) => STACK_REASONS.has(reason)),
   ];
 }
 
