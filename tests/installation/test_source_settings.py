@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import (
     PublicFormat,
 )
 
-from skep.cli.install.source import ignored_files
+from skep.cli.install.source import ignore_warnings
 from skep.installation.secrets import Secrets
 from skep.model.commit import Remote
 from skep.model.errors import InvalidError
@@ -106,12 +106,16 @@ def test_only_an_installation_has_a_source_and_only_one(tmp_path: Path, table: s
         load({"state_dir": str(tmp_path)}, {})
 
 
-def test_variables_that_git_ignores_are_found(tmp_path: Path) -> None:
+def test_variables_that_git_ignores_are_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     folder = tmp_path / "prod"
     (folder / "stacks/shop").mkdir(parents=True)
     for name in (".env", ".DS_Store", "web.env"):
         (folder / "stacks/shop" / name).touch()
     (tmp_path / ".gitignore").write_text(".env\n.DS_Store\n")
-    assert ignored_files(folder) == []
+    [unchecked] = ignore_warnings(folder)
+    assert "`git ls-files` fails" in unchecked
     commit(tmp_path, "Begin", "Ann")
-    assert ignored_files(folder) == ["stacks/shop/.env"]
+    [ignored] = ignore_warnings(folder)
+    assert "git ignores stacks/shop/.env," in ignored
+    monkeypatch.setenv("PATH", str(folder))
+    assert ignore_warnings(folder) == [unchecked]

@@ -12,7 +12,7 @@ from skep.cli.errors import Failure
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import RESUME, Rebuilder
-from skep.cli.install.source import Handover, ignored_files
+from skep.cli.install.source import Handover, ignore_warnings
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import say
 from skep.installation.folder import Folder, shown
@@ -95,7 +95,7 @@ def _handover(secrets: Secrets, settings: FolderSettings, allowed: Consent) -> H
     if settings.source is None:
         return Handover()
     folder = secrets.folder
-    return Handover(settings.source, setup_of(folder, secrets), ignored_files(folder.path), is_new=allowed.may_found)
+    return Handover(settings.source, setup_of(folder, secrets), ignore_warnings(folder.path), is_new=allowed.may_found)
 
 
 def _result(name: str, handover: Handover, *, has_changes: bool, is_dry: bool) -> str:

@@ -34,6 +34,7 @@ Expect = Callable[[Mapping[str, str]], None]
 _AGAIN = "run `skep install` again"
 _OLD_LEADER = f"the leader has missed a change of [source]. Once its host answers, {_AGAIN}"
 _PULL = "Warning: this folder's stacks are deployed, even if the branch has newer ones: pull first"
+_UNCHECKED = "Warning: `git ls-files` fails in this folder. Check yourself that the branch has each stack's .env"
 _CHECK = f"Push the folder, check [source] in skep.toml, and {_AGAIN}."
 _GOES_ON = (
     "That has held back no step of this install, and the source keeps trying. Check the git server and the branch. If "
@@ -51,15 +52,16 @@ def source_of(client: Client) -> View | None:
         return None
 
 
-def ignored_files(folder: Path) -> list[str]:
-    """The stacks' variables and overrides that git ignores. Empty without git, or outside a repository."""
+def ignore_warnings(folder: Path) -> list[str]:
+    """Warn of the stacks' variables and overrides that git ignores, or that git could not tell."""
     patterns = (f"{STACKS}/*.env*", f"{STACKS}/*compose*.y*ml")
     command = ["git", "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--", *patterns]
     try:
         done = subprocess.run(command, cwd=folder, capture_output=True, check=True, timeout=30)
     except (OSError, subprocess.SubprocessError):
-        return []
-    return done.stdout.decode(errors="replace").split("\0")[:-1]
+        return [_UNCHECKED]
+    names = done.stdout.decode(errors="replace").split("\0")[:-1]
+    return [f"Warning: git ignores {plain(name)}, so the source reads its stack without it" for name in names]
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +82,7 @@ class Handover:
 
     options: SourceOptions | None = None
     setup: Mapping[str, str] = field(default_factory=dict)
-    ignored: Sequence[str] = ()
+    warnings: Sequence[str] = ()
     is_new: bool = False
     has_stacks: bool = False
 
@@ -126,10 +128,7 @@ class Handover:
 
     def _warnings(self) -> list[str]:
         """A push raises no serial, so nothing refuses an old checkout after the loss of a store."""
-        return [
-            *(() if self.has_stacks else (_PULL,)),
-            *(f"Warning: git ignores {plain(name)}, so the source reads its stack without it" for name in self.ignored),
-        ]
+        return [*(() if self.has_stacks else (_PULL,)), *self.warnings]
 
     # --- The steps
 
