@@ -55,8 +55,10 @@ def test_a_swarm_is_formed_and_runs_a_stack(shop: Stack) -> None:
 
 
 def test_a_failed_release_leaves_a_replica_and_is_rolled_back(shop: Stack) -> None:
+    """Without a delay, Swarm may stop the second replica before it notices that the first has failed."""
     world, before = shop.world, running(shop.world, "shop_app")
-    broken = replace(shop, services=shop.services | {"app": service(replicas=2) | {"entrypoint": "/no/such"}})
+    app = service(replicas=2, update_config={"delay": "2s"}) | {"entrypoint": "/no/such"}
+    broken = replace(shop, services=shop.services | {"app": app})
     assert "/no/such: no such file" in broken.deploy(code=1)
     assert len(running(world, "shop_app") & before) == 1
     world.skep.run("stack", "rollback", "shop", *WAIT)
