@@ -221,6 +221,8 @@ class FakeEngine(LocalCalls):
 
     def _create_network(self, host: Host, body: JsonObject) -> str:
         if body.get("Driver") == "overlay":
+            if host.has_lost_overlays:
+                raise UnavailableError("no VNI provided")
             return _manager(host).objects.create("network", body)
         return super()._create_network(host, body)
 

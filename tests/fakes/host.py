@@ -83,6 +83,7 @@ class Host:
     swarm: "SimSwarm | None" = None
     node_id: str = ""
     swarm_state: str = "inactive"
+    has_lost_overlays: bool = False
     listeners: list[asyncio.Queue[EngineEvent | None]] = field(default_factory=list)
 
     @property

@@ -15,6 +15,15 @@ pytestmark = [pytest.mark.docker, pytest.mark.slow]
 POOL = "172.28.0.0/16"
 STACK = "services: {web: {image: 'skep/web:1', deploy: {endpoint_mode: dnsrr}}}"
 KEYS = "cat ~admin/.ssh/authorized_keys"
+LOSE_OVERLAYS = """
+cat >/usr/local/bin/docker <<END
+#!/bin/sh
+[ "\\$1 \\$2 \\$(cat /run/docker.pid)" != "network create $(cat /run/docker.pid)" ] || exit 1
+exec $(command -v docker) "\\$@"
+END
+chmod +x /usr/local/bin/docker
+"""
+"""Imitates Docker's race in a recovery (semantics.md 4.8), which lasts until dockerd restarts."""
 
 
 @pytest.mark.timeout(1800)
@@ -45,6 +54,7 @@ def recover(laptop: Laptop, survivor: SshHost, lost: list[SshHost]) -> None:
         host.stop()
     eventually(lambda: survivor.call("docker node ls").returncode, 1, poll_s=1)
     assert f"skep recover --from {survivor.address} --yes" in laptop.skep("recover")
+    survivor.run(LOSE_OVERLAYS)
     assert "was recovered" in laptop.skep("recover", "--from", survivor.name, "--yes", "--why", "a 'fire' $HOME")
     assert json.loads(laptop.skep("stack", "ls", "-o", "json"))
     assert "a 'fire' $HOME" in survivor.run("journalctl --identifier=skep")
@@ -53,6 +63,8 @@ def recover(laptop: Laptop, survivor: SshHost, lost: list[SshHost]) -> None:
     subnet = "docker network inspect later --format '{{range .IPAM.Config}}{{.Subnet}}{{end}}'"
     eventually(lambda: bool(survivor.run(subnet)), True)
     assert ip_network(survivor.run(subnet)).subnet_of(ip_network(POOL))
+    assert "skep-recovery-test" not in survivor.docker("network", "ls")
+    eventually(lambda: len(survivor.docker("ps", "--quiet", "--filter=name=shop_web").split()), 1)
 
 
 def bring_back(laptop: Laptop, survivor: SshHost, lost: list[SshHost]) -> None:

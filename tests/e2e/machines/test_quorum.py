@@ -152,13 +152,17 @@ def test_a_swarm_that_lost_its_majority_is_recovered(swarm: World) -> None:
     refused = skep.call("recover", "managers", "--yes")
     assert (refused.returncode, "nothing to recover" in refused.stderr) == (1, True)
     lose(swarm, *named(swarm, leader=False))
-    [left] = [m["slot"] for m in members(skep) if m["id"] in {m.name for m in swarm.machines("managers")}]
+    [survivor] = swarm.machines("managers")
+    [left] = [m["slot"] for m in members(skep) if m["id"] == survivor.name]
     eventually(lambda: skep.call("recover", "managers").returncode, 0, poll_s=1.0)
     told = skep.run("recover", "managers")
     assert f"skep recover managers --from {left} --yes" in told
     assert "skep recover managers" in skep.run("status")
     with phase("two of three managers lost: from recover to 3"):
-        skep.run("recover", "managers", "--yes", "--why", "two disks are gone")
+        done = skep.call("recover", "managers", "--yes", "--why", "two disks are gone")
+        if done.returncode:  # Docker's race in semantics.md 4.8
+            assert f"Restart Docker on {left}" in done.stderr
+            skep.engine.docker("restart", survivor.name)
         await_whole(swarm)
     assert what_lives_on(swarm) == before
     assert "two disks are gone" in skep.run("logs", "group/managers")

@@ -4,7 +4,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from skep.model.errors import RefusedError
+from skep.controller.clusters.quorum_recovery import TEST_NETWORK
+from skep.model.errors import RefusedError, RejectedError
 from skep.model.state import ConditionType, Life
 from skep.model.views import Caller
 from tests.fakes.instances import Machine
@@ -137,6 +138,7 @@ def test_a_swarm_that_lost_its_majority_is_recovered(seed: int, left: int, disks
         assert (dry.managers, dry.group, dry.recovered, swarm.has_quorum()) == (count, "group/managers", False, False)
         done = await sim.core.clusters.recover("managers", survivors[0], Caller("sim", "fire"), confirmed=True)
         assert done.recovered
+        assert TEST_NETWORK not in swarm.objects.ids("network")
         for machine in lost if disks else ():
             sim.world.sicken(machine, sick=False)
         await sim.converged(300)
@@ -149,6 +151,22 @@ def test_a_swarm_that_lost_its_majority_is_recovered(seed: int, left: int, disks
             await sim.core.clusters.recover("managers", "", Caller("sim"), confirmed=True)
 
     with_managers(count, seed, body)
+
+
+def test_a_recovery_that_loses_the_overlay_networks_is_no_success() -> None:
+    async def body(sim: Simulation, swarm: SimSwarm) -> None:
+        first, *lost = sim.world.group("managers")
+        for machine in lost:
+            sim.world.vanish(machine)
+        await sim.clock.sleep(60.0)
+        first.host.has_lost_overlays = True
+        with pytest.raises(RejectedError, match=f"(?s)was recovered.*no VNI.*Restart Docker on {first.host.address}"):
+            await sim.core.clusters.recover("managers", "", Caller("sim"), confirmed=True)
+        assert swarm.has_quorum()
+        first.host.has_lost_overlays = False
+        await sim.converged(300)
+
+    with_managers(3, 1, body)
 
 
 @seeds

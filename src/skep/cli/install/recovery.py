@@ -27,6 +27,7 @@ def _preview(name: str, plan: Recovery) -> list[str]:
     return [
         f"The Swarm {name} has lost the majority of its {plan.managers} managers. Recovery from {plan.survivor}:",
         "- it becomes the only manager, and the containers of its services are replaced",
+        "- if its Docker then cannot use overlay networks, skep restarts it, which stops all its containers",
         "- the last changes to the Swarm and to skep's state are lost if it did not receive them",
         "- workers, services, networks, secrets, configs and the address pool stay",
         f"- the hosts no longer accept the keys of {', '.join(plan.lost)}",

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters, ask_info
 from skep.model.engine import EngineInfo
-from skep.model.errors import NotFoundError, NotReadyError, RefusedError, SkepError, did_you_mean
+from skep.model.errors import NotFoundError, NotReadyError, RefusedError, RejectedError, SkepError, did_you_mean
 from skep.model.state import ClusterManager
 from skep.planner.explain.swarm_outage import ManagerFault, SwarmOutage, failure_of
 from skep.planner.quorum import majority
@@ -16,6 +16,8 @@ from skep.system.logs import log
 
 ANSWER_S = 25.0
 """Timeout for probing a manager. Without a leader, it blocks requests for up to 20 s."""
+
+TEST_NETWORK, TEST_ATTEMPTS = "skep-recovery-test", 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +73,21 @@ class Recovery:
             await self._engines.engine(survivor.endpoint).recover_swarm()
         finally:
             self._clusters.doubt(cluster)
+
+    async def check_networking(self, cluster: str, survivor: Survivor) -> None:
+        """Raises RejectedError if Docker has lost its overlay networks in the recovery (semantics.md 4.8)."""
+        engine, cause = self._engines.engine(survivor.endpoint), ""
+        for _ in range(TEST_ATTEMPTS):
+            try:
+                await engine.remove_network(TEST_NETWORK)  # an attempt without a response may have left it
+                await engine.remove_network(await engine.create_network({"Name": TEST_NETWORK, "Driver": "overlay"}))
+                return
+            except SkepError as error:
+                cause = str(error)
+        raise RejectedError(
+            f"the Swarm {cluster} was recovered, but {survivor.name} may start no container on an overlay network: "
+            f"{cause}\nRestart Docker on {survivor.name}. Do not repeat the recovery."
+        )
 
 
 def choose(outage: SwarmOutage, asked: Sequence[Asked], wanted: str) -> Survivor:

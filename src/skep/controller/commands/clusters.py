@@ -56,6 +56,7 @@ class ClusterCommands:
             self.event_log.say(group or f"cluster/{cluster}", "Recovered", message)
             await self.event_log.flush()
             self.wakeups.cluster_changed(cluster)
+            await recovery.check_networking(cluster, survivor)
         return RecoveryView(cluster, survivor.name, survivor.managers, group, confirmed)
 
     async def accept(self, cluster: str, swarm_id: str, by: Caller) -> ClusterView:

@@ -123,5 +123,6 @@ class Host(Protocol):
     async def recover_swarm(self, why: str) -> None:
         """Make this the Swarm's only manager, and note `why` in its journal. The address pool stays.
 
+        Restarts Docker if that has lost its overlay networks.
         Raises RefusedError unless it is a manager without a quorum.
         """

@@ -559,5 +559,25 @@ request='POST /swarm/init HTTP/1.0\r\nContent-Type: application/json\r\nContent-
 told=$(printf "$request" ${#body} "$body" | timeout 300 docker system dial-stdio)
 case $told in "HTTP/1."?" 200 "*) ;; *) fail "$(printf %s "$told" | tail -n 1)" ;; esac
 timeout 60 docker node ls >/dev/null
+
+has_overlays() {
+    for _ in $(seq "$1"); do
+        timeout 30 docker network rm skep-recovery-test >/dev/null 2>&1 || true
+        ! told=$(timeout 30 docker network create --driver overlay skep-recovery-test 2>&1) ||
+            ! timeout 30 docker network rm skep-recovery-test >/dev/null || return 0
+        sleep 2
+    done
+    false
+}
+if ! has_overlays 3; then
+    lost="the Swarm has a quorum again, but Docker cannot use overlay networks"
+    [ "$(timeout 60 docker info --format '{{.Swarm.Cluster.Spec.EncryptionConfig.AutoLockManagers}}')" = false ] ||
+        fail "$lost: $told. Save the output of 'docker swarm unlock-key'. Then restart Docker, and unlock it"
+    timeout 300 systemctl restart docker.service
+    has_overlays 20 || fail "$lost, even after a restart: $told"
+fi
 """
-"""Sends the request of `DockerEngine.recover_swarm`, because `docker swarm init` may reset the address pool."""
+"""Sends the request of `DockerEngine.recover_swarm`, because `docker swarm init` may reset the address pool.
+
+Docker may lose its overlay networks in that request, until its next restart (semantics.md 4.8).
+"""
