@@ -11,6 +11,7 @@ from skep.model.engine import StaticCluster
 from skep.model.errors import NotReadyError, StaleTermError
 from skep.model.machine import InstanceSpec
 from skep.model.state import ClusterManager
+from skep.store.documents import SWARMS_PATH
 from skep.store.memory import MemoryStore
 from tests.fakes.instances import Machine
 from tests.sim.loop import SimClock, run
@@ -304,5 +305,24 @@ def test_a_cluster_stands_while_it_has_a_document() -> None:
         assert again.standing() == {"prod", "managers"}
         await again.forget("managers")
         assert again.standing() == {"prod"}
+
+    in_prod(body)
+
+
+def test_the_id_of_a_swarm_is_stored_even_if_its_first_reader_is_cancelled(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(town: Town, machines: list[Machine]) -> None:
+        await town.book.begin(await town.store.acquire("leader"))
+        put = town.store.put
+
+        async def slow_put(*arguments, **options) -> int:
+            await town.clock.sleep(10)
+            return await put(*arguments, **options)
+
+        monkeypatch.setattr(town.store, "put", slow_put)
+        first, second = (asyncio.create_task(town.book.state("prod")) for _ in range(2))
+        await town.clock.sleep(5)
+        first.cancel()
+        swarm_id = (await second).id
+        assert [one.value.decode() for one in await town.store.list(SWARMS_PATH)] == [swarm_id]
 
     in_prod(body)

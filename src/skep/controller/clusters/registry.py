@@ -7,7 +7,7 @@ its own does not get a second copy of everything.
 """
 
 import asyncio
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
@@ -85,6 +85,7 @@ class ClusterRegistry:
         self._last_good: dict[str, tuple[str, float]] = {}
         self._patience_s: dict[str, float] = {}
         self._confirmed_s: dict[str, float] = {}
+        self._storing: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._term: int | None = None
         self._formers: Formers = _nobody
         self._joined_by: JoinedBy = _nothing
@@ -153,15 +154,15 @@ class ClusterRegistry:
         )
 
     async def _static_state(self, name: str) -> ClusterState:
-        """The leader remembers the first Swarm that it finds. After a failed write, the next call tries again."""
+        """The leader remembers the first Swarm that it finds. After a failed or cancelled write, it tries again."""
         state = _state_of(await self._static.sight(name))
-        if self._term and state.id and self._static.has(name) and not self._static.swarm_id(name):
-            self._static.expect(name, state.id)
-            try:
-                await self._store.put(SWARMS_PATH + name, state.id.encode(), term=self._term)
-            except SkepError as error:
-                self._static.expect(name, "")
-                log.warning("cannot store the ID of a Swarm", cluster=name, reason=str(error))
+        async with self._storing[name]:
+            if self._term and state.id and self._static.has(name) and not self._static.swarm_id(name):
+                try:
+                    await self._store.put(SWARMS_PATH + name, state.id.encode(), term=self._term)
+                    self._static.expect(name, state.id)
+                except SkepError as error:
+                    log.warning("cannot store the ID of a Swarm", cluster=name, reason=str(error))
         return replace(state, id=self._static.swarm_id(name) or state.id)
 
     async def accept(self, name: str, swarm_id: str) -> None:
