@@ -35,6 +35,7 @@ gc.set_threshold(20_000)
 pytest.register_assert_rewrite(
     "tests.contract.set_checks",
     "tests.e2e.containers.classic_faults",
+    "tests.e2e.exec_checks",
     "tests.e2e.lasting_faults",
     "tests.e2e.containers.swarm_faults",
 )

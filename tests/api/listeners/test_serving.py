@@ -101,6 +101,26 @@ def test_it_stops_without_waiting_for_who_listens_for_events(front: FrontDouble,
         assert listening.result(5) == (200, [])
 
 
+async def test_a_request_that_a_stop_cancels_can_clean_up(tmp_path: Path) -> None:
+    stop, cleaned = asyncio.Event(), asyncio.Event()
+
+    async def app(scope, receive, send) -> None:
+        try:
+            stop.set()
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.sleep(0.01)
+            cleaned.set()
+
+    serving = asyncio.create_task(ApiServer(tmp_path / "s", app).serve(stop))
+    await asyncio.sleep(0)
+    with socket.socket(socket.AF_UNIX) as client:
+        client.connect(str(tmp_path / "s"))
+        client.sendall(b"GET / HTTP/1.1\r\nHost: skep\r\n\r\n")
+        await serving
+    assert cleaned.is_set()
+
+
 def _wait_for_listener(server: Running, front: FrontDouble) -> None:
     async def listeners() -> int:
         return len(front.news._waiters)  # type: ignore[attr-defined]

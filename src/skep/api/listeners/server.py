@@ -62,7 +62,7 @@ class ServerTimeouts:
     `stuck_s`: until a client that reads nothing is disconnected. It can resume an event stream later.
     `idle_s`: keep-alive between requests.
     `ping_s`: between pings on a WebSocket, which has no other timeout. A ping to a client that is gone fails.
-    `grace_s`: for running requests at shutdown. Long polls and streams end at once.
+    `grace_s`: for running requests at shutdown, and again for their cancellation. Long polls and streams end at once.
     """
 
     request_s: float = 30.0
@@ -338,6 +338,12 @@ class _Server(uvicorn.Server):
                 asyncio.get_running_loop().remove_reader(listener.fileno())
         for _ in range(2):
             await asyncio.sleep(0)
+
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        """uvicorn cancels late requests without awaiting them. They may still need the store, which closes next."""
+        await super().shutdown(sockets)
+        if cancelled := self.server_state.tasks:
+            await asyncio.wait(cancelled, timeout=self.config.timeout_graceful_shutdown)
 
     @contextmanager
     def capture_signals(self) -> Iterator[None]:
