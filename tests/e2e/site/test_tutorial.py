@@ -25,6 +25,8 @@ DAILY_WORK = re.findall(r"\| `(skep .*)` \|$", PAGE, re.MULTILINE)
 IN_TERMINAL = ("env", "TERM=dumb", "script", "--quiet", "--return", "--log-out=/dev/null", "--command")
 DOMAIN, PASSWORD = "feeds.example.test", f"{SECRET_PREFIX}login"
 LOGIN = "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
+OWN_AUTHORITIES = "/usr/local/share/ca-certificates"
+"""A host trusts these once skep has installed the package ca-certificates."""
 
 
 def test_the_tutorial_needs_only_skep_and_ten_commands() -> None:
@@ -40,7 +42,7 @@ def outside(laptop: Laptop) -> Iterator[Internet]:
         (authority := laptop.network.folder / "authority.pem").write_text(outside.root)
         laptop.variables |= {"CURL_CA_BUNDLE": str(authority), "no_proxy": DOMAIN}
         for host in laptop.boot(4, BARE_SYSTEMD):
-            host.run(f"mkdir -p /usr/lib/ssl; echo {shlex.quote(outside.root)} >/usr/lib/ssl/cert.pem")
+            host.run(f"mkdir -p {OWN_AUTHORITIES}; echo {shlex.quote(outside.root)} >{OWN_AUTHORITIES}/pebble.crt")
         yield outside
 
 
