@@ -12,7 +12,7 @@ import pytest
 from tests.e2e.laptop import Laptop
 from tests.e2e.site.installation import host_in
 from tests.e2e.site.internet import S3_KEY, S3_URL, S3_USER, SECRET_PREFIX, Internet, internet
-from tests.e2e.waiting import eventually, phase
+from tests.e2e.waiting import WITHIN_S, eventually, phase
 from tests.engines import debian, restic
 from tests.engines.host import program_entries
 from tests.engines.host_systems import BARE_SYSTEMD
@@ -25,6 +25,8 @@ DAILY_WORK = re.findall(r"\| `(skep .*)` \|$", PAGE, re.MULTILINE)
 IN_TERMINAL = ("env", "TERM=dumb", "script", "--quiet", "--return", "--log-out=/dev/null", "--command")
 DOMAIN, PASSWORD = "feeds.example.test", f"{SECRET_PREFIX}login"
 LOGIN = "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
+DEPLOY_TOLD_S = 300
+"""As the page says. If the deploy misses the message about the proxy, it waits for the next one."""
 OWN_AUTHORITIES = "/usr/local/share/ca-certificates"
 """A host trusts these once skep has installed the package ca-certificates."""
 
@@ -60,7 +62,7 @@ def test_the_tutorial_leads_to_a_site_and_its_rehearsal(laptop: Laptop, outside:
         assert DAILY_WORK
         for command in DAILY_WORK:
             run(command, laptop, outside)
-        eventually(lambda: [e["reason"] for e in outside.told("events") if e["key"] == "stack/feeds"], ["Deployed"])
+        eventually(lambda: told_of_feeds(outside), ["Deployed"], within_s=DEPLOY_TOLD_S + WITHIN_S)
         with phase("tutorial: the rehearsal"):
             rehearse(laptop, outside)
     told = {(m["rehearsal"], problem["reason"]) for m in outside.alerts.accepted() for problem in m["problems"]}
@@ -79,6 +81,10 @@ def rehearse(laptop: Laptop, outside: Internet) -> None:
     run("cd ../prod", laptop, outside)
     assert "No changes" in laptop.install()
     assert "not paused" in laptop.skep("resume", "--dry-run")
+
+
+def told_of_feeds(outside: Internet) -> list[str]:
+    return [event["reason"] for event in outside.told("events") if event["key"] == "stack/feeds"]
 
 
 def publish_miniflux(outside: Internet) -> None:
