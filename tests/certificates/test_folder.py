@@ -157,7 +157,7 @@ def test_a_renewal_keeps_all_but_the_key_and_the_time(folder: CertificateFolder)
     assert [name for name, data in keys.items() if renewed[name] == data] == ["ca-key.pem"]
     assert inodes == {one.name: Path(one.path).stat().st_ino for one in after}
     assert folder.listed(later_s)[1:] == after
-    assert handshake(after[2], after[0], "node")[0] == "certificate is not yet valid"
+    assert handshake(after[2], after[0], "node")[0].startswith("certificate is not yet valid")
 
 
 def test_only_those_named_are_renewed_and_for_as_long_as_told(folder: CertificateFolder) -> None:

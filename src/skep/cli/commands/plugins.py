@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterable
@@ -199,10 +200,10 @@ class _Start:
         self._folder, self._name, self._flags = folder, name, flags
         self._log = folder / LOGS / f"{name}.log"
         self._before = self._answering()
-        self._from, self._pid, self._fault = 0, 0, ""
+        self._from, self._fault = 0, ""
         if self._before is None:
             try:
-                self._spawn(_program(name))
+                self._process = self._spawn(_program(name))
             except (Failure, OSError) as error:
                 self._fault = f"can't start {name}: {error}"
 
@@ -210,7 +211,7 @@ class _Start:
         found = _local_plugin(self._folder, self._name)
         return found if found is not None and found.ask().state == ANSWERING else None
 
-    def _spawn(self, program: str) -> None:
+    def _spawn(self, program: str) -> "subprocess.Popen[bytes]":
         """Spawn in a new session, so that the program outlives the terminal. Its output goes to the log."""
         for folder in (self._folder, self._log.parent):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -218,13 +219,8 @@ class _Start:
         log = os.open(self._log, flags, 0o600)
         try:
             self._from = os.fstat(log).st_size
-            actions = (
-                (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
-                (os.POSIX_SPAWN_DUP2, log, 1),
-                (os.POSIX_SPAWN_DUP2, log, 2),
-            )
             words = [program, "--name", self._name, *self._flags]
-            self._pid = os.posix_spawn(program, words, os.environ, file_actions=actions, setsid=True)
+            return subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
         finally:
             os.close(log)
 
@@ -237,19 +233,19 @@ class _Start:
             return f"{self._name} is already running as process {self._before.pid}{kept}"
         end_s = time.monotonic() + START_S
         while not self._is_ours(self._answering()):
-            if os.waitpid(self._pid, os.WNOHANG)[0]:
+            if self._process.poll() is not None:
                 raise Failure(f"{self._name} exited during startup:\n{self._log_tail()}")
             if time.monotonic() > end_s:
                 raise Failure(
-                    f"{self._name} (process {self._pid}) did not respond within {START_S:g} s: see {self._log}"
+                    f"{self._name} (process {self._process.pid}) did not respond within {START_S:g} s: see {self._log}"
                 )
             time.sleep(POLL_S)
-        return f"started {self._name} as process {self._pid}; its log is {self._log}"
+        return f"started {self._name} as process {self._process.pid}; its log is {self._log}"
 
     def _is_ours(self, found: Plugin | None) -> bool:
         """Whether the responding process is in the spawned session. Assumed true if its PID is unknown."""
         try:
-            return found is not None and (found.pid == 0 or os.getsid(found.pid) == self._pid)
+            return found is not None and (found.pid == 0 or os.getsid(found.pid) == self._process.pid)
         except ProcessLookupError:
             return False
 

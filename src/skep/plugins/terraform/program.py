@@ -53,6 +53,7 @@ DETAIL_CHARS_MAX = 600
 TEXT_CHARS_MAX = 2000
 """Length limits for errors. The end is kept, because it gives the cause."""
 
+_EXIT_POLL_S = 0.02
 _COLOR = re.compile(r"\x1b\[[0-9;]*m")
 _SNIPPET = re.compile(r"^[\s│|]*(\d+:|on .* line \d+).*$", re.MULTILINE)
 _BOX = re.compile(r"^[╷│╵ ]+", re.MULTILINE)
@@ -249,18 +250,10 @@ def _read(file: BinaryIO) -> bytes:
 
 
 async def _wait_for_exit(process: "subprocess.Popen[bytes]") -> int:
-    """Wait for the exit without a thread. An asyncio subprocess would be killed when the loop closes."""
-    if process.returncode is not None:  # send_signal reaps a process that has just exited
-        return process.returncode
-    loop, ended = asyncio.get_running_loop(), asyncio.Event()
-    descriptor = os.pidfd_open(process.pid)
-    loop.add_reader(descriptor, ended.set)
-    try:
-        await ended.wait()
-    finally:
-        loop.remove_reader(descriptor)
-        os.close(descriptor)
-    return process.wait()
+    """Poll, since an asyncio subprocess is killed when the loop closes, and conda's Python lacks pidfds."""
+    while (code := process.poll()) is None:  # noqa: ASYNC110 - there is no event to await
+        await asyncio.sleep(_EXIT_POLL_S)
+    return code
 
 
 async def _interrupt(process: "subprocess.Popen[bytes]", timeout_s: float) -> None:
