@@ -78,6 +78,14 @@ def test_setting_without_effect_is_a_warning(text: str) -> None:
     assert [warning.message.partition(":")[0] for warning in read(text).warnings] == ["ignored"]
 
 
+@pytest.mark.parametrize("labels", ["labels: {traefik.enable: 'true'}", "labels: [traefik.enable=true]"])
+def test_traefiks_labels_outside_deploy_are_a_warning(labels: str) -> None:
+    own = f"x-skep: {{url: '{URL}'}}"
+    (warning,) = read(web(own, labels)).warnings
+    assert (warning.path, "deploy.labels" in warning.message) == ("services.web.labels", True)
+    assert not read(web(own, labels, f"deploy: {{{labels}}}")).warnings
+
+
 def test_server_checks_the_url_too() -> None:
     text = to_json(StackSpec("st", read(file()).contents))
     with pytest.raises(InvalidError, match="must start with https://"):

@@ -48,4 +48,5 @@ def service_options(service: Section, namespace: Namespace, files: Files) -> Ser
         whiles=backups.whiles(mounted, namespace),
     )
     options = dumps.with_commands(options, service, mounted, namespace)
-    return urls.with_url(schedules.with_schedule(options, service, namespace.report), own, files, namespace.report)
+    options = schedules.with_schedule(options, service, namespace.report)
+    return urls.with_url(options, service, files, namespace.report)

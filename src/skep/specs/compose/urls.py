@@ -7,8 +7,10 @@ from skep.model.stack import ServiceOptions
 from skep.specs.compose import scalars
 from skep.specs.compose.host import Files
 from skep.specs.compose.report import Report
-from skep.specs.compose.shapes import Section, Shape, path, scalar
+from skep.specs.compose.shapes import EXTENSION, Section, Shape, path, scalar
 from skep.specs.urls import STATUS_MAX, STATUS_MIN, address_fault, ca_fault, certificates_in, url_fault
+
+_ROUTED = "traefik.enable"
 
 
 def _checked_by(fault: Callable[[str], str]) -> Shape:
@@ -28,14 +30,19 @@ KEYS = {
 }
 
 
-def with_url(options: ServiceOptions, own: Section, files: Files, report: Report) -> ServiceOptions:
-    """Add the settings of `own`, which is a service's `x-skep`."""
+def with_url(options: ServiceOptions, service: Section, files: Files, report: Report) -> ServiceOptions:
+    """Add the settings of the service's `x-skep`."""
+    own = service.section(EXTENSION)
     if "url" not in own.places:
         for key in (key for key in KEYS if key in own):
             report.warn(own.at(key), "ignored: the service has no url")
         return options
     if options.schedule:
         report.error(own.at("url"), "needs a service that runs all the time, but this one has a schedule")
+    if _ROUTED in service.section("labels") and _ROUTED not in service.section("deploy", "labels"):
+        report.warn(
+            service.at("labels"), "Traefik's provider for Swarm reads only deploy.labels; move its labels there"
+        )
     return replace(
         options,
         url=own.get("url", ""),
