@@ -5,6 +5,7 @@ import re
 import socket
 from collections.abc import Iterator
 from contextlib import closing, nullcontext
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -115,10 +116,13 @@ def test_ssh_prompts_once_if_no_login_works_without(host: SshHost) -> None:
         assert (terminal.exit_code(), host.logins) == (0, 1)
 
 
-def test_missing_servers_name_the_install(host: SshHost, tmp_path: Path) -> None:
+def test_missing_servers_name_the_install(host: SshHost, folder: Folder, tmp_path: Path) -> None:
     host.on_login(f"export SKEP_SOCKET={tmp_path}/none")
     result = run_skep("status")
     assert (result.code, result.err.count("no server listens"), "`skep install`" in result.err) == (1, 2, True)
+    assert "has not been installed yet" in result.err
+    folder.save_marker(replace(folder.marker, swarm_id="abc"))
+    assert "`skep install` starts or repairs" in run_skep("status").err
 
 
 @pytest.mark.slow

@@ -61,8 +61,9 @@ def test_no_server_is_one_sentence_that_says_where_and_how(tmp_path: Path) -> No
     result = Shell(tmp_path / "no.sock").process("status")
     assert (result.code, result.out) == (1, "")
     assert result.err == (
-        f"skep: cannot reach the server at {tmp_path}/no.sock (No such file or directory): start it with `skep serve`, "
-        "or set its socket with --socket or SKEP_SOCKET. For an installation, run this command in its folder\n"
+        f"skep: cannot reach the server at {tmp_path}/no.sock (No such file or directory): if you have an "
+        "installation, run this command in its folder. For a server of your own, start it with `skep serve`, "
+        "or set its socket with --socket or SKEP_SOCKET\n"
     )
 
 

@@ -201,8 +201,8 @@ class Client:
             raise (NoAccess if isinstance(error, PermissionError) else NoServer)(
                 server_socket.socket_fault(str(self.path), error, os.environ)
                 or f"cannot reach the server at {self.path} ({error.strerror or error}): "
-                "start it with `skep serve`, or set its socket with --socket or SKEP_SOCKET. "
-                "For an installation, run this command in its folder"
+                "if you have an installation, run this command in its folder. For a server of your own, "
+                "start it with `skep serve`, or set its socket with --socket or SKEP_SOCKET"
             ) from error
 
     def open(self, timeout_s: float) -> socket:

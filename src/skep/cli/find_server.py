@@ -70,9 +70,10 @@ def _servers_of_folder() -> Client | None:
         logins = Folder(*found).manager_logins()
     except SkepError as error:
         raise Failure(f"{error}\nUntil this is mended, name a manager with --server ssh://USER@HOST") from error
-    client = installed_servers(
-        logins, f"The managers come from {found[0]}. `skep install` starts or repairs their servers."
-    )
+    advice = f"The managers come from {found[0]}. `skep install` starts or repairs their servers."
+    if not found[1].swarm_id:
+        advice = f"{found[0]} has not been installed yet: run `skep install`."
+    client = installed_servers(logins, advice)
     client.installation = found[1].name
     return client
 

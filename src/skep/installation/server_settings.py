@@ -22,7 +22,7 @@ from cryptography.x509 import load_pem_x509_certificates
 from skep.docker.registry_auth import DOCKER_HUB
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
-from skep.model.errors import Fault, InvalidError, SkepError, did_you_mean
+from skep.model.errors import Fault, InvalidError, SkepError
 from skep.model.folder import STORE_KEY
 from skep.model.restic import Repository
 from skep.model.source import SourceOptions
@@ -250,8 +250,9 @@ class _Reader:
         if name == STORE_KEY:
             self._fault(place, "the store's key has no other use: name another secret")
         elif name not in (names := self._secrets.names()):
-            hint = did_you_mean(name, names) or "."
-            self._fault(place, f"secrets/ has no secret of this name{hint} To add one, run `skep secret set NAME`")
+            # The value is not repeated: it may be the password itself.
+            missing = f"its value names no secret. secrets/ has: {', '.join(sorted(names))}"
+            self._fault(place, f"{missing}. To add one, run `skep secret set NAME`")
         else:
             try:
                 if (content := self._secrets.get(name)).strip() and len(content) <= SECRET_BYTES_MAX:

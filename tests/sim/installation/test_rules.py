@@ -179,7 +179,8 @@ def test_a_rehearsal_never_logs_in_to_the_original_hosts() -> None:
 
 
 def test_a_copy_with_other_addresses_does_not_empty_the_original_hosts() -> None:
-    assert f"would move the installation away from {A}, {B}, {C}" in refusal(installed().list([D]), adopt=True)
+    told = refusal(installed().list([D]), adopt=True)
+    assert f"would move the installation away from {A}, {B}, {C}. For a rehearsal, add --restore" in told
 
 
 def test_a_rehearsal_that_still_lists_an_original_host_is_refused() -> None:

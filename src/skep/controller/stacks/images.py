@@ -118,7 +118,7 @@ class StackImages:
                 return ""
             return (
                 f"{found.message}, so the deploy would replace running replicas with ones that cannot start. Push the "
-                "image or correct the tag. If the nodes already have it, use --resolve-image never"
+                "image or correct the tag. If the nodes already have it, use `skep stack deploy --resolve-image never`"
             )
         return resolve_fault(found) if self.options.resolve else ""
 

@@ -83,7 +83,8 @@ def _copy(survey: Survey) -> Iterator[str]:
     elif dropped and not kept and not survey.consent.overwrite:
         yield (
             f"no listed host that answers is in the Swarm, so this would move the installation away from {dropped}. "
-            "For a second site, make a folder with `skep init`. To drain and remove these hosts, add --overwrite"
+            "For a rehearsal, add --restore. For a second site, make a folder with `skep init`. To drain and remove "
+            f"{dropped}, add --overwrite"
         )
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from skep.model.installation import HostState, Membership, StoreKind, why_not_up
 from skep.planner.installation.refusals import about, dropped_settings, is_store_lost
 from skep.planner.installation.steps import Act, Plan, Step
-from skep.planner.installation.survey import Survey, is_manager
+from skep.planner.installation.survey import Survey, is_manager, named
 
 NO_QUORUM = (
     "the Swarm has no quorum, so only keys and stopped servers are repaired. Bring its managers back. If they are gone "
@@ -97,7 +97,10 @@ def plan_notes(survey: Survey, plan: Plan) -> Iterator[str]:
         yield f"Warning: the folder forgets the Swarm {survey.wanted.swarm_id}. Unlisted hosts stay as they are."
         yield from _REBUILT if survey.rebuilds else _FOUNDED
     if survey.consent.restore and not survey.rebuilds:
-        yield "This site runs, so nothing is restored or paused. To bring data back, use `skep stack restore`."
+        yield (
+            f"The site runs on {named(survey.listed)}, so nothing is restored or paused. For a rehearsal, list only "
+            "spare hosts in machines.yaml. To overwrite this site's data with a backup, use `skep stack restore`."
+        )
     if is_store_lost(survey):
         yield "Warning: the store is gone, so the servers start with an empty one, without history."
     if dropped := dropped_settings(survey):

@@ -19,10 +19,13 @@ _ADVICE: dict[UrlFault | int, str] = {
         "Check DNS, the firewall, and that the proxy runs and shares a network with the service. If the servers "
         "cannot reach their own public address, set x-skep.connect_to."
     ),
-    UrlFault.CERTIFICATE: "Check DNS, and see the proxy's logs. For a private CA, set x-skep.ca_file.",
+    UrlFault.CERTIFICATE: (
+        "Check DNS, and see the proxy's logs. Once the cause is mended, restart the proxy so that it asks for the "
+        "certificate again, as with `skep stack restart proxy`. For a private CA, set x-skep.ca_file."
+    ),
     HTTPStatus.UNAUTHORIZED: _LOGIN,
     HTTPStatus.FORBIDDEN: _LOGIN,
-    HTTPStatus.NOT_FOUND: "Check the URL's path, and the host name in the service's labels.",
+    HTTPStatus.NOT_FOUND: "Check the URL's path, and the host name in the service's deploy.labels.",
     HTTPStatus.BAD_GATEWAY: _PORT,
     HTTPStatus.GATEWAY_TIMEOUT: _PORT,
     **dict.fromkeys(range(300, 400), "Use the URL at which the redirects end, or set x-skep.expect_status."),
