@@ -1,4 +1,4 @@
-"""Take the manual's screenshots of the web page on the tests' site. Needs root.
+"""Take the manual's screenshots of the web page and of `skep top` on the tests' site. Needs root.
 
 .venv/bin/python -m scripts.screenshots [DIRECTORY]
 
@@ -94,6 +94,17 @@ def take_all(page: Page) -> None:
         take(page, screen, path, is_dark=theme == "dark", is_whole=True)
 
 
+def take_top(admin: Laptop) -> None:
+    """Call this while the page is open: skep measures CPU and memory only while a client watches."""
+    picture = (
+        sys.executable,
+        str(Path(__file__).absolute().with_name("picture.py")),
+        "--terminal",
+        str(IMAGES / "top.svg"),
+    )
+    admin.call(*picture, "skep", "top", "--once", TERM="xterm-256color", LC_ALL="C.UTF-8").check_returncode()
+
+
 def main() -> None:
     """Deploy, back up and drill the shop. Then push a release before its image is built."""
     os.environ["FONTCONFIG_FILE"] = str(Path(__file__).absolute().with_name("fonts.conf"))
@@ -107,6 +118,7 @@ def main() -> None:
             server.push(admin.folder, "Add gift cards")
             with opened_page(admin) as page:
                 take_all(page)
+                take_top(admin)
 
 
 if __name__ == "__main__":
