@@ -53,7 +53,7 @@ def test_what_a_template_can_say(text: str, expected: str) -> None:
         ("one\n{% if x %}\nnever ends", 2, "Unexpected end of template"),
         ("{{ NAME|nope }}", 1, "No filter named 'nope'"),
         ("one\n{{ NAME + 1 }}", 2, "can only concatenate str"),
-        ("{{ 1 // 0 }}", 1, "modulo by zero"),
+        ("{{ 1 // 0 }}", 1, "by zero"),
     ],
 )
 def test_an_error_names_file_and_line(text: str, line: int, says: str) -> None:
