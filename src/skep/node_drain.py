@@ -116,7 +116,10 @@ class Moves:
     def __init__(
         self, manager: Callable[[], Awaitable[Engine]], clock: Clock, random: Random, left: Collection[str] = ()
     ) -> None:
-        self._manager, self._clock, self._random, self._left = manager, clock, random, left
+        self._manager = manager
+        self._clock = clock
+        self._random = random
+        self._left = left
         self._began_s = clock.monotonic_s()
 
     async def may_begin(self, node: Node) -> bool:
@@ -282,8 +285,10 @@ class NodeDrain:
     def __init__(
         self, clusters: Clusters, cluster: str, clock: Clock, random: Random, left: Collection[str] = ()
     ) -> None:
-        self._clusters, self._cluster = clusters, cluster
-        self._clock, self._random = clock, random
+        self._clusters = clusters
+        self._cluster = cluster
+        self._clock = clock
+        self._random = random
         self.moves = Moves(self.manager, clock, random, left)
 
     async def manager(self) -> Engine:

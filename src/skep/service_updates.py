@@ -9,7 +9,8 @@ from skep.model.service_stop import is_barred, with_stop
 from skep.model.service_update import STORED_LOGIN, Login, guarded
 from skep.ports import Clock, Engine
 
-STOP_POLL_S, STOP_POLLS = 0.1, 100
+STOP_POLL_S = 0.1
+STOP_POLLS = 100
 
 
 async def send_update(

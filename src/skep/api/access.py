@@ -16,7 +16,8 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.error_body import Problem, problem_response
 
-ORIGIN, FETCH_SITE = b"origin", b"sec-fetch-site"
+ORIGIN = b"origin"
+FETCH_SITE = b"sec-fetch-site"
 """Headers that browsers add; a page can neither leave them out nor change them."""
 
 _OWN = (b"none", b"same-origin")
@@ -27,7 +28,8 @@ def foreign_page(headers: Sequence[tuple[bytes, bytes]], scheme: bytes = b"https
     """An error message for a cross-site request, otherwise an empty string. Such a request would use the browser's
     client certificate. Header names must be lower case."""
     sent = dict(headers)
-    site, origin = sent.get(FETCH_SITE), sent.get(ORIGIN)
+    site = sent.get(FETCH_SITE)
+    origin = sent.get(ORIGIN)
     if site in _OWN or (site is None and origin in (None, scheme + b"://" + sent.get(b"host", b""))):
         return ""
     header = ORIGIN if site is None else FETCH_SITE

@@ -86,8 +86,11 @@ def _routers(
     plane: ControlPlane, web: WebServer | None, leadership: Leadership | None, revocations: Revocations | None
 ) -> Iterator[tuple[str, APIRouter]]:
     """Each router with its prefix. A request tries them in this order, so the most used come first."""
-    commands, dry_runs, status = plane.commands, plane.dry_runs, plane.status
-    parser, listing = FileParser(), Listing()
+    commands = plane.commands
+    dry_runs = plane.dry_runs
+    status = plane.status
+    parser = FileParser()
+    listing = Listing()
     yield "/status", reference_status_router(plane, is_new_term=leadership is not None)
     yield "/submit", submit_router(commands, parser)
     yield "/v1/status", status_router(plane, listing)

@@ -31,7 +31,8 @@ from skep.model.errors import SkepError
 from skep.model.leadership import LeaderView
 from skep.system.logs import log
 
-LEADER, STALE = b"skep-leader", b"skep-stale"
+LEADER = b"skep-leader"
+STALE = b"skep-stale"
 
 NO_LEADER = "NoLeader"
 """The reason of a request that has reached no leader. A client may send it to another server."""
@@ -76,9 +77,12 @@ class Gateway:
         waits: Waits | None = None,
         revocations: Revocations | None = None,
     ) -> None:
-        self._leadership, self._web, self._waits = leadership, web, waits or Waits()
+        self._leadership = leadership
+        self._web = web
+        self._waits = waits or Waits()
         self._revocations = revocations
-        self._keys, self._watch = PeerKeys(leadership), LeaderWatch(leadership)
+        self._keys = PeerKeys(leadership)
+        self._watch = LeaderWatch(leadership)
         self._built: tuple[ControlPlane, ASGIApp] | None = None
         self._as_follower = Incidents(BodyLimit(self._read_and_route))
         self._last_warning = ""
@@ -98,7 +102,8 @@ class Gateway:
 
     async def _send_with_leader(self, send: Send, message: Message) -> None:
         if message["type"] in ("http.response.start", "websocket.accept"):
-            headers, leader = list(message.get("headers", ())), self._leadership.view().leader
+            headers = list(message.get("headers", ()))
+            leader = self._leadership.view().leader
             if leader and LEADER not in dict(headers):
                 message = {**message, "headers": [*headers, (LEADER, quote(leader).encode())]}
         await send(message)
@@ -114,7 +119,9 @@ class Gateway:
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send, limit_s: float | None = None) -> None:
         """Streams, long polls and terminals end when the leader changes, or after `limit_s`."""
-        state, stop, changed = scope["state"], asyncio.Event(), self._watch.next_change()
+        state = scope["state"]
+        stop = asyncio.Event()
+        changed = self._watch.next_change()
 
         async def end() -> None:
             await _first(state["stop"], changed, timeout_s=limit_s)
@@ -130,7 +137,8 @@ class Gateway:
 
     async def _serve_stale(self, call: Call) -> None:
         """While a leader exists but is unreachable, no change of leader would end a stream. It gets a time limit."""
-        view, age_s = self._leadership.view(), self._watch.data_age_s()
+        view = self._leadership.view()
+        age_s = self._watch.data_age_s()
         if age_s is None:
             await _refuse(call, _no_leader(view))
             return
@@ -191,7 +199,8 @@ class Gateway:
         """Wait for a leader. An expired holder is tried too: only this server may have lost the store."""
         left_s = self._waits.read_s if call.is_read else self._waits.change_s
         while not self._watch.is_leading():
-            began_s, is_lost = time.monotonic(), self._watch.is_store_lost()
+            began_s = time.monotonic()
+            is_lost = self._watch.is_store_lost()
             attempt = await self._forward(call, self._waits.probe_s if is_lost else max(left_s, self._waits.probe_s))
             if call.gone.done() or (attempt and attempt.is_answered):
                 return
@@ -235,7 +244,8 @@ class Gateway:
     async def _forward(self, call: Call, connect_s: float, *, accepts_stale: bool = False) -> Attempt | None:
         """Forward to the lease's holder, until the holder changes. Returns None if no other server holds the lease."""
         await self._keys.update()
-        address, changed = self._leadership.holder_address(), self._watch.next_holder()
+        address = self._leadership.holder_address()
+        changed = self._watch.next_holder()
         if not address or call.gone.done():
             return None
         attempt = Attempt(call, address, self._keys.client, accepts_stale=accepts_stale)

@@ -70,7 +70,9 @@ class BodyLimit:
         if scope.get("method") in ("GET", "HEAD"):
             await self._app(scope, _without_body(receive), send)
             return
-        client, held, received = Client.of(scope.get("state", {})), _content_length(scope), 0
+        client = Client.of(scope.get("state", {}))
+        held = _content_length(scope)
+        received = 0
         if status := self._refusal(scope, client, held, held):
             await (await on_http_error(Request(scope), HTTPException(status)))(scope, receive, send)
             return

@@ -24,7 +24,9 @@ class Texts:
 
     async def of(self, views: Iterable[KeyView]) -> list[bytes]:
         """The text of each view, in order."""
-        before, now, made = self._known, {}, 0
+        before = self._known
+        now = {}
+        made = 0
         for view in views:
             known = before.get(id(view))
             if known is None:

@@ -23,7 +23,8 @@ def may_change(request: Request) -> bool:
 async def until_stop(request: Request, work: Coroutine[Any, Any, T]) -> T | None:
     """The result of `work`, or None as soon as the server stops. Waiting clients must not delay the shutdown."""
     stop: asyncio.Event = request.state.stop
-    asked, stopped = asyncio.ensure_future(work), asyncio.ensure_future(stop.wait())
+    asked = asyncio.ensure_future(work)
+    stopped = asyncio.ensure_future(stop.wait())
     try:
         await asyncio.wait((asked, stopped), return_when=asyncio.FIRST_COMPLETED)
         return await asked if asked.done() else None

@@ -16,7 +16,8 @@ from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.phrases import ask_for_link
 from skep.ports import Store
 
-CERTIFICATES_PATH, LINKS_PATH = "revoked/certificate/", "revoked/links"
+CERTIFICATES_PATH = "revoked/certificate/"
+LINKS_PATH = "revoked/links"
 
 CHECK_S = 1.0
 """The interval between checks of a running request. A check reads only this server's copy of the store."""
@@ -79,7 +80,8 @@ class RevocationGuard:
     """
 
     def __init__(self, app: ASGIApp, revocations: Revocations) -> None:
-        self._app, self._revocations = app, revocations
+        self._app = app
+        self._revocations = revocations
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["state"].get("credential", Credential()) == Credential():

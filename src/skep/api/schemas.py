@@ -67,7 +67,8 @@ async def json_parts(items: Sequence[Any]) -> AsyncIterator[bytes]:
         yield b"[]"
         return
     names = [field.name for field in fields(items[0])]
-    keys, values = list(map(json_name, names)), attrgetter(*names)
+    keys = list(map(json_name, names))
+    values = attrgetter(*names)
     view: type = type(items[0])
     nested = _optional_parts(view)
     for at in range(0, len(items), ENCODED_AT_ONCE):

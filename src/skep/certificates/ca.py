@@ -214,7 +214,8 @@ def _authority(ca: x509.Certificate) -> x509.AuthorityKeyIdentifier:
 
 def _check_span(ca: x509.Certificate, now_s: float, days: int) -> None:
     """Raises RefusedError unless the CA is valid from now for `days` days."""
-    begins_s, ends_s = ca.not_valid_before_utc.timestamp(), ca.not_valid_after_utc.timestamp()
+    begins_s = ca.not_valid_before_utc.timestamp()
+    ends_s = ca.not_valid_after_utc.timestamp()
     if ends_s <= now_s:
         raise RefusedError(f"the CA expired on {day(ends_s)}: {_NEW_CA}")
     if begins_s > now_s + SKEW_S:
@@ -295,7 +296,8 @@ def belongs(cert: x509.Certificate, key: SigningKey) -> bool:
 
 def ca_fault(cert: x509.Certificate) -> str:
     """The reason why a certificate cannot sign others; empty for a usable CA."""
-    basics, usage = _extension(cert, x509.BasicConstraints), _extension(cert, x509.KeyUsage)
+    basics = _extension(cert, x509.BasicConstraints)
+    usage = _extension(cert, x509.KeyUsage)
     if basics is None or not basics.ca:
         return "is not a CA: its basic constraints lack CA:TRUE"
     return "may not sign certificates: its key usage lacks keyCertSign" if usage and not usage.key_cert_sign else ""

@@ -331,14 +331,16 @@ class CertificateFolder:
         path = self.path / CA
         if not os.path.lexists(path) and not os.path.lexists(self.path / CA_KEY):
             raise NotFoundError(f"there is no CA in {self.path}: create one with `skep certs ca`, or set --dir")
-        cert, key = self._ca(), key_in(self.path / CA_KEY)
+        cert = self._ca()
+        key = key_in(self.path / CA_KEY)
         if fault := ca_fault(cert):
             raise file_fault(path, fault)
         return _Authority(Pair(cert, key), read_bytes(path))
 
     def _ca(self) -> x509.Certificate:
         """The certificate of ca-key.pem, which may not be the first one of ca.pem."""
-        certs, key = certs_in(self.path / CA), key_in(self.path / CA_KEY)
+        certs = certs_in(self.path / CA)
+        key = key_in(self.path / CA_KEY)
         own = [cert for cert in certs if belongs(cert, key)]
         if not own:
             raise file_fault(self.path / CA_KEY, f"is not the key of {self.path / CA}")
@@ -409,7 +411,8 @@ def _files(contents: Mapping[str, bytes]) -> Mapping[str, tuple[bytes, int]]:
 
 
 def _dated(listed: Listed, cert: x509.Certificate, now_s: float, fault: str) -> Listed:
-    begins_s, ends_s = cert.not_valid_before_utc.timestamp(), cert.not_valid_after_utc.timestamp()
+    begins_s = cert.not_valid_before_utc.timestamp()
+    ends_s = cert.not_valid_after_utc.timestamp()
     state = "broken" if fault else "expired" if ends_s <= now_s else "early" if begins_s > now_s else "valid"
     soon = "expires soon" if ends_s - now_s < min(SOON_S, (ends_s - begins_s) / 3) else ""
     told = fault or {"expired": f"since {day(ends_s)}", "early": f"valid from {day(begins_s)}"}.get(state, soon)

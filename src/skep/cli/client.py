@@ -78,7 +78,8 @@ class Client:
     def __init__(self, path: str | PathLike[str]) -> None:
         self.path = path
         self.on_stale: Callable[[str], None] = self._warn
-        self.stale_cause, self.tells_waits = NO_LEADER, True
+        self.stale_cause = NO_LEADER
+        self.tells_waits = True
         self.source: object = None
         self._has_warned = False
 
@@ -166,7 +167,8 @@ class Client:
 
     def note_headers(self, headers: Mapping[str, str]) -> None:
         """Update `source`, and report a stale response."""
-        age_s, leader = stale_age_s(headers), headers.get("skep-leader")
+        age_s = stale_age_s(headers)
+        leader = headers.get("skep-leader")
         self.source = leader, age_s is None
         if age_s is None:
             return

@@ -278,7 +278,8 @@ CHECK = option(
 
 def _resource_commands(kind: str, named: str, removal: str) -> tuple[Command, ...]:
     """The commands that groups and workloads share. `removal` names the delete command."""
-    name, dissolve = argument("name", metavar=named, completes=kind), [DISSOLVE] * (kind == "group")
+    name = argument("name", metavar=named, completes=kind)
+    dissolve = [DISSOLVE] * (kind == "group")
     rows = (
         ("ls", "ls", (OUTPUT_WIDE,)),
         ("describe", "describe", (name, OUTPUT)),
@@ -301,7 +302,8 @@ def _lifecycle_commands(kind: str, *arguments: click.Parameter) -> tuple[Command
 
 
 def _stack_commands() -> tuple[Command, ...]:
-    fixed, changes = {"kind": "stack"}, (IF_GENERATION, WHY, *WAITS, OUTPUT)
+    fixed = {"kind": "stack"}
+    changes = (IF_GENERATION, WHY, *WAITS, OUTPUT)
     stacks = argument("names", metavar="NAME…", many=True, completes="stack")
     services = argument("selected", metavar="[SERVICE…]", many=True, required=False, completes="service")
     only_names = switch("quiet", "-q", "--quiet", help="Print only the names.")
@@ -397,7 +399,8 @@ def _node_option(text: str) -> click.Parameter:
 
 def _stack_transfer_commands() -> tuple[Command, ...]:
     to, source = (_repository_option(flag, default="that of the stack's policy") for flag in ("--to", "--from"))
-    at, spare = _at_option("set"), _node_option("Restore the volumes here that have no working node.")
+    at = _at_option("set")
+    spare = _node_option("Restore the volumes here that have no working node.")
     awaited = argument("awaited", metavar="backup|restore|drill|ID", convert=given_name)
     changes = (WHY, DRY_RUN, WAITS[0], COPY_TIMEOUT, OUTPUT)
     rows = {
@@ -419,7 +422,8 @@ def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
         type=click.Choice(("stopped", "running")),
         help="State of the volume's writers. [default: as in its policy, or stopped]",
     )
-    at, node = _at_option("snapshot"), _node_option("Restore on this node.")
+    at = _at_option("snapshot")
+    node = _node_option("Restore on this node.")
     as_name = option("as_name", "--as", metavar="NAME", convert=given_name, help="Restore into a new volume.")
     transfer = argument("transfer_id", metavar="[ID]", convert=given_name, required=False)
     target = argument("node", metavar="NODE", convert=node_name, completes="node")

@@ -67,7 +67,8 @@ def _snapshot_ids(client: Client, volume: str, cluster: str) -> list[str]:
 
 def _replica_names(client: Client, begun: str) -> list[str]:
     """Workloads and, after a dot, their replicas. The replicas of a global workload are named after their nodes."""
-    workloads, workload = _names(client, "workload"), begun.partition(".")[0]
+    workloads = _names(client, "workload")
+    workload = begun.partition(".")[0]
     if "." not in begun or workload not in workloads:
         return workloads
     rows = client.get(f"/v1/workloads/{quoted(workload)}", REPLICAS_ASK_S)["members"]

@@ -36,7 +36,9 @@ class Refusal(Failure):
     """The server returned an error. `status` is the HTTP status, `faults` the number of validation errors."""
 
     def __init__(self, status: int, body: Mapping[str, Any]) -> None:
-        self.status, self.body, self.faults = status, body, len(body.get("faults") or ())
+        self.status = status
+        self.body = body
+        self.faults = len(body.get("faults") or ())
         super().__init__(_text(body))
 
 

@@ -28,9 +28,13 @@ def poll_events(
     after each interruption the latest events are read again, and are recognised by their number and time.
     """
     seen: deque[tuple[int, float]] = deque(maxlen=REMEMBERED)
-    after, rereads, failed_s, has_started = since, True, None, False
+    after = since
+    rereads = True
+    failed_s = None
+    has_started = False
     while True:
-        source, began_s = client.source, time.monotonic()
+        source = client.source
+        began_s = time.monotonic()
         try:
             if rereads:
                 after = min(seen)[0] - 1 if seen else since
@@ -51,7 +55,10 @@ def poll_events(
             continue
         seen.extend((event["seq"], event["atSeconds"]) for event in new)
         is_cut_short = not found and not rereads and time.monotonic() - began_s < LISTEN_S
-        after, rereads, failed_s, has_started = found[-1]["seq"] if found else after, is_cut_short, None, True
+        after = found[-1]["seq"] if found else after
+        rereads = is_cut_short
+        failed_s = None
+        has_started = True
         if is_cut_short:
             time.sleep(RETRY_S)
         yield selected

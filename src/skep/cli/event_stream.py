@@ -25,12 +25,16 @@ class EventStream:
     ) -> None:
         self.last_id = ""
         self.stale_s: float | None = None
-        self._client, self._path, self._timeout_s, self._parse = client, path, timeout_s, parse
+        self._client = client
+        self._path = path
+        self._timeout_s = timeout_s
+        self._parse = parse
         self._connection: socket | None = None
         self.closed = False
 
     def __iter__(self) -> Iterator[tuple[str, Any]]:
-        self._connection = connection = self._client.connect(self._timeout_s)
+        connection = self._client.connect(self._timeout_s)
+        self._connection = connection
         try:
             if not self.closed:
                 yield from self._read(connection)

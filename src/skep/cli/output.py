@@ -121,7 +121,8 @@ def _cells(row: Sequence[str], kept: Sequence[int]) -> tuple[str, ...]:
 
 def wrapped(text: str, width: int) -> list[str]:
     """Wrap the text between words, with a hanging indent."""
-    lines, line = [], INDENT
+    lines = []
+    line = INDENT
     for word in text.split():
         if line.strip() and cells(line) + 1 + cells(word) > width:
             lines.append(line)

@@ -125,7 +125,8 @@ class TableCommand(click.Command):
             return self._without_docker_spellings(words), {}
         if not self.row.passes_on:
             return words, {}
-        has_argument, rest = False, enumerate(words)
+        has_argument = False
+        rest = enumerate(words)
         for at, word in rest:
             if word == "--":
                 return words[:at], {self.row.passes_on: tuple(words[at + 1 :])}
@@ -184,7 +185,8 @@ class TableGroup(click.Group):
         return self._command(cmd_name) if cmd_name in self._rows else None
 
     def _command(self, name: str) -> click.Command:
-        row, path = self._rows[name], (*self._path, name)
+        row = self._rows[name]
+        path = (*self._path, name)
         return TableCommand(row) if row.path == path else TableGroup(path, name=name, help=SECTIONS[name])
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:

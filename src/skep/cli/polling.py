@@ -33,7 +33,8 @@ def poll(
     cause once. The final error gets `advice`, or a user would take the work for failed. "Not found" is raised as it is.
     `extra_s` postpones the deadline.
     """
-    give_up_s, told = math.inf, ""
+    give_up_s = math.inf
+    told = ""
     while True:
         try:
             result = _current(client, read)
@@ -50,7 +51,8 @@ def poll(
         yield result
         if (left_s := deadline_s + extra_s() - time.monotonic()) <= 0:
             return
-        give_up_s, told = math.inf, ""
+        give_up_s = math.inf
+        told = ""
         time.sleep(min(pause_s(), left_s))
 
 
@@ -65,7 +67,8 @@ def reject_stale(text: str) -> None:
 
 
 def _current(client: Client, read: Callable[[], T]) -> T:
-    on_stale, client.on_stale = client.on_stale, reject_stale
+    on_stale = client.on_stale
+    client.on_stale = reject_stale
     try:
         return read()
     finally:

@@ -50,9 +50,11 @@ class Relay:
     """One end of the session. Each connection is a numbered channel."""
 
     def __init__(self, source: IO[bytes], sink: IO[bytes]) -> None:
-        self._source, self._sink = source, sink
+        self._source = source
+        self._sink = sink
         self._channels: dict[int, _Channel] = {}
-        self._sending, self._changing = threading.Lock(), threading.Lock()
+        self._sending = threading.Lock()
+        self._changing = threading.Lock()
         self._has_ended = False
 
     def send(self, kind: int, number: int, data: bytes = b"") -> None:
@@ -67,7 +69,8 @@ class Relay:
             if self._has_ended:
                 connection.close()
             else:
-                self._channels[number] = channel = _Channel(self, number, connection)
+                channel = _Channel(self, number, connection)
+                self._channels[number] = channel
                 channel.start(opens=opens)
 
     def run(self, handle: Callable[[int, int, bytes], None]) -> None:
@@ -105,7 +108,9 @@ class _Channel:
     def __init__(self, relay: Relay, number: int, connection: socket.socket) -> None:
         self.inbox: SimpleQueue[bytes] = SimpleQueue()
         self.window = threading.Semaphore(WINDOW_CHUNKS)
-        self._relay, self._number, self._connection = relay, number, connection
+        self._relay = relay
+        self._number = number
+        self._connection = connection
         self._is_over = False
 
     def start(self, *, opens: bool) -> None:
@@ -142,9 +147,11 @@ def serve(named: str, as_root: bool) -> None:
 
     With `as_root`, or if the user may not open the socket, the relay starts again under sudo.
     """
-    uid, sudo_fault = os.getuid(), ""
+    uid = os.getuid()
+    sudo_fault = ""
     if sys.argv[1:]:
-        uid, named = int(sys.argv[1]), sys.argv[2]
+        uid = int(sys.argv[1])
+        named = sys.argv[2]
     elif uid and (for_root := named if as_root else _closed_socket(named)) is not None:
         sudo_fault = _restart_as_root(for_root)
     relay = Relay(sys.stdin.buffer, sys.stdout.buffer)

@@ -42,7 +42,9 @@ class ServerList(Client):
 
     def __init__(self, servers: Sequence[Client], cert_path: str = "", advice: str = "") -> None:
         super().__init__(servers[0].path)
-        self._servers, self._cert_path, self._advice = list(servers), cert_path, advice
+        self._servers = list(servers)
+        self._cert_path = cert_path
+        self._advice = advice
         self._frozen: Client | None = None
         self._use(servers[0])
 
@@ -85,8 +87,11 @@ class ServerList(Client):
         return self._watched(connection, timeout_s, self._in_order())
 
     def _use(self, server: Client) -> None:
-        self._current, self._frozen, self.path = server, None, server.path
-        self.is_local, self.would_block = server.is_local, server.would_block
+        self._current = server
+        self._frozen = None
+        self.path = server.path
+        self.is_local = server.is_local
+        self.would_block = server.would_block
 
     def _in_order(self) -> list[Client]:
         first = self._servers.index(self._current) + (self._current is self._frozen)
@@ -94,7 +99,8 @@ class ServerList(Client):
 
     def _exchange(self, request: Request, is_read: bool, timeout_s: float) -> Response:
         """Try each server until one has a leader. Otherwise return the response with the newest data."""
-        left, errors = self._in_order(), dict[Client, Exception]()
+        left = self._in_order()
+        errors: dict[Client, Exception] = {}
         responses: dict[Client, Response] = {}
         while left:
             limit_s = min(timeout_s, SECOND_OPINION_S if responses else CONNECT_S)
@@ -105,7 +111,8 @@ class ServerList(Client):
             left = [one for one in left if one is not server and one not in errors]
             try:
                 receive = self._watched(connection, timeout_s, [server, *left]) if is_read else None
-                responses[server] = response = exchange(connection, request, receive)
+                response = exchange(connection, request, receive)
+                responses[server] = response
             except (OSError, ResponseError) as error:
                 if not is_read:
                     raise self.failed_change(error, timeout_s) from error
@@ -207,11 +214,13 @@ class _Race:
     def __init__(self, limit_s: float) -> None:
         self._limit_s = limit_s
         self._results: SimpleQueue[tuple[Client, socket | Exception]] = SimpleQueue()
-        self._lock, self._is_over = threading.Lock(), False
+        self._lock = threading.Lock()
+        self._is_over = False
 
     def run(self, servers: Sequence[Client], errors: dict[Client, Exception]) -> tuple[Client, socket] | None:
         """The first server to respond, and its connection. Adds the error of each server that has failed."""
-        waiting, running = list(servers), set[Client]()
+        waiting = list(servers)
+        running: set[Client] = set()
         deadlines_s = {server: time.monotonic() + self._limit_s + server.login_s for server in servers}
         head_start_s = min(HEAD_START_S, self._limit_s / len(servers))
         try:

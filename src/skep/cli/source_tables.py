@@ -24,9 +24,11 @@ def short(commit: str) -> str:
 def state_text(view: View) -> str:
     """The state of the source or of one of its stacks, with its explanation."""
     if pause := view.get("paused"):
-        head, detail = f"paused by {pause['who']} since {moment(pause['sinceSeconds'])}", pause["why"]
+        head = f"paused by {pause['who']} since {moment(pause['sinceSeconds'])}"
+        detail = pause["why"]
     else:
-        head, detail = view["state"], view["detail"]
+        head = view["state"]
+        detail = view["detail"]
     return plain(f"{head}: {detail}" if detail else head)
 
 

@@ -28,10 +28,12 @@ LOGIN_S = 120.0
 QUIET_LOGIN_S = 2.0
 """The time that completion and the live screen wait for a login. The login itself goes on."""
 
-RETRY_S, RETRY_S_MAX = 1.0, 30.0
+RETRY_S = 1.0
+RETRY_S_MAX = 30.0
 """The pause after a failed login doubles, because hosts ban clients that fail often."""
 
-CONNECT_S, PROXY_CONNECT_S = 10, 30
+CONNECT_S = 10
+PROXY_CONNECT_S = 30
 """With a jump host, ssh's limit includes the login there. Docker's client also allows 30 s."""
 
 ALIVE_S = 5
@@ -41,7 +43,8 @@ STOP_S = 2.0
 WORDS_BYTES = 4096
 """The end of ssh's output that an error shows. The warning about a changed host key has about 900 bytes."""
 
-SSH_FAILED, NOT_FOUND = 255, 127
+SSH_FAILED = 255
+NOT_FOUND = 127
 
 REMOTE_COMMAND = f"python3 -ISc '{relay.LOADER}'"
 """Means the same in every shell. The program follows on stdin, so no value of the user reaches the shell."""
@@ -67,11 +70,16 @@ class SshClient(Client):
     def __init__(self, url: str, *, is_installed: bool = False) -> None:
         super().__init__(url.removesuffix("/"))
         self._target = _target(url)
-        self._as_root, self._defers_prompts = is_installed or needs_sudo(url), is_installed
-        self._lock, self._cleanup = threading.Lock(), ExitStack()
+        self._as_root = is_installed or needs_sudo(url)
+        self._defers_prompts = is_installed
+        self._lock = threading.Lock()
+        self._cleanup = ExitStack()
         self._session: _Session | None = None
-        self._is_quiet = self._is_closed = self._has_worked = False
-        self._pause_s, self._shared_path = RETRY_S, ""
+        self._is_quiet = False
+        self._is_closed = False
+        self._has_worked = False
+        self._pause_s = RETRY_S
+        self._shared_path = ""
 
     @property
     def login_s(self) -> float:
@@ -88,7 +96,8 @@ class SshClient(Client):
             last = self._session
             if self._is_quiet or not self._defers_prompts or not (last and needs_answer(last.end_reason)):
                 return False
-            self._defers_prompts, self._session = False, None
+            self._defers_prompts = False
+            self._session = None
         return True
 
     def stop_prompts(self) -> None:
@@ -152,7 +161,8 @@ class SshClient(Client):
             session.stop(f"the login took longer than {LOGIN_S:g} s")
         if not session.is_up:
             raise (OSError if self._has_worked else UnusableError)(session.end_reason)
-        self._has_worked, self._pause_s = True, RETRY_S
+        self._has_worked = True
+        self._pause_s = RETRY_S
         return session
 
     def _current_session(self) -> "_Session":
@@ -242,7 +252,9 @@ class _Session:
     """
 
     def __init__(self, target: SshTarget, *, is_quiet: bool, as_root: bool) -> None:
-        self.settled, self.uid, self.end_reason = threading.Event(), -1, ""
+        self.settled = threading.Event()
+        self.uid = -1
+        self.end_reason = ""
         self.began_s = self.ended_s = time.monotonic()
         self._numbers = itertools.count()
         self._refusal: OSError | None = None

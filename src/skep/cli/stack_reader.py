@@ -91,9 +91,10 @@ class StackRequestFile(dict[str, str]):
     """A file of a request, with the stack that it was made from."""
 
     def __init__(self, name: str, paths: Sequence[str], flags: StackFlags, stdin: bytes | None) -> None:
-        self.stack = stack = load_stack(
+        stack = load_stack(
             paths, flags.stack, env_files=flags.env_files, profiles=flags.profiles, compose=flags.compose, stdin=stdin
         )
+        self.stack = stack
         spec = StackSpec(
             stack.name, stack.contents, flags.cluster, flags.prune, flags.rollback_on_failure, flags.resolve_image
         )

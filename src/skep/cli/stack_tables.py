@@ -85,11 +85,14 @@ DEFAULT_PARTS = frozenset({"UID=0", "GID=0", "Mode=0444"})
 
 def field_lines(field: View) -> list[str]:
     """Describe a changed field. For a list, show only the items that differ."""
-    name, change = field.get("fileKey") or field["field"], field["change"]
-    old, new = _value(field["field"], field["old"]), _value(field["field"], field["new"])
+    name = field.get("fileKey") or field["field"]
+    change = field["change"]
+    old = _value(field["field"], field["old"])
+    new = _value(field["field"], field["new"])
     if field["secret"] or not (old or new):
         return [f"{name} {change}"]
-    before, after = _entries(old), _entries(new)
+    before = _entries(old)
+    after = _entries(new)
     if before is not None and after is not None and before != after:
         return list(_item_lines(name, before, after))
     return [
@@ -100,7 +103,8 @@ def field_lines(field: View) -> list[str]:
 def _item_lines(name: str, before: Sequence[str], after: Sequence[str]) -> Iterator[str]:
     """A line for each replaced, removed or added item. An item that moves is removed and added."""
     for tag, old_start, old_end, new_start, new_end in SequenceMatcher(None, before, after).get_opcodes():
-        removed, added = before[old_start:old_end], after[new_start:new_end]
+        removed = before[old_start:old_end]
+        added = after[new_start:new_end]
         if len(removed) != len(added):
             yield from (f"{name} removed: {item}" for item in removed)
             yield from (f"{name} added: {item}" for item in added)

@@ -311,7 +311,8 @@ def _trouble(member: View) -> str:
 
 def _condition(member: View, kind: str) -> str:
     """The member's state, with qualifiers in parentheses."""
-    word, more = member["life"], []
+    word = member["life"]
+    more = []
     if word == "running" and member["health"] == "unhealthy":
         word = "unhealthy"
     elif word == "running" and member["health"] == "unknown":

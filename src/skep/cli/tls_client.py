@@ -60,7 +60,8 @@ def _address(url: str) -> tuple[str, int]:
 @cache
 def _context(folder: Path) -> ssl.SSLContext:
     advice = f"--cert-path must name a directory with {', '.join(FILES)}, as `skep certs client` writes it"
-    ca, cert, key = files = [folder / name for name in FILES]
+    files = [folder / name for name in FILES]
+    ca, cert, key = files
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         for file in files:

@@ -147,7 +147,8 @@ def _warnings(ended: View) -> list[str]:
 
 
 def _outcome(ended: View) -> str:
-    state, cause = ended["state"], ended["error"] or ended["message"]
+    state = ended["state"]
+    cause = ended["error"] or ended["message"]
     if state == "succeeded":
         return f"{title(ended)} succeeded at {moment(ended['endedSeconds'])}"
     return f"{title(ended)} {state if state == 'failed' else f'was {state}'}" + f": {cause}" * bool(cause)

@@ -19,7 +19,8 @@ class UrlWait:
     """
 
     def __init__(self, client: Client) -> None:
-        self._client, self._since_s = client, math.inf
+        self._client = client
+        self._since_s = math.inf
         self.pending: dict[str, list[View]] = {}
         self.unprobed: list[str] = []
 
@@ -29,7 +30,8 @@ class UrlWait:
         query = urlencode([("service", url["service"]) for own in urls.values() for url in own])
         found = {url["service"]: url for url in (self._client.get(f"/v1/urls?{query}") if query else ())}
         self._since_s = min(self._since_s, time.monotonic()) if query else math.inf
-        self.pending, self.unprobed = {}, []
+        self.pending = {}
+        self.unprobed = []
         for key, own in urls.items():
             for url in (found.get(url["service"], {**url, "state": "unknown"}) for url in own):
                 if url["state"] == "paused":

@@ -54,7 +54,8 @@ def restore_point(text: str) -> dict[str, object]:
     try:
         at_ns, ago_s = log_start(f"{text}T23:59:59" if re.fullmatch(r"\d{4}-\d\d-\d\d", text) else text)
     except ValueError:
-        at_ns, ago_s = 0, None
+        at_ns = 0
+        ago_s = None
     at_s = at_ns / 10**9 if ago_s is None else time.time() - ago_s
     if at_s < RESTORE_S_MIN:
         raise ValueError(
@@ -124,7 +125,8 @@ def split_commas(values: tuple[str, ...]) -> list[str]:
 def parse_time_ns(text: str) -> int:
     """Parse a Unix time, or a date with an optional time and zone. The default zone is local. Raises ValueError."""
     if unix := re.fullmatch(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?", text):
-        seconds, fraction = int(unix[1]), unix[2]
+        seconds = int(unix[1])
+        fraction = unix[2]
     elif date := re.fullmatch(r"(\d{4}-\d\d-\d\d)(?:[T ]([\d:]+)(?:\.(\d{1,9}))?)?(Z|[+-]\d\d:\d\d)?", text):
         day, clock, fraction, zone = date.groups("")
         seconds = int(datetime.fromisoformat(f"{day}T{clock or '00'}{zone}").timestamp())

@@ -84,7 +84,8 @@ def percent(transfer: View) -> int | None:
 
 def progress_text(transfer: View) -> str:
     """The step of a running transfer: `copying to offsite, 40% (400MiB of 1000MiB)`."""
-    text, done = transfer["message"] or transfer["step"], size_text(transfer["bytesDone"])
+    text = transfer["message"] or transfer["step"]
+    done = size_text(transfer["bytesDone"])
     if transfer["bytesTotal"]:
         text += f", {percent(transfer)}% ({done} of {size_text(transfer['bytesTotal'])})"
     elif transfer["bytesDone"]:
@@ -172,7 +173,8 @@ def _stack_transfer_row(transfer: View) -> tuple[str, ...]:
 
 
 def _transfer_row(one: View, data_id: str, summary: str) -> tuple[str, ...]:
-    started_s, ended_s = one["createdSeconds"], one["endedSeconds"]
+    started_s = one["createdSeconds"]
+    ended_s = one["endedSeconds"]
     details = (
         summary,
         progress_text(one) if one["state"] == "running" else one["error"],

@@ -129,7 +129,8 @@ class CompetingChanges:
 
     def of(self, view: View, generation: int, *, count: bool, gone: bool) -> str:
         """Call `rival` with the object's history. Empty while the server is unreachable."""
-        key, newest = view["key"], view["generation"]
+        key = view["key"]
+        newest = view["generation"]
         if newest <= generation:
             return ""
         if self._known.get(key, (0, ""))[0] != newest:
@@ -232,7 +233,9 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
 
     The time starts over after the backup or restore that precedes a deploy of this command.
     """
-    began_s, rivals, urls = time.monotonic(), CompetingChanges(client), UrlWait(client)
+    began_s = time.monotonic()
+    rivals = CompetingChanges(client)
+    urls = UrlWait(client)
     rows: list[Line] = []
     prepared_s = began_s
     client.on_stale = reject_stale  # for the histories too
@@ -328,14 +331,17 @@ def _timeout_hint(line: Line, views: Mapping[str, View]) -> str:
     kind, _, name = line.key.partition("/")
     if kind != "stack" or line.word in {"Ready", "Removing", "RollingBack"}:
         return ""
-    view, hint = views[line.key], f"\nskep keeps trying. Run `skep wait {line.key}` to wait again"
+    view = views[line.key]
+    hint = f"\nskep keeps trying. Run `skep wait {line.key}` to wait again"
     may_go_back = view["generation"] > 1 and all(one["life"] != "degraded" for one in view["members"])
     return f"{hint}, or `skep stack rollback {name}` to go back." if may_go_back else f"{hint}."
 
 
 def _service_line(service: View) -> Line:
     """A running service is Checking until skep knows whether the deploy changes it."""
-    life, running, wanted = service["life"], service["running"], service["wanted"]
+    life = service["life"]
+    running = service["running"]
+    wanted = service["wanted"]
     is_checking = life in {"waiting", "deploying"} and running == wanted and not service["detail"]
     return Line(
         plain(service["id"]),
@@ -412,14 +418,16 @@ def judge(goal: Goal, view: View | None, waited_s: float = math.inf) -> Line:
     """
     if view is None:
         return Line(goal.key, "-", "Gone" if goal.gone else "Removed", "", done=goal.gone, failed=not goal.gone)
-    state, undone = state_of(view), _rollback_reason(goal, view)
+    state = state_of(view)
+    undone = _rollback_reason(goal, view)
     if undone and not (goal.gone or goal.stopped):
         return _rolled_back(view, undone)
     if failed_line := _stop_failure(goal, view):
         return failed_line
     as_paused = state.word == "Paused" and goal.count
     done = (state.word in AT_REST or (as_paused and _is_counted(view))) and view["generation"] >= goal.generation
-    done, ready = done and not goal.gone, f"{view['ready']}/{view['desired']}"
+    done = done and not goal.gone
+    ready = f"{view['ready']}/{view['desired']}"
     if done and view["unprovenSeconds"]:
         return Line(goal.key, ready, state.word, NOT_YET_STABLE)
     done = done and view["observedAgeSeconds"] <= waited_s

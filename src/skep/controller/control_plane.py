@@ -40,8 +40,10 @@ class ControlPlane:
     """One skep controller. Its public attributes are the parts that serve requests."""
 
     def __init__(self, world: Dependencies, options: Options) -> None:
-        self._world, self._options = world, options
-        self._core = core = Core(world, options)
+        self._world = world
+        self._options = options
+        core = Core(world, options)
+        self._core = core
         backups = BackupFeature(core, self._node_id)
         sets = SetFeature(core, backups)
         drains = DrainFeature(core, backups)
@@ -49,7 +51,8 @@ class ControlPlane:
         urls = UrlFeature(core)
         maintenance = MaintenanceFeature(core, drains, urls.urls)
         alerts = AlertFeature(core)
-        self._objects = objects = Objects(core, drains)
+        objects = Objects(core, drains)
+        self._objects = objects
         releases = ReleaseBackups(objects.stacks, backups.policies, sets.transfers, core.pins.transfers, core.clock)
         objects.stack_gates.extend((releases.gate, sets.transfers.gate))
         objects.commands.on_applied.append(backups.restored_keeps.confirm)
@@ -57,26 +60,47 @@ class ControlPlane:
         """They start in this order, on which the seeds of the simulation depend."""
         self.site_pause = PauseFeature(core)
         self._features += (self.site_pause,)
-        self.installed = own = options.installed
+        own = options.installed
+        self.installed = own
         self.installation = InstallationFeature(core, backups, sets, own) if own else None
         if self.installation:
             self._features += (self.installation,)
             objects.stack_gates.insert(0, self.installation.gate)
 
         self.server: Server = world.server
-        self.catalog, self.event_log, self.status = core.catalog, core.event_log, core.status
-        self.observations, self.ready = core.observations, core.observations.ready
-        self.replicas, self.node_engines, self.node_facts = core.replicas, core.node_engines, core.node_facts
-        self.logs, self.exec, self.client_logins, self.pins = core.logs, core.exec, core.client_logins, core.pins
-        self.runs, self.run_logs, self.schedules = core.runs, core.run_logs, core.schedules
-        self.previous_logs, self.second_names = core.previous_logs, core.status.second_names
-        self.transfers, self.restic_jobs = backups.transfers, backups.jobs
+        self.catalog = core.catalog
+        self.event_log = core.event_log
+        self.status = core.status
+        self.observations = core.observations
+        self.ready = core.observations.ready
+        self.replicas = core.replicas
+        self.node_engines = core.node_engines
+        self.node_facts = core.node_facts
+        self.logs = core.logs
+        self.exec = core.exec
+        self.client_logins = core.client_logins
+        self.pins = core.pins
+        self.runs = core.runs
+        self.run_logs = core.run_logs
+        self.schedules = core.schedules
+        self.previous_logs = core.previous_logs
+        self.second_names = core.status.second_names
+        self.transfers = backups.transfers
+        self.restic_jobs = backups.jobs
         self.stack_transfers = sets.transfers
-        self.nodes, self.volumes = drains.nodes, drains.volumes
-        self.doctor, self.disks = checkups.doctor, checkups.disks
-        self.maintenance, self.alerts, self.urls = maintenance.rounds, alerts.alerts, urls.urls
-        self.commands, self.dry_runs, self.lifecycle = objects.commands, objects.dry_runs, objects.lifecycle
-        self.stacks, self.service_changes, self.clusters = objects.stacks, objects.service_changes, objects.clusters
+        self.nodes = drains.nodes
+        self.volumes = drains.volumes
+        self.doctor = checkups.doctor
+        self.disks = checkups.disks
+        self.maintenance = maintenance.rounds
+        self.alerts = alerts.alerts
+        self.urls = urls.urls
+        self.commands = objects.commands
+        self.dry_runs = objects.dry_runs
+        self.lifecycle = objects.lifecycle
+        self.stacks = objects.stacks
+        self.service_changes = objects.service_changes
+        self.clusters = objects.clusters
         self.deliveries = Deliveries(core.catalog, core.observations, backups.restored_keeps)
         self.source = self._add_source()
 
@@ -159,7 +183,9 @@ class ControlPlane:
 
     def _start_workers(self, group: asyncio.TaskGroup, records: RecordRepository) -> None:
         """Start the workers of each kind, and the event streams that wake them."""
-        world, options, views = self._world, self._options, self.status.cache
+        world = self._world
+        options = self._options
+        views = self.status.cache
         pools = {
             kind: WorkerPool(kind, one, self.catalog, world.clock, world.rng, options.resync_s, views, records.made_in)
             for kind, one in self._reconcilers(group, records).items()
@@ -167,7 +193,8 @@ class ControlPlane:
         world.wakeups.attach(
             lambda key: pools[key.kind].wake(key), self.observations.keys_on, pools[Kind.WORKLOAD].wake_together
         )
-        supervisor, hear = self._core.supervisor, self._objects.owner_probes.hear
+        supervisor = self._core.supervisor
+        hear = self._objects.owner_probes.hear
         watch = EventWatch(world.wakeups, world.clusters, world.static, world.clock, options.controller, hear)
         for kind, pool in pools.items():
             supervisor.start(f"{kind}s", pool.run)

@@ -9,7 +9,8 @@ from skep.model.spec import Spec, StackSpec
 
 T = TypeVar("T")
 
-LARGE_BYTES, LARGE_SERVICES = 50_000, 100
+LARGE_BYTES = 50_000
+LARGE_SERVICES = 100
 """Reading or comparing this much takes about 50 ms."""
 
 THREAD = ThreadPoolExecutor(1, "aside")

@@ -59,8 +59,12 @@ class Urls:
         clock: Clock,
         pause: SitePause,
     ) -> None:
-        self._probes, self._catalog, self._observations = probes, catalog, observations
-        self._status, self._clock, self._pause = status, clock, pause
+        self._probes = probes
+        self._catalog = catalog
+        self._observations = observations
+        self._status = status
+        self._clock = clock
+        self._pause = pause
         self._records = Documents(store, URLS_PATH, UrlRecord, is_disposable=True)
         self._tasks = KeyedTasks(supervisor, URLS, self._step)
         self._services: dict[str, _Service] = {}
@@ -104,7 +108,9 @@ class Urls:
         if document and spec and spec.stack and spec.stack.options.url:
             check = UrlCheck.of(spec.stack.options)
             service = self._services.setdefault(key.name, _Service(document, spec, check))
-            service.document, service.spec, service.check = document, spec, check
+            service.document = document
+            service.spec = spec
+            service.check = check
         elif self._services.pop(key.name, None) is None:
             return
         self._tasks.start(key.name, key.name)
@@ -134,11 +140,13 @@ class Urls:
         """The rollout is read before the probe, and the disruptions after it, when their effect has been seen."""
         if self._pause.is_on:
             return Watch(state=UrlState.PAUSED)
-        spec, check = service.spec, service.check
+        spec = service.spec
+        check = service.check
         (view,) = await self._status.views_of([service.document])
         if outage_of(spec, view) is UrlState.STOPPED:
             return stopped(service.watch)
-        at_s, wall_s = self._clock.monotonic_s(), self._clock.wall_s()
+        at_s = self._clock.monotonic_s()
+        wall_s = self._clock.wall_s()
         reply = await self._probes.probe(check)
         found = await self._disruptions(spec, view.cluster)
         is_maintained = view.cluster in self._observations.drains().maintained
@@ -153,7 +161,8 @@ class Urls:
         return disruptions(cluster, ((needed[view.name][1], view) for view in views), problems)
 
     def _note(self, service: _Service, watch: Watch) -> None:
-        before, service.watch = service.view, watch
+        before = service.view
+        service.watch = watch
         if (view := service.view) != before:
             self._status.cache.changed(service.spec.key)
         if view.state is not before.state:

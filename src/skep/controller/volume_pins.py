@@ -117,8 +117,13 @@ class Pins:
         machine_of: Callable[[str, str], Awaitable[str]],
         shared: Collection[str],
     ) -> None:
-        self._store, self._catalog, self._clusters, self._event_log = store, catalog, clusters, event_log
-        self._engine_of, self._machine_of, self.shared = engine_of, machine_of, shared
+        self._store = store
+        self._catalog = catalog
+        self._clusters = clusters
+        self._event_log = event_log
+        self._engine_of = engine_of
+        self._machine_of = machine_of
+        self.shared = shared
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.transfers = TransferRecords(store)
         self.search: Callable[[NewVolume], None] = lambda new: None
@@ -283,7 +288,8 @@ class Pins:
 
     async def _read_own(self, user: VolumeUser) -> SwarmData:
         """Only the workload's own service. In a round, this shares the calls of its observation."""
-        manager, name = user.manager, user.spec.name
+        manager = user.manager
+        name = user.spec.name
         live = (await service_pages.services_of(manager, name)).get(name)
         tasks = await service_pages.tasks_of(manager, live) if live else ()
         nodes = await (service_pages.nodes_of(manager, live) if live else manager.nodes())
@@ -352,7 +358,8 @@ class Pins:
 
     async def _has_kept(self, cluster: str, volume: str, node: Node) -> bool:
         """Whether a machine that has joined again has its data. A restore creates the volume before it is whole."""
-        seen, record = await self.look_for(cluster, volume, [node]), self.transfers.of(cluster, volume)
+        seen = await self.look_for(cluster, volume, [node])
+        record = self.transfers.of(cluster, volume)
         is_target = self.transfers.target_id(cluster, volume) == node.id
         return bool(seen.has) and not is_target and all(one.node_id != node.id for one in record.old_copies)
 

@@ -231,7 +231,8 @@ class _RefusedError(Exception):
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
-        self.status, self.message = status, message
+        self.status = status
+        self.message = message
 
 
 def refusal_of(error: Exception) -> tuple[int, str] | None:
@@ -260,7 +261,8 @@ class Connection:
         check_endpoint(endpoint)
         self._read_timeout_s = read_timeout_s
         count = parallel or 2 * (os.cpu_count() or 1)
-        self.endpoint, self._access = endpoint, access
+        self.endpoint = endpoint
+        self._access = access
         sizes = {Lane.READ: count, Lane.ACT: count, Lane.WAIT: 16 * count, Lane.EXEC: count}
         self._slots = {lane: asyncio.Semaphore(size) for lane, size in sizes.items()}
         self._session: aiohttp.ClientSession | None = None
@@ -283,7 +285,8 @@ class Connection:
             await self._session.close()
         if self._route is not None:
             await self._route.close()
-        self._session = self._route = None
+        self._session = None
+        self._route = None
 
     async def version(self) -> str:
         """The API version, negotiated on the first call and after each connection failure.
@@ -445,7 +448,8 @@ class Connection:
             self._translated(Request(what, "POST", path)),
             asyncio.timeout(ACT_TIMEOUT_S),
         ):
-            target, route = f"/v{await self.version()}/{path}", self._opened()[1]
+            target = f"/v{await self.version()}/{path}"
+            route = self._opened()[1]
             with ExitStack() as on_error:
                 stream = on_error.enter_context(closing(await route.dial()))
                 self._access.fence()
@@ -515,7 +519,8 @@ class Connection:
 
     def _unavailable(self, what: str, error: Exception, reason: str) -> UnavailableError:
         """Also forgets the API version, because the engine may come back upgraded."""
-        fresh, self._version = not self._version, ""
+        fresh = not self._version
+        self._version = ""
         route_fault = self._route.fault(error, fresh=fresh) if self._route else ""
         known = str(error) if isinstance(error, UnreachableError) else route_fault
         kind = DeniedError if is_denied(error) else UnavailableError
@@ -569,7 +574,8 @@ class _JsonScanner:
     def __init__(self) -> None:
         self._buffer = bytearray()
         self._depth = 0
-        self._in_text = self._escaped = False
+        self._in_text = False
+        self._escaped = False
 
     def completed_by(self, chunk: bytes) -> Iterator[bytes]:
         at = 0
@@ -588,9 +594,11 @@ class _JsonScanner:
     def _end_of_value(self, chunk: bytes, at: int) -> int:
         """The offset after the value, or the length of the chunk if the value continues."""
         if self._escaped:
-            at, self._escaped = at + 1, False
+            at = at + 1
+            self._escaped = False
         while found := (_MARK_IN_TEXT if self._in_text else _MARK).search(chunk, at):
-            at, mark = found.end(), found[0]
+            at = found.end()
+            mark = found[0]
             if mark == b"\\":
                 self._escaped = at == len(chunk)
                 at += 1

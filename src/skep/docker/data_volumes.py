@@ -52,7 +52,8 @@ class DockerDataVolumes:
     """Implements ports.DataVolumes."""
 
     def __init__(self, engine: Engine, connection: Connection) -> None:
-        self._engine, self._http = engine, connection
+        self._engine = engine
+        self._http = connection
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._copies: defaultdict[str, set[tuple[str, str]]] = defaultdict(set)
         """The copies known to exist in each volume, as (volume ID, file name)."""
@@ -151,12 +152,14 @@ class DockerDataVolumes:
         await self._engine.create_container(helper, {"Image": HELPER_IMAGE, "Cmd": ["unused"], "HostConfig": host})
 
     async def _write(self, helper: str, archive: AsyncIterator[bytes]) -> None:
-        path, query = f"containers/{quote(helper)}/archive", [("path", _MOUNT)]
+        path = f"containers/{quote(helper)}/archive"
+        query = [("path", _MOUNT)]
         async with self._http.stream(Request(f"copy a file to {helper}", "PUT", path, query, archive), ACT_TIMEOUT_S):
             pass
 
     async def _read(self, helper: str, file: str) -> bytes:
-        what, query = f"copy a file from {helper}", [("path", f"{_MOUNT}/{_DIRECTORY}/{file}")]
+        what = f"copy a file from {helper}"
+        query = [("path", f"{_MOUNT}/{_DIRECTORY}/{file}")]
         data = await self._http.raw(what, f"containers/{quote(helper)}/archive", query, OBJECT_BYTES_MAX)
         try:
             with tarfile.open(fileobj=io.BytesIO(data), mode="r:") as archive:
@@ -178,9 +181,11 @@ def _reader(volume: str) -> str:
 async def _archive(name: str, content: bytes, uid: int, gid: int, mode: int) -> AsyncIterator[bytes]:
     """A tar stream with one file. A final hard link gives it its name, so an interrupted upload never has that name."""
     directory, upload, link = (tarfile.TarInfo(f"{_DIRECTORY}/{part}") for part in ("", ".upload", name))
-    directory.type, directory.mode = tarfile.DIRTYPE, 0o700
+    directory.type = tarfile.DIRTYPE
+    directory.mode = 0o700
     upload.size = len(content)
-    link.type, link.linkname = tarfile.LNKTYPE, upload.name
+    link.type = tarfile.LNKTYPE
+    link.linkname = upload.name
     for entry in (upload, link):
         entry.uid, entry.gid, entry.mode, entry.mtime = uid, gid, mode, int(time.time())
     data = io.BytesIO()

@@ -384,7 +384,8 @@ def log_text(data: bytes) -> str:
     """Decodes a container's log: frames with an 8-byte header, or raw bytes from a TTY."""
     if not _is_framed(data):
         return data.decode(errors="replace")
-    out, at = bytearray(), 0
+    out = bytearray()
+    at = 0
     while at + 8 <= len(data):
         size = int.from_bytes(data[at + 4 : at + 8], "big")
         out += data[at + 8 : at + 8 + size]
@@ -452,7 +453,8 @@ _EXIT = re.compile(r"^Exited \((-?\d+)\)")
 
 def read_container(answer: ContainerAnswer) -> Container:
     """A container with its address on each network, empty while it does not run."""
-    health, code = _HEALTH.search(answer.status), _EXIT.match(answer.status)
+    health = _HEALTH.search(answer.status)
+    code = _EXIT.match(answer.status)
     return Container(
         id=answer.id,
         name=own_name(answer.names or []),
@@ -548,7 +550,8 @@ class InspectAnswer(Struct, rename="pascal"):
 
 def read_inspected(answer: InspectAnswer) -> Container:
     """Like `read_container`, but without `status`. Ignores the health of a container that is not running."""
-    state, running = answer.state, answer.state.status == "running"
+    state = answer.state
+    running = answer.state.status == "running"
     health = state.health.status if state.health and running else ""
     return Container(
         id=answer.id,
@@ -857,7 +860,8 @@ def read_task(answer: TaskAnswer) -> Task:
 
 def _exit_code(status: _TaskStatus) -> int | None:
     """A node that cannot inspect the container repeats its last report, with a process ID and code 0."""
-    container, has_ended = status.container_status, status.state in ("complete", "shutdown", "failed")
+    container = status.container_status
+    has_ended = status.state in ("complete", "shutdown", "failed")
     return container.exit_code if has_ended and container and container.container_id and not container.pid else None
 
 

@@ -86,7 +86,8 @@ def _endpoint(meta: Path, name: str) -> Mapping[str, Any]:
 
 # --- Connection pools
 
-PLAIN_PORT, TLS_PORT = 2375, 2376
+PLAIN_PORT = 2375
+TLS_PORT = 2376
 """The default ports of the Docker CLI."""
 
 
@@ -127,7 +128,8 @@ class Route:
             return RawStream(*await self.connector.dial())
         if isinstance(self.connector, aiohttp.UnixConnector):
             return RawStream(await _connect_unix(self.connector.path))
-        url, context = urlsplit(self.url), tls_context(self.tls) if self.tls else None
+        url = urlsplit(self.url)
+        context = tls_context(self.tls) if self.tls else None
         addresses = await asyncio.get_running_loop().getaddrinfo(url.hostname, url.port, type=socket.SOCK_STREAM)
         connection = await start_connection(addresses, happy_eyeballs_delay=0.25, socket_factory=keepalive_socket)
         return TlsStream(connection, context, url.hostname or "") if context else RawStream(connection)

@@ -178,7 +178,8 @@ class ServiceCalls:
         return [decode.read_service(answer) for answer in answers]
 
     async def create_service(self, spec: JsonObject, login: str | None = None) -> str:
-        what, body = f"create service {spec.get('Name', '')}", placed(spec)
+        what = f"create service {spec.get('Name', '')}"
+        body = placed(spec)
         auth = (await self._credentials(spec)).header if login is None else login
         created = await self._http.create(
             what,
@@ -200,16 +201,19 @@ class ServiceCalls:
             # `Placement` alone restarts no task, but together with a new login it does.
             await self._update(service, version, placed(live.spec), "")
             live = await self._service(service)
-            version, is_placed = live.version.index, True
+            version = live.version.index
+            is_placed = True
         auth = (await self._credentials(spec)).header if login is None else login
         await self._update(service, version, placed(spec) if is_placed else spec, auth)
 
     async def _service(self, service: str) -> decode.ServiceAnswer:
-        what, path = f"read service {service}", f"services/{quote(service)}"
+        what = f"read service {service}"
+        path = f"services/{quote(service)}"
         return await self._http.read(what, path, decode.ServiceAnswer)
 
     async def _update(self, service: str, version: int, body: JsonObject, auth: str) -> None:
-        what, path = f"update service {service}", f"services/{quote(service)}/update"
+        what = f"update service {service}"
+        path = f"services/{quote(service)}/update"
         query = [("version", str(version))]
         await self._http.act(
             what, "POST", path, query, body=body, registry_auth=auth, meaning=service_kind, api=_api_for(body)
@@ -507,7 +511,8 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         return ContainerOrigin(made, image.Config or {})
 
     async def container_use(self, container: str) -> Compute:
-        what, path = f"read the statistics of {container}", f"containers/{quote(container)}/stats"
+        what = f"read the statistics of {container}"
+        path = f"containers/{quote(container)}/stats"
         return decode.read_use(await self._http.read(what, path, decode.StatsAnswer, [("stream", "0")], lane=Lane.WAIT))
 
     async def rename_container(self, container: str, name: str) -> None:
@@ -515,7 +520,8 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         await self._http.act(f"rename container {container}", "POST", path, [("name", name)])
 
     async def create_container(self, name: str, body: JsonObject) -> str:
-        what, query = f"create container {name}", [("name", name)]
+        what = f"create container {name}"
+        query = [("name", name)]
         if await self._http.is_classic():
             return await self._create_on_classic(what, query, body)
         return (await self._http.create(what, "containers/create", _Created, query, body=body)).Id
@@ -540,7 +546,8 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
 
     async def stop_container(self, container: str, grace_s: int | None) -> None:
         """If `grace_s` is None, the container's own grace period applies."""
-        what, path = f"stop container {container}", f"containers/{quote(container)}/stop"
+        what = f"stop container {container}"
+        path = f"containers/{quote(container)}/stop"
         timeout_s = WORK_TIMEOUT_S if grace_s is None else grace_s + ACT_TIMEOUT_S
         query = [] if grace_s is None else [("t", str(grace_s))]
         with suppress(NotFoundError):
@@ -565,7 +572,8 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
 
     async def container_logs(self, container: str, tail: int, since_s: float = 0.0) -> str:
         """The last lines after the wall time `since_s`. The log includes earlier runs of the container."""
-        what, path = f"read the log of {container}", f"containers/{quote(container)}/logs"
+        what = f"read the log of {container}"
+        path = f"containers/{quote(container)}/logs"
         query = [("stdout", "1"), ("stderr", "1"), ("tail", str(tail)), ("since", f"{since_s:.6f}")]
         return decode.log_text(await self._http.raw(what, path, query, LOG_BYTES_MAX))
 
@@ -602,7 +610,8 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, HeldImageC
         return (await self._http.create(what, "networks/create", _Created, body={"CheckDuplicate": True, **body})).Id
 
     async def connect_network(self, network: str, container: str, endpoint: JsonObject) -> None:
-        what, path = f"connect container {container} to network {network}", f"networks/{quote(network)}/connect"
+        what = f"connect container {container} to network {network}"
+        path = f"networks/{quote(network)}/connect"
         await self._http.act(what, "POST", path, body={"Container": container, "EndpointConfig": endpoint})
 
     async def remove_network(self, network: str) -> None:
@@ -625,7 +634,9 @@ class DockerEngines:
 
     def __init__(self, parallel: int = 0, read_timeout_s: float = READ_TIMEOUT_S, access: Access = NO_ACCESS) -> None:
         """`parallel` and `read_timeout_s` apply to each engine; `parallel` 0 means two calls per core."""
-        self._parallel, self._read_timeout_s, self._access = parallel, read_timeout_s, access
+        self._parallel = parallel
+        self._read_timeout_s = read_timeout_s
+        self._access = access
         self._engines: dict[str, DockerEngine] = {}
 
     def engine(self, endpoint: str) -> DockerEngine:
@@ -635,6 +646,7 @@ class DockerEngines:
         return self._engines[endpoint]
 
     async def close(self) -> None:
-        engines, self._engines = self._engines, {}
+        engines = self._engines
+        self._engines = {}
         for engine in engines.values():
             await engine.close()

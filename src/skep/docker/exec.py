@@ -17,7 +17,8 @@ from skep.model.json import JsonObject
 
 CTRL_D = b"\x04"
 
-STOP_CHECKS, STOP_CHECK_S = 10, 0.2
+STOP_CHECKS = 10
+STOP_CHECK_S = 0.2
 """When a container stops, the engine reports the end of its commands slightly earlier than its own."""
 
 EXIT_CHECK_S = 0.4
@@ -71,7 +72,8 @@ class _Container(msgspec.Struct, rename="pascal"):
 async def run_exec(http: Connection, container: str, request: ExecRequest) -> AsyncIterator["DockerProcess"]:
     """Start the command. Leaving the block disconnects from it, but does not stop it."""
     mark = f"{MARK}={secrets.token_hex(8)}" if request.tty else ""
-    what, has_size = f"exec in container {container[:12]}", request.tty and request.rows and request.columns
+    what = f"exec in container {container[:12]}"
+    has_size = request.tty and request.rows and request.columns
     terminal: JsonObject = {"Tty": request.tty, "ConsoleSize": [request.rows, request.columns] if has_size else None}
     body: JsonObject = {
         **terminal,
@@ -104,9 +106,15 @@ class DockerProcess:
     """A started exec. `path` is its path in the Engine API. Only a command with a terminal has a `mark`."""
 
     def __init__(self, http: Connection, stream: RawStream, container: str, path: str, user: str, mark: str) -> None:
-        self._http, self._stream, self._container, self._path = http, stream, container, path
-        self._user, self._mark, self._tty = user, mark, bool(mark)
-        self._channel, self._frame_left = STDOUT, 0
+        self._http = http
+        self._stream = stream
+        self._container = container
+        self._path = path
+        self._user = user
+        self._mark = mark
+        self._tty = bool(mark)
+        self._channel = STDOUT
+        self._frame_left = 0
         self._last_input = b""
         self._has_output = False
         self._start_failure: ExecResult | None = None
@@ -130,7 +138,8 @@ class DockerProcess:
             header += data
             if len(header) == FRAME_HEADER.size:
                 channel, self._frame_left = FRAME_HEADER.unpack(header)
-                self._channel, header = STDOUT if channel <= STDOUT else STDERR, b""
+                self._channel = STDOUT if channel <= STDOUT else STDERR
+                header = b""
         data = await self._stream.read(self._frame_left) if self._frame_left else b""
         if not data and (header or self._frame_left):
             raise ConnectionError("the output is incomplete")

@@ -62,7 +62,8 @@ class HeldImageCalls:
         go first, and the tags return if the image stays."""
         if (now := await self._names(image.id)) is None:
             return
-        what, names = f"remove image {image.id.removeprefix('sha256:')[:12]}", (*now.tags, *now.digests)
+        what = f"remove image {image.id.removeprefix('sha256:')[:12]}"
+        names = (*now.tags, *now.digests)
         if now.tags != image.tags:
             raise ConflictError(f"could not {what} on {self._http.endpoint}: its tags have just changed")
         spare = [*now.tags[1:], *(one for one in now.digests if _repository(one) != _repository(names[0]))]

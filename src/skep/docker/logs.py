@@ -18,7 +18,8 @@ LINE_BYTES_MAX = MIB
 
 FRAME_HEADER = struct.Struct(">BxxxI")
 """Without a terminal, each frame of output starts with its stream and its size."""
-_STDERR, _ENGINE_ERROR = 2, 3
+_STDERR = 2
+_ENGINE_ERROR = 3
 
 _TIMESTAMP = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)\.(\d{9})(Z|[+-]\d\d:\d\d) ")
 _LOST_BREAK = re.compile(rb"\r" + _TIMESTAMP.pattern)
@@ -37,7 +38,8 @@ class LogCalls:
         if options.since_ns:
             query.append(("since", "{}.{:09d}".format(*divmod(options.since_ns, SECOND_NS))))
         path = f"{'tasks' if task else 'containers'}/{quote(id)}/logs"
-        request, decoder = Request("read logs", "GET", path, query, meaning=_error_kind), LogDecoder()
+        request = Request("read logs", "GET", path, query, meaning=_error_kind)
+        decoder = LogDecoder()
         if await self._http.is_classic():
             yield []  # a classic Swarm manager holds its response back until the container writes a line
         try:
@@ -95,7 +97,8 @@ class LogDecoder:
         )
 
     def _framed_entries(self) -> Iterator[tuple[bool, bytes]]:
-        data, start = self._buffer, 0
+        data = self._buffer
+        start = 0
         while start + FRAME_HEADER.size <= len(data):
             stream, size = FRAME_HEADER.unpack_from(data, start)
             end = start + FRAME_HEADER.size + size
@@ -110,7 +113,8 @@ class LogDecoder:
 
     def _tty_entries(self) -> Iterator[tuple[bool, bytes]]:
         """An entry ends at a line break, or where its own timestamp is repeated."""
-        data, start = self._buffer, 0
+        data = self._buffer
+        start = 0
         while True:
             end = data.find(b"\n", start) + 1
             stamp = _TIMESTAMP.match(data, start)
@@ -132,7 +136,8 @@ class LogDecoder:
         stamp = _TIMESTAMP.match(entry)
         if stamp is None:
             raise ValueError("a log entry has no timestamp")
-        time_ns, text = _seconds(stamp[1], stamp[3]) * SECOND_NS + int(stamp[2]), entry[stamp.end() :]
+        time_ns = _seconds(stamp[1], stamp[3]) * SECOND_NS + int(stamp[2])
+        text = entry[stamp.end() :]
         if stderr in self._unfinished:
             start_ns, start = self._unfinished.pop(stderr)
             if start_ns == time_ns:

@@ -107,7 +107,8 @@ class LookupCalls:
         """An image that may run without a registry does not wait for a silent one again and again."""
         if is_id(image):
             return None
-        held, registry = None, registry_host(image)
+        held = None
+        registry = registry_host(image)
         with suppress(RejectedError):  # the lookup reports an invalid name
             held = await self.image(image)
         may_be_local = held is not None and not held.digests and not insist
@@ -128,7 +129,8 @@ class LookupCalls:
         self, image: str, login: str | None, patience_s: float | None
     ) -> decode.ManifestAnswer | None:
         found = Credentials(login) if login else await self._http.credentials(image)
-        auth, path = found.header, f"distribution/{image}/json"
+        auth = found.header
+        path = f"distribution/{image}/json"
         try:
             async with asyncio.timeout(patience_s):
                 what = f"look up {image}"

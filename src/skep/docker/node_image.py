@@ -188,7 +188,8 @@ def _add(tar: tarfile.TarFile, entry: Entry) -> None:
     member = tarfile.TarInfo(entry.path)
     member.mode = entry.mode
     if entry.link:
-        member.type, member.linkname = tarfile.SYMTYPE, entry.link
+        member.type = tarfile.SYMTYPE
+        member.linkname = entry.link
         tar.addfile(member)
     elif entry.text is not None:
         data = entry.text.encode()
@@ -245,7 +246,8 @@ class NodeImages:
                 return REGISTRY_IMAGE
             if self._built in held:  # GET /info would wait for the registry's look-up, which may still be running
                 return self._built
-            name = self._built = built_name((await self._engine.info()).version)
+            name = built_name((await self._engine.info()).version)
+            self._built = name
             if name in held or await self._built_first(name):
                 return name
             if await self._pulled():
@@ -307,7 +309,8 @@ async def build_example_image(engine: Engine, name: str = EXAMPLE_IMAGE) -> str:
 
 async def build_restic_image(engine: Engine, path: str) -> str:
     """Builds the image for backups from the restic in `path` or SEARCH. It replaces an earlier build."""
-    entries, changes = partial(restic_entries, f"{path}:{SEARCH}".lstrip(":")), ['ENTRYPOINT ["/usr/bin/restic"]']
+    entries = partial(restic_entries, f"{path}:{SEARCH}".lstrip(":"))
+    changes = ['ENTRYPOINT ["/usr/bin/restic"]']
     await _import(engine, RESTIC_IMAGE, entries, [*changes, f"ENV PATH={SEARCH}", "LABEL skep.image=restic"])
     return RESTIC_IMAGE
 

@@ -70,7 +70,8 @@ class ObjectCalls:
         await self._update_data("update", data, data.version, {"Labels": dict(labels)})
 
     async def _update_data(self, verb: str, data: ClusterObject, version: int, changes: JsonObject) -> None:
-        what, path = f"{verb} {data.kind} {data.name}", f"{data.kind}s/{data.id}/update"
+        what = f"{verb} {data.kind} {data.name}"
+        path = f"{data.kind}s/{data.id}/update"
         await self._http.act(what, "POST", path, [("version", str(version))], body={**data.spec, **changes})
 
     async def remove_data(self, data: ClusterObject) -> None:

@@ -24,7 +24,8 @@ class _Response:
     """Collects the body of an error response from httptools."""
 
     def __init__(self) -> None:
-        self.body, self.complete = b"", False
+        self.body = b""
+        self.complete = False
 
     def on_body(self, body: bytes) -> None:
         self.body += body
@@ -37,7 +38,8 @@ class RawStream:
     """Owns a non-blocking socket, and the tunnel behind it. One task may read while another writes."""
 
     def __init__(self, connection: socket.socket, tunnel: Tunnel | None = None) -> None:
-        self._socket, self._tunnel = connection, tunnel
+        self._socket = connection
+        self._tunnel = tunnel
         self._loop = asyncio.get_running_loop()
         self._buffer = bytearray()
         self._receiving = asyncio.Lock()
@@ -91,7 +93,8 @@ class RawStream:
                 try:
                     data = await self._receive()
                 except OSError as error:
-                    data, self._error = b"", error
+                    data = b""
+                    self._error = error
                 self._buffer += data
                 self._ended = not data
 
@@ -124,7 +127,8 @@ class TlsStream(RawStream):
 
     def __init__(self, connection: socket.socket, context: ssl.SSLContext, hostname: str) -> None:
         super().__init__(connection)
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=hostname)
         self._sending = asyncio.Lock()
 

@@ -52,7 +52,9 @@ async def credentials(folder: Path | None, image: str) -> Credentials:
     """The credentials for an image's registry. Never raises, because an anonymous pull may work."""
     if folder is None:
         return ANONYMOUS
-    registry, config, text = registry_of(image), folder / "config.json", os.environ.get(VARIABLE, "")
+    registry = registry_of(image)
+    config = folder / "config.json"
+    text = os.environ.get(VARIABLE, "")
     first = await _read(VARIABLE, text.encode, registry) if text else ANONYMOUS
     found = first if first.header else await _read(str(config), config.read_bytes, registry)
     return replace(found, complaint=found.complaint or first.complaint)
@@ -78,7 +80,8 @@ class Logins:
 
     def __init__(self, folder: Path | None, clock: Clock) -> None:
         """`folder` is the Docker CLI's configuration directory."""
-        self._folder, self._clock = folder, clock
+        self._folder = folder
+        self._clock = clock
         self._known: dict[str, _CachedLogin] = {}
         self._locks: dict[str, asyncio.Lock] = {}
 
@@ -93,7 +96,8 @@ class Logins:
             if known is None or known.stamp != stamp or now_s - known.at_s >= HELPER_TRUST_S:
                 header = (await credentials(self._folder, image)).header
                 mark = hashlib.sha256(header.encode()).hexdigest() if header else ""
-                known = self._known[registry] = _CachedLogin(stamp, now_s, mark)
+                known = _CachedLogin(stamp, now_s, mark)
+                self._known[registry] = known
             return known.mark
 
 
@@ -138,7 +142,8 @@ def _stored(settings: Mapping[str, Any], registry: str) -> dict[str, str]:
     if entry.get("identitytoken"):
         return {"identitytoken": str(entry["identitytoken"]), "serveraddress": registry}
     user, _, password = base64.b64decode(entry.get("auth", "")).decode().rstrip("\0").partition(":")
-    user, password = user or entry.get("username", ""), password or entry.get("password", "")
+    user = user or entry.get("username", "")
+    password = password or entry.get("password", "")
     return {"username": user, "password": password, "serveraddress": registry} if user else {}
 
 
@@ -173,7 +178,8 @@ async def _run_helper(helper: str, registry: str) -> dict[str, str]:
             return {}
         raise _HelperError(f"docker's credential helper {program} failed with code {process.returncode}")
     answer = json.loads(out)
-    user, secret = str(answer["Username"]), str(answer["Secret"])
+    user = str(answer["Username"])
+    secret = str(answer["Secret"])
     if user == _TOKEN_USER:
         return {"identitytoken": secret, "serveraddress": registry}
     return {"username": user, "password": secret, "serveraddress": registry}

@@ -177,8 +177,10 @@ class _ExecTunnel(Tunnel):
     """One exec, and the tasks that move its bytes."""
 
     def __init__(self, stream: Stream, theirs: socket.socket) -> None:
-        self._stream, self._socket = stream, theirs
-        self._is_complete, self._stderr = False, b""
+        self._stream = stream
+        self._socket = theirs
+        self._is_complete = False
+        self._stderr = b""
         self.task = asyncio.create_task(self._relay())
 
     async def _relay(self) -> None:
@@ -259,7 +261,8 @@ class ExecConnector(TunnelConnector):
     def __init__(self, container: str, outer: Callable[[], OuterRoute]) -> None:
         """`outer` opens the route to the container's host engine on first use."""
         super().__init__()
-        self._container, self._open = container, outer
+        self._container = container
+        self._open = outer
         self._outer: tuple[OuterRoute, aiodocker.Docker] | None = None
 
     async def end_tunnels(self) -> None:
@@ -331,7 +334,8 @@ class _SshTunnel(Tunnel):
     """One session."""
 
     def __init__(self, session: Session) -> None:
-        self._session, self.task = session, session.ended
+        self._session = session
+        self.task = session.ended
 
     def _error_text(self) -> str:
         return self._session.stderr[-STDERR_BYTES:]
@@ -354,8 +358,10 @@ class SshConnector(TunnelConnector):
     def __init__(self, endpoint: str, shared: Ssh | None) -> None:
         """Without `shared`, the pool logs in by itself."""
         super().__init__()
-        self._target, self._command = ssh_target(endpoint), dial_command(endpoint)
-        self._ssh, self._owns_ssh = shared or Ssh(), shared is None
+        self._target = ssh_target(endpoint)
+        self._command = dial_command(endpoint)
+        self._ssh = shared or Ssh()
+        self._owns_ssh = shared is None
 
     def not_http_message(self, printed: str) -> str:
         return (

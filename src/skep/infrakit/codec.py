@@ -204,7 +204,8 @@ class RpcError(Exception):
     """An error returned by the peer."""
 
     def __init__(self, code: int, message: str) -> None:
-        self.code, self.message = code, message
+        self.code = code
+        self.message = message
         super().__init__(message)
 
 
@@ -217,10 +218,8 @@ def decode_request(body: bytes) -> Request | Refusal:
     id = found.get("id", NULL)
     known = None if id == NULL else bytes(id)
     try:
-        version, method = (
-            text(found.get("jsonrpc"), "serverRequest.jsonrpc"),
-            text(found.get("method"), "serverRequest.method"),
-        )
+        version = text(found.get("jsonrpc"), "serverRequest.jsonrpc")
+        method = text(found.get("method"), "serverRequest.method")
     except GoTypeError as fault:
         return _refusal(known, PARSE_ERROR, str(fault), NULL)
     params = found.get("params", NULL)

@@ -199,7 +199,8 @@ def _rolled(allocation: Allocation, live: Sequence[Live]) -> int:
 
 def _sized(before: Committed, after: Committed, live: Sequence[Live]) -> str:
     """Like InfraKit's scaler, compares the sizes in the specs and not the number of machines."""
-    size, undesired = after.allocation.count, sum(not one.current for one in live)
+    size = after.allocation.count
+    undesired = sum(not one.current for one in live)
     more = size - before.allocation.count
     if more < 0:
         return _shrinking(-more, size, max(0, size - (len(live) - undesired)))
@@ -221,7 +222,8 @@ def _renamed(wanted: frozenset[str], live: Sequence[Live]) -> str:
     """The logical IDs changed. InfraKit crashes while trying to reject this (infrakit-compat.md 3.10: G4, G5)."""
     there = [one for one in live if one.slot in wanted]
     missing = len(wanted - {one.slot for one in there})
-    leaving, outdated = len(live) - len(there), sum(not one.current for one in there)
+    leaving = len(live) - len(there)
+    outdated = sum(not one.current for one in there)
     parts = [
         f"Adding {missing} instances for new logical IDs" if missing else "",
         f"Terminating {leaving} instances without a logical ID of the group" if leaving else "",
@@ -247,7 +249,8 @@ DESTROY_POLL_S = 0.05
 UNREACHABLE_TIMEOUT_S = 10.0
 """How long `destroy` tolerates an unreachable plugin: InfraKit's poll interval, and longer than a restart."""
 
-UNLISTED_S, UNLISTED_POLL_S = 300.0, 1.0
+UNLISTED_S = 300.0
+UNLISTED_POLL_S = 1.0
 """How long destroyed machines may stay listed, and how often to check."""
 
 NAMED_MAX = 10
@@ -261,8 +264,12 @@ class CommittedGroups:
     """Implements ports.GroupPlugin."""
 
     def __init__(self, plane: ControlPlane, plugins: Plugins, clock: Clock) -> None:
-        self._commands, self._status, self._catalog = plane.commands, plane.status, plane.catalog
-        self._observations, self._plugins, self._clock = plane.observations, plugins, clock
+        self._commands = plane.commands
+        self._status = plane.status
+        self._catalog = plane.catalog
+        self._observations = plane.observations
+        self._plugins = plugins
+        self._clock = clock
 
     async def commit(self, group: CommittedGroup, *, pretend: bool, who: str = "") -> str:
         """Validates in InfraKit's order. Does not wait for an earlier rollout (infrakit-compat.md 1.3, 3.2)."""
@@ -361,7 +368,8 @@ class CommittedGroups:
             raise RefusedError(f"nothing was destroyed: {explain_hold(holders)}")
 
     async def _destroy_machine(self, spec: GroupSpec, machine: InstanceDescription) -> None:
-        flavor, request = self._plugins.flavor(spec.flavor.plugin), DrainRequest(dead=machine.life is not Life.RUNNING)
+        flavor = self._plugins.flavor(spec.flavor.plugin)
+        request = DrainRequest(dead=machine.life is not Life.RUNNING)
         try:
             await flavor.drain(spec.flavor.properties, machine, request, _unrecorded)
             await self._plugins.instance(spec.instance.plugin).destroy(machine.id)
@@ -370,7 +378,8 @@ class CommittedGroups:
 
     async def _shrink(self, spec: GroupSpec, destroyed: set[str], who: str) -> None:
         """Counts only machines that are no longer listed. The group would remove others in place of listed ones."""
-        end_s, left = self._clock.monotonic_s() + UNLISTED_S, destroyed
+        end_s = self._clock.monotonic_s() + UNLISTED_S
+        left = destroyed
         while left and (left := destroyed & {machine.id for machine in await self._machines(spec)}):
             if self._clock.monotonic_s() >= end_s:
                 break

@@ -81,8 +81,12 @@ class Manager:
         poll_interval_s: float,
     ) -> None:
         """`plugin` is the name of `backend` in the stored document."""
-        self._backend, self._plugin, self._leadership, self._store = backend, plugin, leadership, store
-        self._clock, self._poll_interval_s = clock, poll_interval_s
+        self._backend = backend
+        self._plugin = plugin
+        self._leadership = leadership
+        self._store = store
+        self._clock = clock
+        self._poll_interval_s = poll_interval_s
         self._leads: bool | None = None
         self._turn: asyncio.Task[None] | None = None
         self._turn_failure = ""

@@ -77,7 +77,8 @@ def _entry(stored: StoredGroup) -> RawJson:
 def _split(text: bytes, *names: str) -> tuple[_Keys, _Keys]:
     """The values of `names` (null if missing), and all other keys."""
     wanted = {name.lower(): name for name in names}
-    known, other = dict.fromkeys(names, NULL), {}
+    known = dict.fromkeys(names, NULL)
+    other = {}
     for key, value in _keys(text).items():
         if key.lower() in wanted:
             known[wanted[key.lower()]] = value
@@ -251,7 +252,8 @@ class FileLeadership:
     """Implements ports.Leadership with a file that contains the leader's name. Surrounding whitespace is ignored."""
 
     def __init__(self, path: Path, name: str) -> None:
-        self._path, self._name = path, name
+        self._path = path
+        self._name = name
 
     async def status(self) -> LeaderStatus:
         try:

@@ -48,7 +48,8 @@ class Connections:
         """Closes the connections now, or after the last response that is due."""
         self._is_closed = True
         if self._session and not self._posts:
-            session, self._session = self._session, None
+            session = self._session
+            self._session = None
             await session.close()
 
     async def post(self, body: bytes, bytes_max: int) -> tuple[int, bytes]:

@@ -273,7 +273,10 @@ class PluginFolder:
         self, folder: Path, hint: str = "", deadlines: Mapping[str, Deadline] = DEADLINES, fence: Fence = no_fence
     ) -> None:
         """`hint` is appended to InfraKit's "Plugin not found" error."""
-        self._folder, self._hint, self._deadlines, self._fence = folder, hint, deadlines, fence
+        self._folder = folder
+        self._hint = hint
+        self._deadlines = deadlines
+        self._fence = fence
         self._clients: dict[str, RpcClient] = {}
         self._peers: dict[str, Peer] = {}
         self._warned: set[str] = set()

@@ -24,11 +24,13 @@ LIST_BYTES_MAX = 64 * MIB
 """Enough for 50,000 machines with 1 KiB of tags each."""
 ANSWER_BYTES_MAX = 4 * MIB
 """For all other responses. The largest holds an init script, which clouds limit to some kilobytes."""
-LIST_COMMAS_MAX, ANSWER_COMMAS_MAX = 1_000_000, 200_000
+LIST_COMMAS_MAX = 1_000_000
+ANSWER_COMMAS_MAX = 200_000
 """Limit the number of JSON values, on which the time to decode depends. 50,000 machines with 17 tags each fit."""
 LISTS = frozenset({"Instance.DescribeInstances", "Group.DescribeGroup", "Group.InspectGroups"})
 
-ACTS_MAX, READS_MAX = 128, 64
+ACTS_MAX = 128
+READS_MAX = 64
 """Concurrent calls per plugin. Actions can take half an hour, so reads have a separate limit and still work on a busy
 plugin. InfraKit v0.1.0 has no limit (G12)."""
 
@@ -96,7 +98,10 @@ class RpcClient:
         deadlines: Mapping[str, Deadline] = DEADLINES,
         fence: Fence = no_fence,
     ) -> None:
-        self.name, self._locate, self._deadlines, self._fence = name, locate, deadlines, fence
+        self.name = name
+        self._locate = locate
+        self._deadlines = deadlines
+        self._fence = fence
         self._connections: Connections | None = None
         self._ids = itertools.count(1)
         self._slots = {True: asyncio.Semaphore(ACTS_MAX), False: asyncio.Semaphore(READS_MAX)}
@@ -107,7 +112,8 @@ class RpcClient:
         return self._locate()
 
     async def close(self) -> None:
-        connections, self._connections = self._connections, None
+        connections = self._connections
+        self._connections = None
         if connections is not None:
             await connections.close()
 
@@ -196,7 +202,8 @@ class Peer:
     """
 
     def __init__(self, client: RpcClient, kind: str = "") -> None:
-        self.client, self.kind = client, kind
+        self.client = client
+        self.kind = kind
         self._greeting: Greeting | None = None
         self._failure: Exception | None = None
         self._asking = asyncio.Lock()

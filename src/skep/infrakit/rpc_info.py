@@ -31,8 +31,11 @@ def _method(name: str, examples: Mapping[str, tuple[RawJson, RawJson]]) -> RawJs
 
 def _examples() -> dict[str, tuple[RawJson, RawJson]]:
     """The parameters and the result of each method."""
-    tags, allocation, id = {"infrakit.group": "cattle"}, Allocation(size=1), messages.id_object("cattle")
-    spec, machine = InstanceSpec(NOTHING, tags), InstanceDescription("instance-1", tags=tags)
+    tags = {"infrakit.group": "cattle"}
+    allocation = Allocation(size=1)
+    id = messages.id_object("cattle")
+    spec = InstanceSpec(NOTHING, tags)
+    machine = InstanceDescription("instance-1", tags=tags)
     group = CommittedGroup("cattle", NOTHING)
     return {
         "Instance.Validate": (messages.instance_validate_params(NOTHING), OK),

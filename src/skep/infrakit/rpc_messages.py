@@ -68,7 +68,8 @@ class Interface:
         return f"{self.name}/{self.version}"
 
 
-STAYS_ON_HOST, REPORTS_ADDRESSES = "StaysOnHost", "ReportsAddresses"
+STAYS_ON_HOST = "StaysOnHost"
+REPORTS_ADDRESSES = "ReportsAddresses"
 """The traits of an instance plugin, as in ports.py."""
 
 
@@ -273,7 +274,8 @@ def read_health(result: RawJson) -> Health:
 
 def healthy_params(properties: RawJson, instances: Sequence[InstanceDescription]) -> RawJson:
     """Parameters of `Flavor.Healthy` with skep's field `Others`, which InfraKit's plugins ignore."""
-    first, others = description_to_wire(instances[0]), descriptions_to_wire(instances[1:])
+    first = description_to_wire(instances[0])
+    others = descriptions_to_wire(instances[1:])
     return object_of(Properties=written(properties), Instance=first, Others=others)
 
 

@@ -153,7 +153,8 @@ class _App:
 
 class _RefusedError(Exception):
     def __init__(self, code: int, words: str, data: RawJson = NULL) -> None:
-        self.code, self.data = code, data
+        self.code = code
+        self.data = data
         super().__init__(words)
 
 

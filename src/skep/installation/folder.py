@@ -24,9 +24,12 @@ class Folder:
     """`path` is absolute. The folders `secrets_path` and `stacks_path` may be missing, since git drops empty ones."""
 
     def __init__(self, path: Path, marker: Marker) -> None:
-        self.path, self.marker = path, marker
-        self.machines_path, self.settings_path = path / MACHINES_FILE, path / CONFIG_NAME
-        self.secrets_path, self.stacks_path = path / "secrets", path / "stacks"
+        self.path = path
+        self.marker = marker
+        self.machines_path = path / MACHINES_FILE
+        self.settings_path = path / CONFIG_NAME
+        self.secrets_path = path / "secrets"
+        self.stacks_path = path / "stacks"
 
     @classmethod
     def find(cls, start: Path) -> "Folder | None":

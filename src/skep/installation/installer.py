@@ -28,11 +28,16 @@ class Installer:
     def __init__(
         self, folder: Folder, settings: FolderSettings, outside: Surroundings, consent: Consent, *, is_dry: bool = False
     ) -> None:
-        self._folder, self._settings, self._outside = folder, settings, outside
-        self._consent, self._is_dry, self._listed = consent, is_dry, folder.hosts()
+        self._folder = folder
+        self._settings = settings
+        self._outside = outside
+        self._consent = consent
+        self._is_dry = is_dry
+        self._listed = folder.hosts()
         self._wanted = self._read_wishes()
         self._visit = Visit(folder, outside.connect, outside.holder, locks=not is_dry)
-        self._targets, self._states = self._visit.targets, self._visit.states
+        self._targets = self._visit.targets
+        self._states = self._visit.states
 
     async def run(self) -> bool:
         """Returns whether there was work to do. Raises a SkepError unless all of the folder was seen in effect."""
@@ -51,7 +56,9 @@ class Installer:
         return bool(plan.steps) or survey.rebuilds or (self._is_dry and not preview.is_settled)
 
     def _read_wishes(self) -> Wanted:
-        marker, settings, program = self._folder.marker, self._settings, self._outside.program
+        marker = self._folder.marker
+        settings = self._settings
+        program = self._outside.program
 
         def digest(address: str, store: StoreKind, controller: str) -> str:
             return settings.server_files(address, is_shared=store is StoreKind.SWARM, controller=controller).digest
@@ -103,7 +110,8 @@ class Installer:
 
     def _plan(self, survey: Survey) -> tuple[Plan, Preview]:
         """The leader can judge the groups only if it has this program, and can log in to all hosts."""
-        plan, preview = plan_install(survey), Preview()
+        plan = plan_install(survey)
+        preview = Preview()
         if survey.rebuilds:
             self._outside.leader.expect_rebuild(survey.listed)
         if not plan.is_partial:

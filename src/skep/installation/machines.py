@@ -14,7 +14,8 @@ from skep.specs.parse import ParsedSpec, SourceFile
 from skep.specs.schema import Properties
 from skep.specs.ssh_hosts import SshProperties, address_fault
 
-HOSTS_PLUGIN, SWARM_FLAVOR = "instance-ssh", "flavor-swarm"
+HOSTS_PLUGIN = "instance-ssh"
+SWARM_FLAVOR = "flavor-swarm"
 _FLAVOR = "Properties.Flavor"
 
 P = TypeVar("P", bound=Properties)
@@ -42,7 +43,8 @@ def read_hosts(file: SourceFile, name: str, *, strict: bool) -> tuple[FolderHost
     `strict` also checks the flavor's other properties, which loads its plugin. Groups of other plugins have no hosts.
     """
     groups, unread = parse.read([file], Kind.GROUP)
-    faults, hosts = list(unread), list[FolderHost]()
+    faults = list(unread)
+    hosts: list[FolderHost] = []
     for parsed in groups:
         if isinstance(parsed.spec, GroupSpec) and parsed.spec.instance.plugin == HOSTS_PLUGIN:
             found = list(_address_faults(parsed.spec, hosts))

@@ -63,7 +63,8 @@ def find_marker(start: Path) -> tuple[Path, Marker] | None:
 def _is_planted(folder: Path) -> bool:
     """Another user's marker in a place such as /tmp would send this user's stacks and secrets to that user's hosts."""
     try:
-        owner, status = (folder / MARKER_FILE).lstat().st_uid, folder.stat()
+        owner = (folder / MARKER_FILE).lstat().st_uid
+        status = folder.stat()
     except OSError:
         return False
     return bool(status.st_mode & stat.S_IWOTH) and owner not in (os.geteuid(), status.st_uid)

@@ -160,8 +160,10 @@ def _pack(packages: Path, archive: Path) -> None:
 
 def _owned_by_root(member: tarfile.TarInfo) -> tarfile.TarInfo:
     """Drops the laptop's user, umask and clock."""
-    member.uid = member.gid = 0
-    member.uname = member.gname = "root"
+    member.uid = 0
+    member.gid = 0
+    member.uname = "root"
+    member.gname = "root"
     member.mode = 0o755 if member.mode & 0o100 else 0o644
     member.mtime = 1_000_000_000
     return member

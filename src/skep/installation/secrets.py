@@ -16,7 +16,8 @@ from skep.system.files import lock_folder, unreadable, write_atomically
 
 STORE_KEY_BYTES = 32
 
-KEY_VARIABLE, KEY_FILE_VARIABLE = "SKEP_AGE_KEY", "SKEP_AGE_KEY_FILE"
+KEY_VARIABLE = "SKEP_AGE_KEY"
+KEY_FILE_VARIABLE = "SKEP_AGE_KEY_FILE"
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
@@ -67,7 +68,8 @@ class Secrets:
     """The secrets of a folder, with their key. All errors are SkepErrors, and none contains a value."""
 
     def __init__(self, folder: Folder, key: AgeKey) -> None:
-        self.folder, self.key = folder, key
+        self.folder = folder
+        self.key = key
 
     @classmethod
     def unlock(cls, folder: Folder, environ: Mapping[str, str] = os.environ) -> "Secrets":
@@ -132,14 +134,16 @@ class Secrets:
                 yield path
 
     def _keep(self, name: str) -> Path:
-        content, earlier = self._existing(name).read_bytes(), previous_files(self.folder, name)
+        content = self._existing(name).read_bytes()
+        earlier = previous_files(self.folder, name)
         kept = _previous_path(self.folder, name) / f"{int(earlier[-1].stem) + 1 if earlier else 1}{SUFFIX}"
         kept.parent.mkdir(parents=True, exist_ok=True)
         write_atomically(kept, content, sync=True, mode=PUBLIC_MODE)
         return kept
 
     def _existing(self, name: str) -> Path:
-        path, names = self.path(name), self.names()
+        path = self.path(name)
+        names = self.names()
         if name in names:
             return path
         if name == STORE_KEY:

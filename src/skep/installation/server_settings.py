@@ -124,11 +124,14 @@ class _Reader:
     """No message quotes a value, because any of them may be a misplaced password."""
 
     def __init__(self, folder: Folder, secrets: Secrets) -> None:
-        self._name, self._secrets, self._config = folder.marker.name, secrets, folder.settings_path
+        self._name = folder.marker.name
+        self._secrets = secrets
+        self._config = folder.settings_path
         self._document, self._faults = read_document(self._config, named=True)
 
     def read(self) -> FolderSettings:
-        document, files = self._document, {KEY_FILE: self._store_key(), **self._logins()}
+        document = self._document
+        files = {KEY_FILE: self._store_key(), **self._logins()}
         self._refuse_decided()
         for name, table in _tables(document.get("clusters")):
             self._check_cluster(name, table)
@@ -145,7 +148,8 @@ class _Reader:
         repositories = read_repositories(document.get("repositories", {}), self._config, [])
         source = read_source(document.get("source"), self._config, [], lambda path: files[path.name])
         files |= {AGE_KEY_FILE: self._secrets.key.text.encode()} if source else {}
-        options, marker = source.options if source else None, self._secrets.folder.marker
+        options = source.options if source else None
+        marker = self._secrets.folder.marker
         return FolderSettings(self._name, repositories, repository_secrets, document, files, options, marker.id)
 
     def _fault(self, place: str, message: str) -> None:
@@ -171,7 +175,8 @@ class _Reader:
         public: dict[str, object] = {}
         unread = {fault.path for fault in self._faults}
         for name in (name for name in TLS_FILES if name in files and name not in unread):
-            is_key, pem = name == "tls_key", files[name]
+            is_key = name == "tls_key"
+            pem = files[name]
             try:
                 parsed = load_pem_private_key(pem, None) if is_key else load_pem_x509_certificates(pem)[0]
                 public[name] = parsed.public_key()
@@ -231,7 +236,8 @@ class _Reader:
 
     def _file(self, place: str, value: object) -> bytes:
         """The content, decrypted if it is among the secrets. Empty after a fault."""
-        key, path = place.rpartition(".")[2], Path(os.path.normpath(str(value)))
+        key = place.rpartition(".")[2]
+        path = Path(os.path.normpath(str(value)))
         if path.parent == Path("secrets") and path.suffix == ".age":
             return self._secret(place, path.stem)
         if key in _PRIVATE:
@@ -298,7 +304,8 @@ class _Reader:
         if not _REGISTRY.fullmatch(host):
             self._fault("registries", 'name each one as images do, in quotes: [registries."ghcr.io"], or "docker.io"')
             return ""
-        place, username = f'registries."{host}"', table.get("username")
+        place = f'registries."{host}"'
+        username = table.get("username")
         for key in sorted(table.keys() - {"username", "password_file"}):
             self._fault(f"{place}.{key}", "unknown setting; valid settings: username, password_file")
         if not (isinstance(username, str) and username.isprintable() and re.fullmatch(r"[^:\s]+", username)):

@@ -111,7 +111,8 @@ class Steps:
 
         It forgets its Swarm last. Until the hosts know of a rebuild, only that record keeps a plain install away.
         """
-        marker, survey = self.folder.marker, self.survey
+        marker = self.folder.marker
+        survey = self.survey
         serial = max(marker.serial, *(host.stamp.serial if host.stamp else 0 for host in survey.hosts)) + 1
         stamp = Stamp(marker.id, serial, survey.wanted.stamp.version, secrets.token_hex(4), survey.rebuilds)
         self.folder.save_marker(
@@ -152,7 +153,8 @@ class Steps:
 
     async def _set_access(self, managers: Collection[str], reached: Collection[str]) -> None:
         """Let only these managers log in, and only to these hosts."""
-        keys, logins = keys_of(managers, self._states.values()), logins_of(reached, self._states.values())
+        keys = keys_of(managers, self._states.values())
+        logins = logins_of(reached, self._states.values())
 
         async def update(address: str) -> None:
             state = self._states[address]
@@ -247,7 +249,8 @@ class Steps:
 
     async def _place(self, step: Step) -> None:
         """Have the leader apply the groups, and see the result on the hosts themselves."""
-        survey, staying = self.survey, self.plan.staying if step.act is Act.JOIN else ()
+        survey = self.survey
+        staying = self.plan.staying if step.act is Act.JOIN else ()
         servers = [self.targets[address] for address in step.hosts]
         waiting = [address for address in addresses(survey.misplaced) if address not in staying]
         waiting = [address for address in waiting if address in survey.wanted.listed]
@@ -287,7 +290,8 @@ class Steps:
             self._tell(address, "removing the managers' keys")
             await self.hosts[address].remove()
 
-        wanted, marker = self.survey.wanted, self.folder.marker
+        wanted = self.survey.wanted
+        marker = self.folder.marker
         await on_all(step.hosts, release)
         await self._set_access(wanted.managers, wanted.listed)
         kept = {address: login for address, login in marker.hosts.items() if address in wanted.listed}

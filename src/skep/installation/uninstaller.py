@@ -58,7 +58,8 @@ class Uninstaller:
         return sorted(servers, key=lambda host: (not leads(host), not host.is_up))
 
     def _obstacles(self) -> Iterator[str]:
-        hosts, marker = self.visit.own, self.visit.folder.marker
+        hosts = self.visit.own
+        marker = self.visit.folder.marker
         if not self.overwrite:
             yield from old_folder_refusal(Stamp(marker.id, marker.serial, change=marker.change), hosts)
             if self._is_other_site():

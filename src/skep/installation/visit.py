@@ -17,7 +17,10 @@ class Visit(AsyncExitStack):
 
     def __init__(self, folder: Folder, connect: Connect, holder: str, *, locks: bool) -> None:
         super().__init__()
-        self.folder, self._connect, self._holder, self._locks = folder, connect, holder, locks
+        self.folder = folder
+        self._connect = connect
+        self._holder = holder
+        self._locks = locks
         self.targets: dict[str, SshTarget] = {}
         self.hosts: dict[str, Host] = {}
         self.states: dict[str, HostState] = {}
@@ -76,5 +79,6 @@ class Visit(AsyncExitStack):
 
     def _is_current(self, state: HostState) -> bool:
         """A manager that has missed an install may know hosts that have left since."""
-        stamp, marker = state.stamp, self.folder.marker
+        stamp = state.stamp
+        marker = self.folder.marker
         return stamp is not None and stamp.installation == marker.id and stamp.serial >= marker.serial

@@ -2,9 +2,12 @@
 
 from dataclasses import dataclass, field
 
-STDOUT, STDERR = 1, 2
+STDOUT = 1
+STDERR = 2
 
-CANNOT_RUN, NOT_FOUND, KILLED = 126, 127, 137
+CANNOT_RUN = 126
+NOT_FOUND = 127
+KILLED = 137
 """Exit codes, as in a shell."""
 
 

@@ -2,7 +2,8 @@
 
 MARKER_FILE = "installation.json"
 MACHINES_FILE = "machines.yaml"
-STACKS, SECRETS = "stacks", "secrets"
+STACKS = "stacks"
+SECRETS = "secrets"
 
 SUFFIX = ".age"
 """Of a secret's file."""

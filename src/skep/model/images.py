@@ -71,7 +71,8 @@ def registry_host(image: str) -> str:
 
 def alias(image: str) -> str:
     """A second name that no registry is asked for. Empty for IDs, digests and names that do not fit into a path."""
-    host, name = registry_host(image), normal(image)
+    host = registry_host(image)
+    name = normal(image)
     if "@" in name or is_id(name) or not _PLAIN_HOST.fullmatch(host):
         return ""
     made = f"{ALIAS_PREFIX}{host.replace(':', _PORT)}/{name.removeprefix(f'{host}/')}"

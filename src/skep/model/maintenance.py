@@ -10,7 +10,9 @@ from typing import Literal
 
 Reboot = Literal["never", "if-required", "always"]
 
-COMMAND_S, REBOOT_S, WINDOW_S = 3600.0, 900.0, 4 * 3600.0
+COMMAND_S = 3600.0
+REBOOT_S = 900.0
+WINDOW_S = 4 * 3600.0
 """The default time for a command, for a host to return, and in which a scheduled round begins its nodes."""
 
 COMMAND_MAX = 16_000

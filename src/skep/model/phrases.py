@@ -161,5 +161,7 @@ def title_of_started(message: str) -> str:
 # --- Log lines that `swarm-cluster-state-manager` translates
 
 SPEC_ACCEPTED = "spec accepted"
-CREATING_MEMBERS, REMOVING_MEMBERS = "creating members", "removing members"
-CONTAINER_CREATED, CONTAINER_REMOVED = "created a container", "removed a container"
+CREATING_MEMBERS = "creating members"
+REMOVING_MEMBERS = "removing members"
+CONTAINER_CREATED = "created a container"
+CONTAINER_REMOVED = "removed a container"

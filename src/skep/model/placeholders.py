@@ -9,9 +9,11 @@ from collections.abc import Iterator, Mapping
 
 from skep.model.spec import WorkloadSpec
 
-NODE_NAME, NODE_ID = "Node.Hostname", "Node.ID"
+NODE_NAME = "Node.Hostname"
+NODE_ID = "Node.ID"
 OF_NODES = frozenset({NODE_NAME, NODE_ID})
-WORKLOAD, NUMBER = "Service.Name", "Task.Slot"
+WORKLOAD = "Service.Name"
+NUMBER = "Task.Slot"
 
 _BRACES = '{{"{{"}}'
 """The Go template for two literal braces. Users write it to escape a placeholder."""

@@ -18,7 +18,8 @@ HELPER_IMAGE = "restic/restic:0.18.1"
 HELPER_LABEL = "skep.restic"
 """On a job's service or container, beside the label of a run. Its mounts make it no user of a volume."""
 
-VOLUME_LABEL, TARGET_LABEL = "skep.restic.volume", "skep.restic.target"
+VOLUME_LABEL = "skep.restic.volume"
+TARGET_LABEL = "skep.restic.target"
 """On a transfer's job: its volume, and only if it writes that, its node. The latter is empty on a plain Engine."""
 
 CACHE_VOLUME = "skep-restic-cache"
@@ -27,7 +28,8 @@ CACHE_VOLUME = "skep-restic-cache"
 PASSWORD_VARIABLES = ("RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD")
 ADDRESS_VARIABLES = ("RESTIC_REPOSITORY_FILE", "RESTIC_REPOSITORY")
 
-SSH_KEY, SSH_KNOWN_HOSTS = "SSH_KEY_FILE", "SSH_KNOWN_HOSTS_FILE"
+SSH_KEY = "SSH_KEY_FILE"
+SSH_KNOWN_HOSTS = "SSH_KNOWN_HOSTS_FILE"
 """Among a repository's secrets, these become options of ssh, which has no variables for them."""
 
 

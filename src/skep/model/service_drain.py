@@ -152,7 +152,8 @@ def _slowly(spec: JsonObject, own: JsonObject) -> JsonObject:
 
 def returned(spec: JsonObject, nodes: Collection[str]) -> JsonObject:
     """The spec that keeps its replicas off these nodes no more."""
-    gone, left = nodes_left(spec).intersection(nodes), nodes_left(spec).difference(nodes)
+    gone = nodes_left(spec).intersection(nodes)
+    left = nodes_left(spec).difference(nodes)
     if not gone:
         return spec
     bare = _constrained(spec, remove=[*gone, *left])
@@ -166,7 +167,8 @@ def _constrained(spec: JsonObject, add: Iterable[str] = (), remove: Iterable[str
     placement = object_at(template, "Placement")
     before = placement.get("Constraints")
     constraints = list(before) if isinstance(before, Sequence) and not isinstance(before, str) else []
-    added, removed = [f"node.id!={node}" for node in add], [f"node.id!={node}" for node in remove]
+    added = [f"node.id!={node}" for node in add]
+    removed = [f"node.id!={node}" for node in remove]
     now = [c for c in constraints if c not in removed and c not in added] + added
     return {**spec, "TaskTemplate": {**template, "Placement": {**placement, "Constraints": now}}}
 

@@ -62,7 +62,8 @@ class Update:
 
 def guarded(live: Service, tasks: Sequence[Task], spec: JsonObject, login: Login, *, may_rerun: bool) -> Update | None:
     """The update that gives `live` this spec, or None if that could run a job again and `may_rerun` is not set."""
-    is_job, is_moved = live.job_iteration is not None, _differ(live.spec, spec, "TaskTemplate", "Placement")
+    is_job = live.job_iteration is not None
+    is_moved = _differ(live.spec, spec, "TaskTemplate", "Placement")
     replaces = is_job or replaces_tasks(live.spec, spec)
     touches_tasks = replaces or is_moved or _differ(live.spec, spec, "Mode")
     if not may_rerun and touches_tasks and (is_job or has_completed(live, tasks)):

@@ -27,7 +27,8 @@ _NODE_FAULTS = ("No such container", "node no longer meets constraints")
 
 _EXIT = re.compile(r"non-zero exit \((-?\d+)\)")
 
-STOPPED_CODE, NODE_DIED_CODE = 143, 255
+STOPPED_CODE = 143
+NODE_DIED_CODE = 255
 """The exit codes after SIGTERM, and of containers that died with their engine."""
 
 

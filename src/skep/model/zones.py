@@ -22,7 +22,8 @@ _ABBREVIATIONS = {
 }
 _OFFSET = re.compile(r"(?:gmt|utc)? ?([+-][0-9]{1,2})(?::?00)?")
 
-TYPO_LETTERS_MIN, TYPO_LIKENESS = 5, 0.87
+TYPO_LETTERS_MIN = 5
+TYPO_LIKENESS = 0.87
 """About one wrong letter in a city. Names that are merely alike lie hours apart."""
 
 

@@ -48,7 +48,9 @@ def _send(request: dict[str, str]) -> dict[str, object]:
         return {"accepted": False, "status": "Apprise does not accept its URL"}
     if service.overflow_mode == OverflowMode.UPSTREAM:  # a service would refuse a long message at every attempt
         service.overflow_mode = OverflowMode.TRUNCATE
-    apprise, lines, logger = Apprise(service), _Lines(), logging.getLogger("apprise")
+    apprise = Apprise(service)
+    lines = _Lines()
+    logger = logging.getLogger("apprise")
     logger.addHandler(lines)
     logger.setLevel(logging.DEBUG)
     accepted = bool(apprise.notify(request["text"], request["title"], request["type"], NotifyFormat.TEXT))

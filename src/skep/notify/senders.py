@@ -20,7 +20,8 @@ class UrlSenders:
     """Sends to a webhook itself, and to any other URL through Apprise."""
 
     def __init__(self, clock: Clock, fence: Fence = no_fence) -> None:
-        self._clock, self._fence = clock, fence
+        self._clock = clock
+        self._fence = fence
 
     async def send(self, receiver: Receiver, message: Message) -> ReceiverAnswer:
         self._fence()

@@ -35,7 +35,8 @@ async def post(receiver: Receiver, message: Message, now_s: float) -> ReceiverAn
 
 
 async def _post(receiver: Receiver, message: Message, fields: dict[str, Any], now_s: float) -> _Result:
-    body, timestamp = json.dumps(fields).encode(), str(int(now_s))
+    body = json.dumps(fields).encode()
+    timestamp = str(int(now_s))
     headers = {"Content-Type": "application/json", "webhook-id": message.id, "webhook-timestamp": timestamp}
     if receiver.key:
         digest = hmac.digest(receiver.key, f"{message.id}.{timestamp}.".encode() + body, "sha256")

@@ -12,7 +12,8 @@ from skep.planner.members import LASTING_MAX_S
 
 FREQUENT_CRASHES = "FrequentCrashes"
 
-CRASHES_MIN, WINDOW_S = 5, 3600.0
+CRASHES_MIN = 5
+WINDOW_S = 3600.0
 """Fewer are usual for a program that exits whenever a deploy, a backup or a patch round stops its database."""
 
 QUIET_S = 1800.0

@@ -42,7 +42,8 @@ def whereabouts(members: Iterable[Member], noun: str = "machine") -> str:
 
 
 def _name(member: Member) -> str:
-    name, node = member.slot or member.id, member.node.hostname if member.node else ""
+    name = member.slot or member.id
+    node = member.node.hostname if member.node else ""
     return name if node in ("", name) else f"{name} (node {node})"
 
 
@@ -63,7 +64,8 @@ def _without_fallbacks(member: Member) -> Member:
 
 def _explain_trial(member: Member, noun: str) -> str:
     assert member.node is not None
-    volume, node = _only({*member.volumes}), member.node.hostname or member.node.id
+    volume = _only({*member.volumes})
+    node = member.node.hostname or member.node.id
     return (
         f"{noun} {_name(member)} keeps the old copy of {', '.join(member.volumes)} until the services have run on the "
         f"new one for {duration_text(TRIAL_S)}. To return to it, run `skep volume pin {volume} {node} --force`. To "

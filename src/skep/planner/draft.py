@@ -22,7 +22,8 @@ class Unproven:
     """
 
     def __init__(self, census: Census) -> None:
-        desired, least_s = census.desired, proven_s(census.desired)
+        desired = census.desired
+        least_s = proven_s(census.desired)
         unproven = [m for m in census.staying if m.healthy and m.well_s < least_s] if desired.numbered else []
         self.current = {m.id for m in unproven if is_current(desired, m)}
         self.outdated = {m.id for m in unproven} - self.current
@@ -224,7 +225,8 @@ class Draft:
 
         `kept` selects the settled template, which is not delayed by failures of the new one.
         """
-        desired, alone = self.census.desired, self._throttled(kept)
+        desired = self.census.desired
+        alone = self._throttled(kept)
         full = self.census.creations + self.creations >= desired.limits.parallel
         full = full or self._is_full()
         over = self._paced >= self.creations_max
@@ -232,7 +234,8 @@ class Draft:
             return False
         source = self.places.choose(kept)
         if source is not None:
-            fingerprint, paced = desired.settled if kept else "", over and source not in alone
+            fingerprint = desired.settled if kept else ""
+            paced = over and source not in alone
             action = Action(ActionKind.CREATE, reason, slot, source=source, fingerprint=fingerprint)
             return not paced and self.try_change(action)
         if not self.places.will_have_room():

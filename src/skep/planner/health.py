@@ -71,7 +71,8 @@ def replace_unhealthy(draft: Draft) -> None:
 
 def start_created(draft: Draft) -> None:
     """Start containers that were only created. Remove them if they are outdated or failed to start (W28)."""
-    census, limit = draft.census, draft.census.desired.limits.parallel
+    census = draft.census
+    limit = draft.census.desired.limits.parallel
     for member in draft.untouched():
         if member.life is not Life.STOPPED or member.id in draft.unwanted:
             continue
@@ -201,7 +202,8 @@ class HealthTimers:
 
 def _timed(since: dict[str, _Since], member: Member, now_s: float, told: bool) -> Member:
     """Exited members are timed too, to order them: engine clocks differ and can be set back."""
-    known, dead = since.get(member.id), member.life is Life.DEAD
+    known = since.get(member.id)
+    dead = member.life is Life.DEAD
     if member.life in _OUT_OF_SIGHT:
         if known is not None and not known.dead:
             del since[member.id]
@@ -210,6 +212,7 @@ def _timed(since: dict[str, _Since], member: Member, now_s: float, told: bool) -
     crashed = member.crash.task if member.crash and not member.crash.is_over else ""
     was_down = known is not None and known.well and crashed not in ("", known.crashed)
     if known is None or was_down or dead != known.dead or (told and known.well != member.healthy):
-        known = since[member.id] = _Since(member.healthy, dead, now_s, crashed)
+        known = _Since(member.healthy, dead, now_s, crashed)
+        since[member.id] = known
     passed_s = now_s - known.at_s
     return replace(member, well_s=passed_s) if known.well else replace(member, sick_s=passed_s)

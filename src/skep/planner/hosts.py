@@ -100,7 +100,9 @@ class HostSight:
 
     def node_of(self, address: str) -> Node | None:
         """The host's node. Only a Raft member is matched by its address, since workers behind NAT share theirs."""
-        record, facts, nodes = self.records.get(address), self.facts.get(address), self.nodes or {}
+        record = self.records.get(address)
+        facts = self.facts.get(address)
+        nodes = self.nodes or {}
         if record and record.node_id:
             return nodes.get(record.node_id)
         voter = next((node for node in nodes.values() if node.reachability and address_of(node) == address), None)
@@ -111,7 +113,9 @@ class HostSight:
 
         A host under maintenance may look so while its Docker is upgraded or starts.
         """
-        record, facts, node = self.records.get(address), self.facts.get(address), self.node_of(address)
+        record = self.records.get(address)
+        facts = self.facts.get(address)
+        node = self.node_of(address)
         was = node.id if node else record.node_id if record else ""
         if self.nodes is None or facts is None or not was or (node and (serves(node) or is_maintained(node))):
             return False
@@ -121,7 +125,8 @@ class HostSight:
 
     def holder(self, address: str) -> str:
         """The group that acts on the host next."""
-        record, wanting = self.records.get(address), self.listed.get(address, "")
+        record = self.records.get(address)
+        wanting = self.listed.get(address, "")
         if record is None:
             return wanting
         return wanting if wanting and record.is_free_to_move else record.group
@@ -149,21 +154,26 @@ def observe(sight: HostSight) -> Observed:
 def _is_promotable(sight: HostSight, address: str) -> bool:
     if sight.role is not Role.MANAGER or sight.listed.get(address) != sight.group or sight.has_lost_node(address):
         return False
-    record, node = sight.records.get(address), sight.node_of(address)
+    record = sight.records.get(address)
+    node = sight.node_of(address)
     if node is None:
         return record is not None and record.role is Role.WORKER and bool(record.node_id) and sight.nodes is None
     return node.role == "worker" and not node.reachability and not (record and record.leaving)
 
 
 def _member(sight: HostSight, address: str) -> Member | None:
-    record, facts, node = sight.records.get(address), sight.facts.get(address), sight.node_of(address)
+    record = sight.records.get(address)
+    facts = sight.facts.get(address)
+    node = sight.node_of(address)
     wanting = sight.listed.get(address, "")
-    is_listed, has_joined = wanting == sight.group, record is not None and bool(record.node_id)
+    is_listed = wanting == sight.group
+    has_joined = record is not None and bool(record.node_id)
     may_be_node = sight.nodes is None and facts is not None and facts.in_swarm
     if is_listed and not (has_joined or node or may_be_node):
         return None
     node = disowned(node, sight.labels) if node and record is None else node
-    health, is_lost = _health(sight, address, node, has_joined=has_joined), sight.has_lost_node(address)
+    health = _health(sight, address, node, has_joined=has_joined)
+    is_lost = sight.has_lost_node(address)
     return Member(
         id=address,
         slot=address,
@@ -217,7 +227,8 @@ def remove_failed(draft: Draft) -> None:
 
 def add_missing(draft: Draft) -> None:
     """Let the listed hosts join that are no members yet."""
-    census, desired = draft.census, draft.census.desired
+    census = draft.census
+    desired = draft.census.desired
     awaited = dict(census.observed.awaited)
     taken = {m.slot for m in census.observed.members} | {e.slot for e in census.ledger.entries}
     for slot in (slot for slot in desired.slots or () if slot not in taken):
@@ -259,7 +270,8 @@ def note_down(draft: Draft) -> None:
 
 def name_changes(draft: Draft) -> None:
     """Say of each action what it means for a host. Runs last."""
-    desired, observed = draft.census.desired, draft.census.observed
+    desired = draft.census.desired
+    observed = draft.census.observed
     draft.actions[:] = [replace(one, host=_change_of(one, desired, observed)) for one in draft.actions]
 
 

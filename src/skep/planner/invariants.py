@@ -30,7 +30,10 @@ class View:
     """
 
     def __init__(self, plan: Plan, desired: Desired, observed: Observed, ledger: Ledger) -> None:
-        self.plan, self.desired, self.observed, self.ledger = plan, desired, observed, ledger
+        self.plan = plan
+        self.desired = desired
+        self.observed = observed
+        self.ledger = ledger
         self.by_id = {m.id: m for m in observed.members}
         self.creating = [e for e in ledger.entries if e.kind is ActionKind.CREATE]
         self.creates = [a for a in plan.actions if a.kind is ActionKind.CREATE]
@@ -47,7 +50,8 @@ class View:
         self.staying = [m for m in self.alive if m.id not in taken]
 
     def is_settled(self, member: Member | Entry) -> bool:
-        settled, placed = self.desired.settled, member.source in self.desired.sources
+        settled = self.desired.settled
+        placed = member.source in self.desired.sources
         return bool(settled) and placed and member.fingerprint == settled and not self.is_current(member)
 
     def is_current(self, member: Member | Entry) -> bool:
@@ -92,7 +96,8 @@ def _numbers(view: View) -> Iterator[str]:
 
 def _is_over(view: View, action: Action) -> bool:
     """Whether a slot has no restart attempts left. Exits of the settled template do not count for the new one."""
-    failure, most = view.failures.get((action.slot or "", ActionKind.START)), view.desired.limits.restarts_max
+    failure = view.failures.get((action.slot or "", ActionKind.START))
+    most = view.desired.limits.restarts_max
     counts = failure is not None and (bool(action.fingerprint) or not failure.settled)
     return failure is not None and counts and 0 < most <= failure.count
 
@@ -101,7 +106,8 @@ def _sources(view: View) -> Iterator[str]:
     """A creation needs a reachable source with room, and container lists from all sources (W35)."""
     if not view.desired.numbered:
         return
-    seen, most = view.observed, view.desired.per_source_max
+    seen = view.observed
+    most = view.desired.per_source_max
     held = Counter(m.source for m in view.observed.members if m.life not in (Life.GONE, Life.DEAD))
     held.update(e.source for e in view.promised)
     held.update(a.source for a in view.creates)
@@ -124,7 +130,8 @@ def _batches(view: View) -> Iterator[str]:
     asked = [e for e in view.creating if not _is_throttled(view, e.source, view.is_settled(e))]
     made = 0 if failed else sum(e.phase is Phase.CREATED for e in asked)
     pending = len(asked) - made
-    streak, begun = 0 if failed else view.ledger.streak + made, _paced(view)
+    streak = 0 if failed else view.ledger.streak + made
+    begun = _paced(view)
     most = next((size for least, size in ((15, begun), (7, 8), (3, 4), (1, 2)) if streak >= least), 1)
     if begun > most:
         yield f"{begun} would be created at once after {streak} successful creations"
@@ -154,7 +161,8 @@ def _pulls(view: View) -> Iterator[str]:
 
 def _proofs(view: View) -> Iterator[str]:
     """Only proven members can take the place of healthy outdated ones (W42, W44)."""
-    desired, reasons = view.desired, (Reason.OUTDATED, Reason.SURPLUS)
+    desired = view.desired
+    reasons = (Reason.OUTDATED, Reason.SURPLUS)
     old = {a.member for a in view.removals if a.reason in reasons}
     going = [m for m in view.taken if m.id in old and m.healthy and not view.is_current(m)]
     if not desired.numbered or desired.removed or not going:
@@ -178,7 +186,8 @@ def _settled_fallback(view: View) -> Iterator[str]:
     missing = _missing_settled(view)
     if len(made) > missing:
         yield f"{len(made)} would be created from the previous template, and {missing} are missing"
-    left, total = missing - len(made), len(view.staying) + len(view.promised) + len(view.creates)
+    left = missing - len(made)
+    total = len(view.staying) + len(view.promised) + len(view.creates)
     is_new = len(view.creates) > len(made) and _has_settled(view)
     if is_new and left > 0 and total + left > view.desired.size + view.desired.max_surge:
         yield f"{left} are needed from the previous template, and new ones would take their room"

@@ -74,7 +74,8 @@ class Census:
     @cached_property
     def late_at_s(self) -> float:
         """The progress deadline on the monotonic clock; infinite without a rollout (W46)."""
-        progress, limit_s = self.ledger.progress, self.desired.limits.progress_s
+        progress = self.ledger.progress
+        limit_s = self.desired.limits.progress_s
         if not limit_s or progress is None or progress.complete or progress.generation != self.desired.generation:
             return math.inf
         return progress.since_s + limit_s
@@ -371,11 +372,13 @@ def _numbered_order(census: Census, awaited: Collection[str]) -> Mapping[str, in
 
     Each member is ranked by how many would remain on its source, so the spread stays even after every removal.
     """
-    duplicates, restarts = _duplicates(census), _restarts(census)
+    duplicates = _duplicates(census)
+    restarts = _restarts(census)
 
     def worth(member: Member) -> tuple[bool, int, bool, bool, int]:
         counts = member.healthy or member.id in awaited
-        well, current = member.health is Health.HEALTHY, is_current(census.desired, member)
+        well = member.health is Health.HEALTHY
+        current = is_current(census.desired, member)
         return (counts, REMOVAL_RANK[member.life], well, current, -duplicates[member.id])
 
     def proof(member: Member) -> tuple[int, int, float, str]:

@@ -56,7 +56,9 @@ def _candidates(census: Census) -> Sequence[str]:
     With many sources, the name decides where that order starts, so that workloads do not all fill the first engines.
     It ends once it holds an empty source without faults for every replica, since no later one could be chosen.
     """
-    desired, observed, ledger = census.desired, census.observed, census.ledger
+    desired = census.desired
+    observed = census.observed
+    ledger = census.ledger
     sources = desired.sources
     if len(sources) <= FEW_ENGINES:
         return sources
@@ -71,7 +73,8 @@ class Places:
     """The load on each source during planning. Drafted actions count like actions in flight."""
 
     def __init__(self, census: Census, now_s: float) -> None:
-        self._desired, self._now_s = census.desired, now_s
+        self._desired = census.desired
+        self._now_s = now_s
         self._order = {source: place for place, source in enumerate(_candidates(census))}
         self._load = Counter([*(m.source for m in census.staying), *(e.source for e in census.creating)])
         """Members on each source once all actions have finished."""
@@ -82,7 +85,8 @@ class Places:
         """Replicas on the current template, so that the spread is even after the rollout."""
         self._doubted = {s: f for s in self._order if (f := census.failure(s, ActionKind.CREATE)) is not None}
         self._failing = failing(census.ledger, now_s)
-        self._throttled, self._mute = census.throttled, census.mute
+        self._throttled = census.throttled
+        self._mute = census.mute
         self._throttled_for_settled = census.throttled_for_settled
         trying = {e.source for e in census.ledger.entries if e.kind is ActionKind.CREATE}
         self.silent = [s for s in self._order if s in census.observed.silent or s in census.mute & trying]

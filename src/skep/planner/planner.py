@@ -142,7 +142,8 @@ def _refused_by_cluster(census: Census, member: Member) -> bool:
 
 
 def _remove_surplus(draft: Draft) -> None:
-    census, desired = draft.census, draft.census.desired
+    census = draft.census
+    desired = draft.census.desired
     extra = _extra_cattle(census, draft.awaited) if desired.slots is None else _extra_pets(census)
     if health_known(census.observed):
         extra = [m for m in extra if not draft.holds(m)]
@@ -171,7 +172,8 @@ def _extra_pets(census: Census) -> list[Member]:
 
 def _extra_cattle(census: Census, awaited: frozenset[str]) -> list[Member]:
     """Members above the size plus the surge of a running rollout, in removal order."""
-    desired, left = census.desired, len(census.staying)
+    desired = census.desired
+    left = len(census.staying)
     to_roll = {m.id for m in census.outdated if not holds_data(desired, m)}
     outdated = len(to_roll)
     extra: list[Member] = []
@@ -223,7 +225,8 @@ def _note_data(draft: Draft) -> None:
 
 def _way_to_room(draft: Draft) -> str:
     """How a volume gets a node to move to, if none fits now."""
-    census, desired = draft.census, draft.census.desired
+    census = draft.census
+    desired = draft.census.desired
     is_rolling = census.creating or census.leaving or any(m.id not in draft.held for m in census.outdated)
     if desired.hosts:
         return "add a host"

@@ -33,7 +33,8 @@ def fill(draft: Draft, room: int, reason: Reason) -> None:
 
 def fill_from_settled(draft: Draft) -> None:
     """Until a new member is proven, restore the required minimum from the settled template (W42, W45)."""
-    census, desired = draft.census, draft.census.desired
+    census = draft.census
+    desired = draft.census.desired
     room = min(
         members.settled_to_create(census, draft.available, draft.now_s), desired.size + desired.max_surge - draft.total
     )
@@ -116,7 +117,8 @@ def must_create_first(draft: Draft) -> bool:
     A failed pull then costs no capacity. The rule needs room in the surge. It does not apply to fixed ports, where the
     only room may be on a failing engine.
     """
-    census, desired = draft.census, draft.census.desired
+    census = draft.census
+    desired = draft.census.desired
     if not desired.numbered or desired.per_source_max or any(is_current(desired, m) for m in census.observed.members):
         return False
     coming = any(is_current(desired, e) for e in census.creating)
@@ -175,7 +177,8 @@ def remove_exited(draft: Draft) -> None:
     slots of a failed rollout keep theirs until the next spec. Removal waits while a slot is being filled, so that the
     engine creates the replacement first.
     """
-    census, last = draft.census, last_exited(draft.census.dead)
+    census = draft.census
+    last = last_exited(draft.census.dead)
     occupied = {m.slot for m in (*census.staying, *census.leaving) if m.life not in ENDED}
     coming = {e.slot for e in census.creating} | {a.slot for a in draft.actions if a.kind is ActionKind.CREATE}
     used = occupied | coming | draft.openings | census.desired.done

@@ -101,7 +101,8 @@ def count_exits(
     taken = {m.slot for m in active}
     counts = dict(failures)
     for slot, member in _last_exited(desired, observed, ledger).items():
-        known, is_old = counts.get((slot, ActionKind.START)), is_settled(desired, member)
+        known = counts.get((slot, ActionKind.START))
+        is_old = is_settled(desired, member)
         if slot not in taken | desired.done and (known is None or known.counted != member.id):
             # The new template does not inherit the settled template's count.
             row = None if known is not None and known.settled and not is_old else known

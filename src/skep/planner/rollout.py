@@ -48,7 +48,8 @@ def may_leave(draft: Draft, member: Member) -> bool:
     """
     if not member.healthy:
         return True
-    unproven, least_s = draft.unproven, proven_s(draft.census.desired)
+    unproven = draft.unproven
+    least_s = proven_s(draft.census.desired)
     is_old = draft.census.desired.numbered and not is_current(draft.census.desired, member)
     owed = len(unproven.current) + (0 if member.id in unproven.outdated else len(unproven.outdated))
     if not is_old or spare(draft) > owed:
@@ -60,7 +61,8 @@ def may_leave(draft: Draft, member: Member) -> bool:
 
 def await_ready(draft: Draft) -> None:
     """Schedule a reconcile for the moment when the next member becomes available (W44)."""
-    least_s, staying = draft.census.desired.limits.min_ready_s or 0.0, draft.census.staying
+    least_s = draft.census.desired.limits.min_ready_s or 0.0
+    staying = draft.census.staying
     waits = [least_s - m.well_s for m in staying if m.healthy and m.well_s < least_s]
     if waits:
         draft.wake_in(min(waits))
@@ -74,7 +76,8 @@ def await_probation(draft: Draft) -> None:
 
 def note_overdue(draft: Draft) -> None:
     """Note an exceeded progress deadline, or schedule a reconcile for it. Any progress clears the note (W46)."""
-    census, progress = draft.census, draft.census.ledger.progress
+    census = draft.census
+    progress = draft.census.ledger.progress
     if progress is None or census.late_at_s == math.inf:
         return
     left_s = census.late_in_s(draft.now_s)
@@ -98,7 +101,8 @@ def create_new(draft: Draft) -> None:
 
     An outdated machine with pinned data keeps its place, and gets no successor.
     """
-    census, desired = draft.census, draft.census.desired
+    census = draft.census
+    desired = draft.census.desired
     if desired.slots is not None or not _may_roll(draft):
         return
     going = {a.member for a in draft.actions if a.kind in REMOVALS} | draft.set_aside
@@ -117,7 +121,8 @@ def create_new(draft: Draft) -> None:
 
 def _may_roll(draft: Draft) -> bool:
     """Whether a rollout is needed and allowed. If it is blocked, note the reason."""
-    census, desired = draft.census, draft.census.desired
+    census = draft.census
+    desired = draft.census.desired
     if not census.outdated or desired.in_place or desired.paused:
         return False
     if is_refused(desired):
@@ -136,7 +141,8 @@ def note_paused(draft: Draft) -> None:
 
     An automatic pause is always noted, because the failed rollout is not over (W47).
     """
-    census, desired = draft.census, draft.census.desired
+    census = draft.census
+    desired = draft.census.desired
     waits = desired.withheld or (census.outdated and not desired.in_place)
     if desired.paused and (waits or desired.given_up):
         draft.note(NoteKind.PAUSED, detail=desired.paused)

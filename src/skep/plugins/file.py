@@ -130,8 +130,14 @@ def _indent_json(text: str, newline: str) -> str:
 
 # --- Watching the folder
 
-_CLOSE_WRITE, _MOVED_FROM, _MOVED_TO, _DELETE = 0x8, 0x40, 0x80, 0x200
-_DELETE_SELF, _MOVE_SELF, _OVERFLOW, _IGNORED = 0x400, 0x800, 0x4000, 0x8000
+_CLOSE_WRITE = 0x8
+_MOVED_FROM = 0x40
+_MOVED_TO = 0x80
+_DELETE = 0x200
+_DELETE_SELF = 0x400
+_MOVE_SELF = 0x800
+_OVERFLOW = 0x4000
+_IGNORED = 0x8000
 _WATCHED = _CLOSE_WRITE | _MOVED_FROM | _MOVED_TO | _DELETE | _DELETE_SELF | _MOVE_SELF
 _FOLDER_GONE = _DELETE_SELF | _MOVE_SELF | _IGNORED
 """The folder itself is gone."""
@@ -167,7 +173,8 @@ class FolderWatch:
 
     async def changes(self) -> AsyncIterator[frozenset[str]]:
         """Yield the names of changed files until the folder is gone. An empty set means any file may have changed."""
-        loop, readable = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        readable = asyncio.Event()
         loop.add_reader(self._fd, readable.set)
         try:
             while True:
@@ -188,7 +195,9 @@ def _read(fd: int) -> tuple[int, frozenset[str]]:
         data = os.read(fd, _READ_BYTES)
     except BlockingIOError:
         return 0, frozenset()
-    together, names, at = 0, set(), 0
+    together = 0
+    names = set()
+    at = 0
     while at < len(data):
         _, mask, _, length = _HEADER.unpack_from(data, at)
         at += _HEADER.size
@@ -256,7 +265,8 @@ class FileInstances:
         return name
 
     def _write(self, name: str, spec: InstanceSpec, text: str) -> None:
-        path, data = self._folder / name, text.encode()
+        path = self._folder / name
+        data = text.encode()
         if len(data) > FILE_BYTES_MAX:
             raise RejectedError(
                 f"the file of machine {name} would be larger than 16 MiB: shorten its Init or Properties"
@@ -307,7 +317,8 @@ class FileInstances:
             return None
 
     def _scan(self) -> list[InstanceDescription]:
-        before, self._known = self._known, {}
+        before = self._known
+        self._known = {}
         try:
             entries = sorted(os.scandir(self._folder), key=lambda entry: entry.name)
         except FileNotFoundError:
@@ -329,7 +340,8 @@ class FileInstances:
         """Read one machine from its file, or return None."""
         try:
             status = os.lstat(self._folder / name)
-            known = self._known[name] = self._current(name, status, self._known.get(name))
+            known = self._current(name, status, self._known.get(name))
+            self._known[name] = known
         except FileNotFoundError:
             self._known.pop(name, None)
             return None

@@ -20,7 +20,8 @@ async def unless_idle(
 
     `pid` must be a session leader. `moved` returns the I/O bytes of a session.
     """
-    count, loop = moved or moved_bytes, asyncio.get_running_loop()
+    count = moved or moved_bytes
+    loop = asyncio.get_running_loop()
     ending = asyncio.ensure_future(end)
     try:
         before, idle_from_s = 0, loop.time()

@@ -31,7 +31,8 @@ class PluginRegistry:
     ) -> None:
         self._instances = {_short(name, "instance"): plugin for name, plugin in instances.items()}
         self._flavors = {_short(name, "flavor"): plugin for name, plugin in flavors.items()}
-        self._elsewhere, self._shadowed = elsewhere, shadowed
+        self._elsewhere = elsewhere
+        self._shadowed = shadowed
         self._checked: set[str] = set()
 
     def instance(self, name: str) -> InstancePlugin:
@@ -81,7 +82,8 @@ class UnavailableInstances:
     """
 
     def __init__(self, why: str, *, out_of_sight: bool = False) -> None:
-        self._why, self._out_of_sight = why, out_of_sight
+        self._why = why
+        self._out_of_sight = out_of_sight
 
     async def stays_on_host(self) -> bool:
         return True

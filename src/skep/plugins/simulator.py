@@ -121,7 +121,8 @@ class SimulatorInstances:
 
     async def _make(self, spec: InstanceSpec) -> _Machine:
         """Find or create the request's machine, and wait for ProvisionDelay."""
-        wanted, request = _parse(spec.properties), spec.tags.get(REQUEST_TAG, "")
+        wanted = _parse(spec.properties)
+        request = spec.tags.get(REQUEST_TAG, "")
         machine = self._machines.get(_id(request)) if request else None
         now_s = self._clock.monotonic_s()
         if machine is None:
@@ -130,7 +131,8 @@ class SimulatorInstances:
                 raise RejectedError("the simulator refuses to create this machine: FailProvision")
             self._made += 1
             id = _id(request or f"{self._made}th")
-            machine = self._machines[id] = _Machine(id, spec, wanted, now_s, self._clock.wall_s())
+            machine = _Machine(id, spec, wanted, now_s, self._clock.wall_s())
+            self._machines[id] = machine
         if (left_s := machine.made_s + machine.wanted.provision_delay - now_s) > 0:
             await self._clock.sleep(left_s)
         return machine

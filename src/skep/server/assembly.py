@@ -99,14 +99,17 @@ def docker_instances(
     settings: Settings, host: HostEngine, engines: DockerEngines, images: NodeImages
 ) -> DockerInstances:
     """The plugin for machines on this host's engine."""
-    engine, node_image = engines.engine(host.endpoint), partial(images.ensure, settings.node_image)
-    name, folder = settings.controller, settings.state_dir
+    engine = engines.engine(host.endpoint)
+    node_image = partial(images.ensure, settings.node_image)
+    name = settings.controller
+    folder = settings.state_dir
     return DockerInstances(engine, engines, name, folder, node_image, SystemClock(), cgroup_version=host.cgroup_version)
 
 
 def engines_of(settings: Settings, fence: Fence = no_fence, ssh: Ssh | None = None) -> DockerEngines:
     """This host's engine takes its TLS files from the environment, as the Docker CLI does."""
-    home, given = home_or_root(), settings.engine or os.environ.get("DOCKER_HOST", "")
+    home = home_or_root()
+    given = settings.engine or os.environ.get("DOCKER_HOST", "")
     own = host_tls(os.environ, home) if given.startswith("tcp://") else None
     tls = ({given: own} if own else {}) | dict(settings.tls())
     tls |= {f"#{one.cluster}": one.files for one in settings.cluster_tls}
@@ -147,7 +150,9 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
     command = ("ssh", "-F", SSH_CONFIG) if is_installed else ("ssh",)
     ssh = Ssh(command, fence=access.fence, keys=keys, is_installed=is_installed)
     stack.push_async_callback(ssh.close)
-    engines, wakeups, clock = engines_of(settings, access.fence, ssh), Wakeups(), SystemClock()
+    engines = engines_of(settings, access.fence, ssh)
+    wakeups = Wakeups()
+    clock = SystemClock()
     stack.push_async_callback(engines.close)
     static = StaticClusters(settings.clusters, engines, clock, wakeups.cluster_changed)
     clusters = ClusterRegistry(access.store, engines, clock, wakeups.cluster_changed, static)
@@ -192,7 +197,8 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
 def _source(settings: Settings) -> GitSource | None:
     if (source := settings.source) is None:
         return None
-    cache, path = settings.state_dir / SOURCE_CACHE, source.options.path
+    cache = settings.state_dir / SOURCE_CACHE
+    path = source.options.path
     return GitSource(source.remote, cache, path=path, installation=source.installation, age_key=source.age_key)
 
 

@@ -169,7 +169,8 @@ async def _serve_alone(
             group.create_task(collect_while_busy(), name="garbage"),
             group.create_task(_watch_store(store, stop), name="state directory"),
         ]
-        web, revocations = _web_server(settings), Revocations(store)
+        web = _web_server(settings)
+        revocations = Revocations(store)
         api = RevocationGuard(
             create_api(plane, web, revocations=revocations, store_failure=lambda: store.write_failure), revocations
         )
@@ -286,7 +287,8 @@ async def _tear_down(settings: Settings) -> tuple[str, ...]:
         await require_open(store)
         engines = engines_of(settings, fence)
         stack.push_async_callback(engines.close)
-        host, clock = await _host_with_machines(settings), SystemClock()
+        host = await _host_with_machines(settings)
+        clock = SystemClock()
         await _refuse_other_servers(settings, store, engines, host)
         workloads = await remove_workloads(settings.clusters, engines, settings.controller)
         static = StaticClusters(settings.clusters, engines, clock, lambda name: None)
@@ -413,7 +415,8 @@ class Freezer:
         gc.unfreeze()
 
 
-STEP_S, IDLE_STEP_S = 0.1, 1.0
+STEP_S = 0.1
+IDLE_STEP_S = 1.0
 """Intervals when busy and idle. Collecting after 200 reconciles of 8 objects each takes under a millisecond."""
 
 BUSY = 0.1

@@ -15,7 +15,8 @@ class LocalDocument(Generic[T]):
     """`value` is `empty` if the file is missing or damaged. After a failed write, it lasts only in memory."""
 
     def __init__(self, path: Path, kind: type[T], empty: T) -> None:
-        self._path, self.value = path, empty
+        self._path = path
+        self.value = empty
         try:
             self.value = msgspec.json.decode(path.read_bytes(), type=kind)
         except FileNotFoundError:

@@ -36,7 +36,8 @@ class Peers:
     """`address` is this server's own."""
 
     def __init__(self, leadership: Leadership, address: str, state_dir: Path) -> None:
-        self._leadership, self._address = leadership, address
+        self._leadership = leadership
+        self._address = address
         nobody = _KnownPeers(leadership.view().store)
         self._known = LocalDocument(state_dir / PEERS_FILE, _KnownPeers, nobody)
         if self._known.value.store != nobody.store:

@@ -39,18 +39,24 @@ class SharedServer:
     """Implements api.leadership.Leadership."""
 
     def __init__(self, settings: Settings, store: SharedStore, engine: HostEngine, me: Candidate) -> None:
-        self._settings, self._store, self._engine, self._clock = settings, store, engine, BootClock()
+        self._settings = settings
+        self._store = store
+        self._engine = engine
+        self._clock = BootClock()
         self._host = Host(host_id(settings.state_dir), me.name)
         self._election = Election(store, self._clock, me, settings.lease_s)
         self._connections = AsyncExitStack()
-        self._has_led, self._last_leader = False, ""
-        self.revocations, self.peers = Revocations(store), Peers(self, me.address, settings.state_dir)
+        self._has_led = False
+        self._last_leader = ""
+        self.revocations = Revocations(store)
+        self.peers = Peers(self, me.address, settings.state_dir)
         self._plane = self._assemble(self._connections, self._no_term(), _unknown_secrets())
 
     @classmethod
     async def join(cls, settings: Settings, stack: AsyncExitStack) -> "SharedServer":
         """Raises RefusedError if the store refuses this server. An unreachable store is no error: it may return."""
-        store, engine = open_shared(settings, stack), await _host_engine(settings)
+        store = open_shared(settings, stack)
+        engine = await _host_engine(settings)
         with suppress(UnavailableError, TimeoutError):
             async with asyncio.timeout(FIRST_CONTACT_S):
                 await store.refresh()
@@ -76,7 +82,8 @@ class SharedServer:
 
     def view(self) -> LeaderView:
         election = self._election
-        leader, responded_s = election.leader() or Candidate(""), election.responded_s
+        leader = election.leader() or Candidate("")
+        responded_s = election.responded_s
         return LeaderView(
             server=election.me.name,
             role="leader" if leader == election.me else "follower",
@@ -133,14 +140,17 @@ class SharedServer:
     async def _announce(self, plane: ControlPlane, term: Term) -> None:
         """Events continue the stored numbering, so this one waits until the control plane has loaded them."""
         name = self._host.name
-        before, self._last_leader = self._last_leader, name
+        before = self._last_leader
+        self._last_leader = name
         await plane.ready.wait()
         after = " again" if before == name else f" instead of {before}" if before else ""
         await plane.event_log.announce(f"server/{name}", "LeaderChanged", f"{name} leads{after}, in term {term.number}")
 
     async def _follow(self) -> Never:
         """Rebuilds a follower's control plane whenever a leader comes or goes, so that it starts from current data."""
-        election, shown, checked = self._election, None, None
+        election = self._election
+        shown = None
+        checked = None
         while True:
             if checked != (agreed := await self._stored(SERVERS_PATH)):
                 checked = agreed
@@ -177,10 +187,12 @@ class SharedServer:
         return term
 
     async def _switch(self, plane: ControlPlane, connections: AsyncExitStack, *, has_led: bool) -> None:
-        before, self._connections = self._connections, connections
+        before = self._connections
+        self._connections = connections
         if self._has_led:
             gc.unfreeze()  # the former term's objects have cycles, and would otherwise stay frozen for an hour
-        self._plane, self._has_led = plane, has_led
+        self._plane = plane
+        self._has_led = has_led
         await asyncio.shield(before.aclose())
 
     async def _close(self) -> None:
@@ -213,7 +225,8 @@ async def _other_clusters(settings: Settings, store: Store) -> list[str]:
 
     Raises RefusedError for another controller name, under which this server would create everything a second time.
     """
-    stored, own = await store.get(SERVERS_PATH), _agreed(settings)
+    stored = await store.get(SERVERS_PATH)
+    own = _agreed(settings)
     others = decode(ServerSettings, stored.value) if stored else own
     if others.controller != own.controller:
         raise RefusedError(

@@ -18,7 +18,8 @@ from skep.server.local_document import LocalDocument
 from skep.settings import Settings
 from skep.system.logs import log
 
-OUTBOXES_FILE, PAUSED_FILE = "outboxes.json", "paused.json"
+OUTBOXES_FILE = "outboxes.json"
+PAUSED_FILE = "paused.json"
 
 TICK_S = 2.0
 
@@ -35,8 +36,12 @@ class StoreAlerts:
         senders: Senders,
         clock: Clock,
     ) -> None:
-        self._settings, self._view, self._has_leader = settings, view, has_leader
-        self._store, self._senders, self._clock = store, senders, clock
+        self._settings = settings
+        self._view = view
+        self._has_leader = has_leader
+        self._store = store
+        self._senders = senders
+        self._clock = clock
         self._is_paused = LocalDocument(settings.state_dir / PAUSED_FILE, bool, False)
         self._outboxes = LocalDocument(settings.state_dir / OUTBOXES_FILE, dict[str, Outbox], {})
         self._lost_s: float | None = clock.monotonic_s()
@@ -71,7 +76,9 @@ class StoreAlerts:
             await self._clock.sleep(retry_after_s(failures) if failures else TICK_S)
 
     def _decide(self, receiver: Receiver) -> Outbox:
-        settings, now_s, problem = self._settings, self._clock.wall_s(), None
+        settings = self._settings
+        now_s = self._clock.wall_s()
+        problem = None
         if self._lost_s is not None:
             since_s = now_s - (self._clock.monotonic_s() - self._lost_s)
             problem = lost_store_problem(self._view(), settings.store.kind, since_s)

@@ -51,7 +51,8 @@ async def leading(store: SharedStore, location: StoreLocation, command: str) -> 
     clock = BootClock()
     election = Election(store, clock, Candidate(command, process=secrets.token_hex(8)), LEASE_S)
     await election.refresh()
-    first, terms = election.lease, list[Term]()
+    first = election.lease
+    terms: list[Term] = []
     if first.holder is not None:
         name = first.holder.name
         sys.stderr.write(f"waiting up to {first.duration_s:g} s for the lease of {name} on {location} to expire\n")
@@ -128,7 +129,8 @@ def copy_store(settings: Settings, source: str, target: str, *, force: bool = Fa
 def move_local_store(settings: Settings) -> None:
     """Move the state directory's SQLite store to the store of the settings, unless that move is complete."""
     configure("error", settings.log_format)
-    source, target = settings.state_dir / backup.STORE, str(settings.store)
+    source = settings.state_dir / backup.STORE
+    target = str(settings.store)
     if (mark := backup.read_store(source).get(CLOSED_PATH)) and decode(Closed, mark).moved_to == target:
         there = asyncio.run(_read(settings))
         if there and CLOSED_PATH not in there:
@@ -154,7 +156,8 @@ def _home_of(settings: Settings, source: StoreLocation) -> Path:
 
 
 async def _copy_store(source: Settings, target: Settings, home: Path, force: bool) -> Moved:
-    is_from_file, is_shared = source.store.kind == "sqlite", target.store.kind != "sqlite"
+    is_from_file = source.store.kind == "sqlite"
+    is_shared = target.store.kind != "sqlite"
     _check_target(source.store, target.store)
     copy.require_state(str(source.store), await _read(source))
     async with AsyncExitStack() as stack:

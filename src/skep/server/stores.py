@@ -47,7 +47,8 @@ async def close_local_store(settings: Settings, state_dir_with: str = "--state-d
 
     Raises RefusedError if that store still manages objects.
     """
-    folder, shared = settings.state_dir, str(settings.store)
+    folder = settings.state_dir
+    shared = str(settings.store)
     local = SqliteStore(folder / "skep.db", state_dir_with)
     try:
         if not await local.list("spec/"):

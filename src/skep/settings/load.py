@@ -259,7 +259,8 @@ def _files_of_tables(
 
 
 def _of_table(one: _Read[Mapping[str, object]], faults: list[Fault]) -> TlsFiles:
-    folder, paths = Path(one.given.file).parent, {}
+    folder = Path(one.given.file).parent
+    paths = {}
     for key in _TLS_KEYS:
         if key in one.value:
             value = one.value[key]

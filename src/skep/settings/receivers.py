@@ -47,7 +47,10 @@ def read_receivers(
 
 class _Table:
     def __init__(self, name: str, values: Mapping[str, object], file: Path, read: ReadFile) -> None:
-        self._name, self._values, self._file, self._read = name, values, file, read
+        self._name = name
+        self._values = values
+        self._file = file
+        self._read = read
         self.faults: list[Fault] = []
 
     def fault(self, key: str, message: str) -> None:
@@ -89,7 +92,8 @@ class _Table:
 
     def _address(self, key: str) -> tuple[str, ReceiverKind]:
         url = self._text(key)
-        is_http, is_heartbeat = url.lower().startswith(("http://", "https://")), key.startswith("heartbeat")
+        is_http = url.lower().startswith(("http://", "https://"))
+        is_heartbeat = key.startswith("heartbeat")
         if url and not (url.isprintable() and re.fullmatch(r"[a-zA-Z0-9]{2,32}://\S*", url)):
             self.fault(key, "must be one URL without spaces, such as https://example.org/hook")
         elif _WITH_PASSWORD.match(url) and re.match(r"\w+://[^/?#:\[]*:(?!\d*[/?#])[^/?#@]*[/?#].*@", url):

@@ -65,7 +65,8 @@ def _form_faults(name: str, table: Mapping[str, object]) -> Iterator[tuple[str, 
 
 
 def _faults(repository: Repository) -> Iterator[tuple[str, str]]:
-    url, env = repository.url, repository.env
+    url = repository.url
+    env = repository.env
     if url and not (repository.folder or url.startswith(tuple(f"{backend}:" for backend in _BACKENDS))):
         yield "url", f"must be an absolute path, or start with one of {', '.join(f'{one}:' for one in _BACKENDS)}"
     if _LOGIN.search(url):

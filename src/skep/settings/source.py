@@ -22,7 +22,9 @@ _SSH_KEYS: Final = ("ssh_key_file", "host_keys")
 _HTTP_KEYS: Final = ("username", "password_file", "ca_file")
 _KEYS: Final = ("url", "branch", "path", "interval", "prune", *_SSH_KEYS, *_HTTP_KEYS)
 
-_USER, _HOST, _PORT = r"(\w[\w.+-]*@)?", r"(\w[\w.-]*|\[[\da-fA-F:.]+\])", r"(:[1-9]\d{0,4})?"
+_USER = r"(\w[\w.+-]*@)?"
+_HOST = r"(\w[\w.-]*|\[[\da-fA-F:.]+\])"
+_PORT = r"(:[1-9]\d{0,4})?"
 _SSH_URL: Final = re.compile(rf"ssh://{_USER}{_HOST}{_PORT}/\S+|{_USER}{_HOST}:(?!//|[:-])[^\s@]+", re.ASCII)
 _HTTP_URL: Final = re.compile(rf"https?://{_HOST}{_PORT}/[^\s?#@]+", re.ASCII)
 _HOST_KEY: Final = re.compile(r"(?:^|\s)((?:ssh|ecdsa)-\S+ AAAA\S{64,})")

@@ -18,7 +18,8 @@ class AgeKey:
     """The key of the installation with this name. `text` is the secret half."""
 
     def __init__(self, identity: pyrage.x25519.Identity, installation: str) -> None:
-        self._identity, self._installation = identity, installation
+        self._identity = identity
+        self._installation = installation
         self.text = str(identity)
 
     @classmethod

@@ -11,13 +11,15 @@ from pathlib import Path
 
 from skep.system.http_client import KIB, MIB
 
-OUTPUT_BYTES_MAX, LOG_BYTES_MAX = 32 * MIB, 64 * KIB
+OUTPUT_BYTES_MAX = 32 * MIB
+LOG_BYTES_MAX = 64 * KIB
 
 _SETTINGS = ("core.hooksPath=/dev/null", "gc.auto=0", "maintenance.auto=false", "fetch.unpackLimit=1", "pack.threads=1")
 """With this unpackLimit, a fetch arrives as one file, whose size the kernel limits."""
 
 _LIMITED = 'ulimit -c 0 && ulimit -f "$0" && exec git "$@"'
-_BLOCK_BYTES, _NOT_FOUND = 512, 127
+_BLOCK_BYTES = 512
+_NOT_FOUND = 127
 
 
 class GitError(Exception):
@@ -59,7 +61,8 @@ class Git:
 
     def blob(self, object_id: str) -> bytes:
         """Blocks. The caller has checked the size. Raises only GitError."""
-        command, env = self._command(("cat-file", "blob", object_id)), self._environment()
+        command = self._command(("cat-file", "blob", object_id))
+        env = self._environment()
         try:
             done = subprocess.run(command, cwd="/", env=env, capture_output=True, check=False, timeout=self.timeout_s)
         except (OSError, subprocess.TimeoutExpired) as error:

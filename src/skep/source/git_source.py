@@ -18,10 +18,12 @@ from skep.source.tree import Entry, Tree
 from skep.specs.endpoints import shown_url
 from skep.system.http_client import MIB, shown_size
 
-BYTES_MAX, ENTRIES_MAX = 100 * MIB, 100_000
+BYTES_MAX = 100 * MIB
+ENTRIES_MAX = 100_000
 """For all files of one commit, both packed and unpacked. The history does not count."""
 
-HEAD_S, FETCH_S = 30.0, 120.0
+HEAD_S = 30.0
+FETCH_S = 120.0
 """The largest fetch needs 7 Mbit/s."""
 
 FETCHES_MAX = 50
@@ -50,8 +52,11 @@ class GitSource:
         bytes_max: int = BYTES_MAX,
         head_s: float = HEAD_S,
     ) -> None:
-        self._remote, self._cache = remote, cache.absolute()
-        self._path, self._installation, self._age_key = path, installation, age_key
+        self._remote = remote
+        self._cache = cache.absolute()
+        self._path = path
+        self._installation = installation
+        self._age_key = age_key
         self._git = Git(self._cache / "copy.git", bytes_max, FETCH_S)
         self._without_copy = Git(Path(os.devnull), bytes_max, head_s)
         self._lock = asyncio.Lock()

@@ -12,7 +12,8 @@ from typing import NamedTuple
 from skep.specs.compose.folder import OUTSIDE
 from skep.specs.compose.host import FILE_BYTES_MAX, TOO_LARGE
 
-LINKS_MAX, PATH_MAX = 40, 4096
+LINKS_MAX = 40
+PATH_MAX = 4096
 """The links and characters in one path, as on Linux."""
 
 _SUBMODULE = 0o160000
@@ -31,7 +32,9 @@ class Tree:
     """`listing` has the whole commit by path. The methods take paths relative to `folder`, and raise OSError."""
 
     def __init__(self, listing: Mapping[str, Entry], folder: str, blob: Callable[[str], bytes]) -> None:
-        self._listing, self._folder, self._blob = {**listing, "": Entry(stat.S_IFDIR)}, folder, cache(blob)
+        self._listing = {**listing, "": Entry(stat.S_IFDIR)}
+        self._folder = folder
+        self._blob = cache(blob)
         self._children = defaultdict[str, list[str]](list)
         for path in listing:
             parent, _, name = path.rpartition("/")
@@ -60,7 +63,9 @@ class Tree:
         return "/".join(parts)
 
     def _follow(self, start: list[str], path: str) -> list[str]:
-        parts, left, links = start.copy(), _steps(path), 0
+        parts = start.copy()
+        left = _steps(path)
+        links = 0
         while left:
             name = left.pop()
             entry = self._listing.get("/".join((*parts, name)), Entry(0))

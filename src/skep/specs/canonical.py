@@ -306,7 +306,8 @@ def _workload(spec: WorkloadSpec, hide: Callable[[str], str], others: HiddenValu
 def _hidden_group(spec: GroupSpec, hide: Callable[[str], str]) -> GroupSpec:
     if (policy := spec.maintenance) and policy.work.run:
         policy = replace(policy, work=replace(policy.work, run=hide(policy.work.run)))
-    instance, flavor = _hidden_plugin(spec.instance, hide), _hidden_plugin(spec.flavor, hide)
+    instance = _hidden_plugin(spec.instance, hide)
+    flavor = _hidden_plugin(spec.flavor, hide)
     return replace(spec, instance=instance, flavor=flavor, maintenance=policy)
 
 

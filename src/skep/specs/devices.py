@@ -113,7 +113,8 @@ class GpusPart(Properties):
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
-        counted, named = given.get("Count") is not None, bool(given.get("DeviceIDs"))
+        counted = given.get("Count") is not None
+        named = bool(given.get("DeviceIDs"))
         if counted == named:
             yield Fault("takes only one of Count and DeviceIDs" if counted else "needs Count or DeviceIDs")
         yield from twice(given, "DeviceIDs")

@@ -90,7 +90,8 @@ def node_template_fault(template: str) -> str:
 def ssh_target(endpoint: str) -> SshTarget:
     """Parse `ssh://[user@]host[:port][/path][?sudo]`. Raises ValueError if it is invalid."""
     parts = urlsplit(endpoint)
-    host, user = _as_written(parts), unquote(parts.username or "")
+    host = _as_written(parts)
+    user = unquote(parts.username or "")
     if parts.password is not None:
         raise ValueError("passwords are not supported: use an SSH key")
     if not host or parts.port == 0:
@@ -120,7 +121,8 @@ def needs_sudo(endpoint: str) -> bool:
 
 def _as_written(parts: SplitResult) -> str:
     """The host in its original case, which ssh matches against its configuration."""
-    host, named = parts.hostname or "", parts.netloc.rpartition("@")[2]
+    host = parts.hostname or ""
+    named = parts.netloc.rpartition("@")[2]
     return host if named.startswith("[") else named[: len(host)]
 
 

@@ -112,7 +112,8 @@ def fields(raw: RawJson, names: tuple[str, ...], place: str = "") -> dict[str, R
     """The named fields of an object; empty for null. The last duplicate wins. GoTypeError for other types."""
     if raw == NULL:
         return {}
-    sent, known = members(raw, place, "struct"), _by_fold(names)
+    sent = members(raw, place, "struct")
+    known = _by_fold(names)
     if all(map(names.__contains__, sent)):
         return sent
     spelled = [name for name in sent if _fold(name) in known]

@@ -84,7 +84,8 @@ class GroupPart(Properties):
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
         yield from twice(given, "Images")
-        allocation, updating = given.get("Allocation"), given.get("Updating")
+        allocation = given.get("Allocation")
+        updating = given.get("Updating")
         if not (isinstance(allocation, Mapping) and allocation.get("LogicalIDs") and isinstance(updating, Mapping)):
             return
         if updating.get("MaxSurge", 0) not in (0, "0%"):

@@ -179,7 +179,9 @@ class Lines:
 
     def of(self, path: str) -> int:
         """The line of a path, or of its closest parent in the file. Ignores case."""
-        node, line, rest = self._root, self._root.line, path.casefold()
+        node = self._root
+        line = self._root.line
+        rest = path.casefold()
         while found := self._step(node, rest):
             line, node, rest = found
         return line

@@ -119,7 +119,8 @@ class UlimitPart(Properties):
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
-        soft, hard = given.get("Soft"), given.get("Hard")
+        soft = given.get("Soft")
+        hard = given.get("Hard")
         if isinstance(soft, int) and isinstance(hard, int) and hard >= 0 and not 0 <= soft <= hard:
             yield Fault("must not be more than Hard", "Soft")
 

@@ -129,7 +129,8 @@ def _check(annotation: object) -> Check:
 
 
 def _unmarked(annotation: Any) -> Check:
-    origin, args = get_origin(annotation), get_args(annotation)
+    origin = get_origin(annotation)
+    args = get_args(annotation)
     if origin in (Union, UnionType):
         choices = [_check(arg) for arg in args if arg is not NoneType]
         return lambda given: None if given is None and NoneType in args else _either(choices, given)

@@ -97,7 +97,8 @@ class ServicePart(Properties):
 
     def service(self, name: str) -> StackService:
         dependencies = (Dependency(on, part.condition, part.required) for on, part in sorted(self.depends_on.items()))
-        body, engine_only = json.loads(self.spec), json.loads(self.engine_only)
+        body = json.loads(self.spec)
+        engine_only = json.loads(self.engine_only)
         return StackService(name, body, tuple(dependencies), engine_only, self.options.spec())
 
 
@@ -156,7 +157,8 @@ def read_stack_document(node: Node) -> tuple[StackSpec | None, list[Fault]]:
 
 def _body_faults(spec: StackSpec, networks: list[str]) -> Iterator[Fault]:
     for service in spec.contents.services:
-        path, name = f"Services.{service.name}", f"{spec.name}_{service.name}"
+        path = f"Services.{service.name}"
+        name = f"{spec.name}_{service.name}"
         if message := name_fault(name):
             yield Fault(f"the name {name!r} {message}", path)
         else:

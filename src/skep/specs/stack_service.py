@@ -65,7 +65,8 @@ def workload_of(
 ) -> WorkloadSpec:
     """The workload that runs a stack's service. Raises InvalidError only for invalid `engine_only` fields."""
     body = service.body
-    task, mode = object_at(body, "TaskTemplate"), object_at(body, "Mode")
+    task = object_at(body, "TaskTemplate")
+    mode = object_at(body, "Mode")
     restart = _restart(task.get("RestartPolicy"), is_job=is_job(body))
     networks = [_network(one) for one in list_at(task, "Networks") or list_at(body, "Networks")]
     spec = replace(
@@ -127,7 +128,8 @@ def _with_engine_fields(spec: WorkloadSpec, fields: JsonObject) -> WorkloadSpec:
 def _container(name: str, container: Json, options: ServiceOptions) -> WorkloadSpec:
     variables = [variable.partition("=") for variable in _texts(container, "Env")]
     env = {variable: value if equals else None for variable, equals, value in variables}
-    init, dns = value_at(container, "Init"), value_at(container, "DNSConfig")
+    init = value_at(container, "Init")
+    dns = value_at(container, "DNSConfig")
     return WorkloadSpec(
         name=name,
         image=_text(container, "Image"),
@@ -207,7 +209,8 @@ def _health_check(check: Json) -> HealthCheck | None:
 def _files(container: Json, kind: str) -> Iterator[FileRef]:
     for reference in list_at(container, f"{kind}s"):
         if file := object_at(reference, "File"):
-            uid, gid = _text(file, "UID") or "0", _text(file, "GID") or "0"
+            uid = _text(file, "UID") or "0"
+            gid = _text(file, "GID") or "0"
             yield FileRef(_text(reference, f"{kind}Name"), _text(file, "Name"), uid, gid, _number(file, "Mode"))
 
 
@@ -242,7 +245,8 @@ def _network(network: Json) -> NetworkAttachment:
 
 
 def _resources(resources: Json) -> Resources:
-    limits, reservations = value_at(resources, "Limits"), value_at(resources, "Reservations")
+    limits = value_at(resources, "Limits")
+    reservations = value_at(resources, "Reservations")
     generic = [value_at(one, "DiscreteResourceSpec") for one in list_at(reservations, "GenericResources")]
     return Resources(
         limit_nano_cpus=_number(limits, "NanoCPUs"),
@@ -256,7 +260,9 @@ def _resources(resources: Json) -> Resources:
 
 def _restart(policy: Json, *, is_job: bool) -> Restart:
     """Without a window, Swarm never resets the attempts."""
-    condition, attempts, delay_s = _text(policy, "Condition"), _number(policy, "MaxAttempts"), _seconds(policy, "Delay")
+    condition = _text(policy, "Condition")
+    attempts = _number(policy, "MaxAttempts")
+    delay_s = _seconds(policy, "Delay")
     if condition == "none":
         return Restart(policy="never" if is_job else "none")
     if is_job:
@@ -267,7 +273,8 @@ def _restart(policy: Json, *, is_job: bool) -> Restart:
 
 def _updating(config: Json, *, is_job: bool = False) -> Rolling:
     """Docker has no progress deadline, so the deadline is extended if the waits would use up most of it."""
-    delay_s, monitor_s = _seconds(config, "Delay") or None, _seconds(config, "Monitor") or None
+    delay_s = _seconds(config, "Delay") or None
+    monitor_s = _seconds(config, "Monitor") or None
     ratio = value_at(config, "MaxFailureRatio")
     return Rolling(
         progress_deadline_s=max(PROGRESS_DEADLINE_S, 2 * (delay_s or 0), 2 * (monitor_s or 0)),

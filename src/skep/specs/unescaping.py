@@ -43,7 +43,8 @@ class Reading:
 
 def readings(text: str) -> list[Reading]:
     """The text itself, and each result of undoing layers of quoting. Empty if there are more than READINGS_MAX."""
-    found, known = [Reading(text, range(len(text) + 1))], {text}
+    found = [Reading(text, range(len(text) + 1))]
+    known = {text}
     for reading in found:
         for escapes, meaning in _DIALECTS:
             if escapes.search(reading.text) and (undone := _undone(reading, escapes, meaning)).text not in known:

@@ -13,7 +13,8 @@ URL_MAX = 2000
 CA_KIB_MAX = 64
 """The certificates are stored with each revision. This is room for about 30."""
 
-STATUS_MIN, STATUS_MAX = 200, 499
+STATUS_MIN = 200
+STATUS_MAX = 499
 """A proxy answers with 5xx for a service that it cannot reach."""
 
 _AUTHORITY = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|[\w-]+(?:\.[\w-]+)*\.?)(?::[0-9]+)?")

@@ -166,7 +166,8 @@ Zone = Annotated[str, validated_by(zone_fault)]
 
 def schedule_faults(given: Mapping[str, object], field: str = "Schedule") -> Iterator[Fault]:
     """Check a schedule in its `Timezone`."""
-    schedule, timezone = given.get(field), given.get("Timezone")
+    schedule = given.get(field)
+    timezone = given.get("Timezone")
     if isinstance(schedule, str) and (
         message := schedule_fault(schedule, timezone if isinstance(timezone, str) else "")
     ):
@@ -378,7 +379,8 @@ def forms(model: type[Properties]) -> Mapping[str, Form]:
 
 
 def _form(annotation: object, metadata: tuple[object, ...] = ()) -> Form:
-    origin, args = get_origin(annotation), get_args(annotation)
+    origin = get_origin(annotation)
+    args = get_args(annotation)
     if origin is Annotated:
         return _form(args[0], args[1:] + metadata)
     if origin in (Union, types.UnionType):
@@ -483,7 +485,8 @@ class _Binder:
             name = known.get(item.name.casefold())
             if name is None:
                 continue
-            form, alias = forms(model)[name], documented(name)
+            form = forms(model)[name]
+            alias = documented(name)
             if item.node.shape is not Shape.NULL or form.opaque:
                 data[alias] = self.bind(form, item.node, under(path, alias))
         self.between += prefixed(model.check(data), path)

@@ -697,7 +697,8 @@ def _job_policy(restart: object) -> object:
 
 
 def _unset_env_faults(given: Mapping[str, object]) -> Iterator[Fault]:
-    env, unset = given.get("Env"), given.get("UnsetEnv")
+    env = given.get("Env")
+    unset = given.get("UnsetEnv")
     if isinstance(env, Mapping) and isinstance(unset, tuple):
         for index, name in enumerate(unset):
             if isinstance(name, str) and name in env:
@@ -720,11 +721,13 @@ def _published(port: Mapping[str, object]) -> str | None:
 
 def _resource_faults(resources: object) -> Iterator[Fault]:
     parts = resources if isinstance(resources, Mapping) else {}
-    limits, reservations = parts.get("Limits"), parts.get("Reservations")
+    limits = parts.get("Limits")
+    reservations = parts.get("Reservations")
     if not (isinstance(limits, Mapping) and isinstance(reservations, Mapping)):
         return
     for field, read in (("Cpus", lambda given: given), ("Memory", _bytes)):
-        limit, reserved = read(limits.get(field)), read(reservations.get(field))
+        limit = read(limits.get(field))
+        reserved = read(reservations.get(field))
         if isinstance(limit, int | float) and isinstance(reserved, int | float) and 0 < limit < reserved:
             yield Fault("must not be more than the limit", f"Resources.Reservations.{field}")
 

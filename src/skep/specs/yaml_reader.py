@@ -129,7 +129,8 @@ class _Reader:
         while not isinstance(event := next(self._events), MappingEndEvent):
             if not isinstance(event, ScalarEvent):
                 raise UnreadableError("a key must be a string", _line(event))
-            key, above = self._key(event), self._keys
+            key = self._key(event)
+            above = self._keys
             self._keys = (*above, key)
             node = self._node(next(self._events), depth + 1)
             self._keys = above
@@ -234,7 +235,8 @@ def _events(text: str) -> Iterator[Event]:
             yield event
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
-        line, space_line = mark.line + 1 if mark else 0, no_break_line(text)
+        line = mark.line + 1 if mark else 0
+        space_line = no_break_line(text)
         if is_next_to(text, space_line, line):
             raise UnreadableError(REPLACE_SPACE, space_line) from error
         told = " ".join(part for part in (error.context, error.problem) if part)

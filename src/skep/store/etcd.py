@@ -93,7 +93,8 @@ class EtcdDriver:
     def __init__(self, endpoints: Sequence[str], prefix: str, tls: Callable[[], ssl.SSLContext] | None) -> None:
         self._gateway = Gateway(endpoints, tls)
         self._root = f"/{prefix.strip('/')}/_".encode()
-        self._head_key, self._documents = self._root + b"head", self._root + b"documents/"
+        self._head_key = self._root + b"head"
+        self._documents = self._root + b"documents/"
 
     async def read(self, known: EtcdPosition | None) -> Update[EtcdPosition]:
         """Takes one small call unless a document has changed."""

@@ -77,7 +77,8 @@ class Gateway:
     """
 
     def __init__(self, endpoints: Sequence[str], tls: Callable[[], ssl.SSLContext] | None) -> None:
-        self._endpoints, self._tls = list(endpoints), tls
+        self._endpoints = list(endpoints)
+        self._tls = tls
         self._session: aiohttp.ClientSession | None = None
         self._has_responded = False
 
@@ -143,7 +144,8 @@ class Gateway:
 
     async def _lines(self, endpoint: str, path: str, request: Request, silence_s: float) -> AsyncGenerator[bytes, None]:
         """The lines of a successful response. aiohttp's own `readline` limits their length."""
-        url, body = f"{'https' if self._tls else 'http'}://{endpoint}/v3/{path}", msgspec.json.encode(request)
+        url = f"{'https' if self._tls else 'http'}://{endpoint}/v3/{path}"
+        body = msgspec.json.encode(request)
         try:
             async with asyncio.timeout(silence_s + len(body) / BYTES_PER_S):
                 response = await self._connect().post(url, data=io.BytesIO(body), allow_redirects=False)

@@ -91,7 +91,8 @@ class _Draft:
 
     def __init__(self, head: Head, documents: Mirror) -> None:
         self._documents = documents
-        self.version, self.lease = head.version, head.lease
+        self.version = head.version
+        self.lease = head.lease
         self.changes: dict[str, Versioned | None] = {}
 
     def write(self, key: str, value: bytes | None, version: int | None, term: int | None) -> int:
@@ -142,10 +143,12 @@ class ReplicatedStore(Generic[P]):
 
     def __init__(self, driver: StoreDriver[P], author: str = "") -> None:
         """Does no I/O: reads fail until another call has loaded the store. `author` must be unique if it is given."""
-        self._driver, self._author = driver, author or secrets.token_hex(8)
+        self._driver = driver
+        self._author = author or secrets.token_hex(8)
         self._drafts = 0
         self._position: P | None = None
-        self._head, self._documents = Head(), Mirror()
+        self._head = Head()
+        self._documents = Mirror()
         self._queue: deque[_Request] = deque()
         self._sending: asyncio.Task[None] | None = None
         self._is_closed = False
@@ -292,7 +295,8 @@ class ReplicatedStore(Generic[P]):
         self._apply(await self._driver.read(self._position))
 
     def _apply(self, update: Update[P]) -> None:
-        self._position, self._head = update.position, update.head
+        self._position = update.position
+        self._head = update.head
         if update.is_complete:
             self._documents = Mirror(document for document in update.changes.values() if document is not None)
             return

@@ -49,7 +49,8 @@ class _Write:
     def run(self, connection: apsw.Connection) -> None:
         """Record a refusal instead of raising it, so that the rest of the batch is still written."""
         try:
-            self.result, self.error = self.work(connection), None
+            self.result = self.work(connection)
+            self.error = None
         except SkepError as error:
             self.error = error
 

@@ -73,7 +73,8 @@ def _inner(folder: Path, store: str) -> Iterator[Path]:
 
 
 def _owned(path: Path, chosen_with: str) -> os.stat_result:
-    status, user = path.stat(), os.geteuid()
+    status = path.stat()
+    user = os.geteuid()
     if status.st_uid != user:
         raise RefusedError(
             f"{path} belongs to {_name(status.st_uid)}, but skep runs as {_name(user)}: run skep as the owner, "

@@ -51,8 +51,10 @@ class SwarmDriver:
     def __init__(self, managers: Sequence[Engine], name: str, key: bytes) -> None:
         """`name` is the controller's. Does no I/O. Raises RefusedError for a key that is too short."""
         short = name if len(name) <= _NAME_MAX else f"{name[: _NAME_MAX - 9]}-{sha256(name.encode()).hexdigest()[:8]}"
-        self._controller, self._name = name, f"skep-store-{short}"
-        self._cipher, self._managers = Cipher(key, self._name), Managers(managers)
+        self._controller = name
+        self._name = f"skep-store-{short}"
+        self._cipher = Cipher(key, self._name)
+        self._managers = Managers(managers)
         self._segments = Segments(self._managers, self._cipher, name, f"skep-segment-{short}-")
         self._upkeep = Upkeep(self._segments)
         self._written: str | None = None
@@ -65,7 +67,8 @@ class SwarmDriver:
             try:
                 return await self._update(known, position, loaded)
             except NotFoundError as error:
-                failed, (_, position) = position, await self._current(position)
+                failed = position
+                _, position = await self._current(position)
                 if position.label == failed.label:
                     raise RefusedError(
                         f"a segment of the store in config {self._name} was removed: restore a backup ({error})"
@@ -77,12 +80,15 @@ class SwarmDriver:
         config, current = await self._current(known)
         if current.label != known.label:
             raise ConflictError("another server has changed the store")
-        before, proposal = known.manifest, self._upkeep.proposal()
-        writers, self._written = before.next_writers(is_same=known.label == self._written), None
+        before = known.manifest
+        proposal = self._upkeep.proposal()
+        writers = before.next_writers(is_same=known.label == self._written)
+        self._written = None
         runs = older = proposal.applied_to(before.runs)
         recent = before.recent | {key: _entry(one, documents.get(key)) for key, one in changes.items()}
         if weight(recent) > (RECENT_WEIGHT if changes else IDLE_WEIGHT):
-            runs, recent = (*runs, await self._segments.write(recent, before.sequence + 1)), {}
+            runs = (*runs, await self._segments.write(recent, before.sequence + 1))
+            recent = {}
         manifest = Manifest(encode_head(head), before.sequence + 1, writers, runs, recent)
         label = self._cipher.seal_manifest(manifest)
         await self._managers.write(partial(self._replace, config, label))
@@ -126,7 +132,8 @@ class SwarmDriver:
 
     async def _update(self, known: Position, position: Position, loaded: dict[Run, Entries]) -> Update[Position]:
         """Loads the newest runs first, since merges replace them soonest. The oldest run lacks the deletions."""
-        old, new = known.manifest, position.manifest
+        old = known.manifest
+        new = position.manifest
         if position.label and position.label == known.label:
             return Update(known, known.head, {})
         is_complete = not new.continues(old) or any(run.until > old.sequence for run in new.runs[:1])

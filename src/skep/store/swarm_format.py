@@ -83,7 +83,8 @@ class Cipher:
                 f"the store key has {len(key)} bytes, and needs at least {KEY_BYTES_MIN}: "
                 f"create one with `head -c {KEY_BYTES_MIN} /dev/urandom`"
             )
-        self._key, self._name = key, name
+        self._key = key
+        self._name = name
 
     def seal_manifest(self, manifest: Manifest) -> str:
         """The value of a label. It differs at every call."""
@@ -108,7 +109,9 @@ class Cipher:
 
     async def seal_run(self, entries: Entries) -> Sequence[bytes]:
         """The contents of the segments. Other tasks run in between, since a large run takes a second to compress."""
-        plain, compressor, packed = memoryview(msgpack.encode(entries)), zlib.compressobj(), bytearray()
+        plain = memoryview(msgpack.encode(entries))
+        compressor = zlib.compressobj()
+        packed = bytearray()
         for at in range(0, len(plain), _SLICE_BYTES):
             packed += compressor.compress(plain[at : at + _SLICE_BYTES])
             await asyncio.sleep(0)

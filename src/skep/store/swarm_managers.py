@@ -32,7 +32,8 @@ class Managers:
 
         With `unanimous`, all managers must deny the object, because one of them may be in another Swarm by now.
         """
-        waiting, asked = list(self._engines), dict[asyncio.Future[T], Engine]()
+        waiting = list(self._engines)
+        asked: dict[asyncio.Future[T], Engine] = {}
         failures: dict[str, SkepError] = {}
         try:
             async with asyncio.timeout(TIMEOUT_S):

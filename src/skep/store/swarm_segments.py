@@ -34,7 +34,10 @@ class Segments:
     """Reads and writes runs. The names of their configs start with `prefix`."""
 
     def __init__(self, managers: Managers, cipher: Cipher, controller: str, prefix: str) -> None:
-        self._managers, self._cipher, self._controller, self._prefix = managers, cipher, controller, prefix
+        self._managers = managers
+        self._cipher = cipher
+        self._controller = controller
+        self._prefix = prefix
 
     async def write(self, entries: Entries, until: int) -> Run:
         ids = []
@@ -99,7 +102,8 @@ class Upkeep:
         """The result of a finished task. Call it when a commit begins, and then either `committed` or `abandon`."""
         if self._task is None or not self._task.done():
             return Proposal()
-        task, self._task = self._task, None
+        task = self._task
+        self._task = None
         return task.result()
 
     def committed(self, runs: tuple[Run, ...], garbage: Collection[str], documents: Mirror) -> None:
@@ -114,7 +118,9 @@ class Upkeep:
 
     async def abandon(self) -> None:
         """End the series. The next one searches for the segments that this one leaves."""
-        task, self._task, self._commits_to_scan = self._task, None, 0
+        task = self._task
+        self._task = None
+        self._commits_to_scan = 0
         if task is not None:
             task.cancel()
             await asyncio.wait([task])

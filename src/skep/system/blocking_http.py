@@ -17,7 +17,8 @@ HEAD_BYTES_MAX = 1 << 16
 ANSWER_BYTES_MAX = 1 << 28
 """Fits the status of ten thousand workloads, and stops an endless response."""
 
-_ENDED, _LONG_HEAD = "the response ended early", "the response headers are too long"
+_ENDED = "the response ended early"
+_LONG_HEAD = "the response headers are too long"
 
 Receive = Callable[[int], bytes]
 """Replaces a connection's `recv`."""
@@ -83,7 +84,8 @@ class Stream:
 
     @contextmanager
     def _reading(self, bytes_max: int, too_long: str) -> Iterator[None]:
-        self._wire.bytes_left, self._wire.too_long = bytes_max, too_long
+        self._wire.bytes_left = bytes_max
+        self._wire.too_long = too_long
         try:
             yield
         except (HTTPException, ValueError, OverflowError) as error:
@@ -96,8 +98,11 @@ class _Wire(io.RawIOBase):
     """The socket that `http.client` sees. It counts the bytes of the response, and notes the end of the connection."""
 
     def __init__(self, connection: socket, receive: Receive) -> None:
-        self._connection, self._receive = connection, receive
-        self.bytes_left, self.too_long, self.has_ended = 0, "", False
+        self._connection = connection
+        self._receive = receive
+        self.bytes_left = 0
+        self.too_long = ""
+        self.has_ended = False
 
     def sendall(self, data: bytes) -> None:
         try:
@@ -118,7 +123,8 @@ class _Wire(io.RawIOBase):
             raise ResponseError(self.too_long)
         data = self._receive(len(buffer))
         buffer[: len(data)] = data
-        self.bytes_left, self.has_ended = self.bytes_left - len(data), not data
+        self.bytes_left = self.bytes_left - len(data)
+        self.has_ended = not data
         return len(data)
 
     def close(self) -> None:

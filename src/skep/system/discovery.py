@@ -34,7 +34,8 @@ def list_plugins(folder: Path, on_invalid: Callable[[str], None] = lambda _: Non
 
 def _endpoint(folder: Path, file: str, on_invalid: Callable[[str], None]) -> Endpoint | None:
     """As in InfraKit, a symbolic link to a socket is not a plugin."""
-    path, name = str(folder / file), file.removesuffix(LISTEN)
+    path = str(folder / file)
+    name = file.removesuffix(LISTEN)
     try:
         status = os.lstat(path)
     except (OSError, ValueError):
@@ -54,7 +55,8 @@ def _remote_endpoint(name: str, path: str) -> Endpoint | None:
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)  # a named pipe must not block
         try:
-            url, mark = os.read(descriptor, LISTEN_BYTES_MAX).decode().strip(), (os.fstat(descriptor).st_mtime_ns,)
+            url = os.read(descriptor, LISTEN_BYTES_MAX).decode().strip()
+            mark = (os.fstat(descriptor).st_mtime_ns,)
         finally:
             os.close(descriptor)
     except (OSError, ValueError):

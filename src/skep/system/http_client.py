@@ -126,7 +126,8 @@ def connection_cause(error: OSError) -> str:
 
 # --- Size limits, because a server may send without end
 
-KIB, MIB = 1024, 1024 * 1024
+KIB = 1024
+MIB = 1024 * 1024
 
 
 class TooLongError(ValueError):

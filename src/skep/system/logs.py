@@ -21,7 +21,8 @@ class Log:
     """Passes the lines of level `lowest` and above to `write`. The field `exc_info` adds a traceback."""
 
     def __init__(self, lowest: int, write: Callable[[Line], None]) -> None:
-        self.lowest, self.write = lowest, write
+        self.lowest = lowest
+        self.write = write
 
     def debug(self, event: str, /, **fields: object) -> None:
         self._log(logging.DEBUG, event, fields)

@@ -88,7 +88,8 @@ def _closed_folder(path: str) -> str:
 
 
 def _may_have_server(state: str) -> bool:
-    socket, config = os.path.join(state, SOCKET_NAME), os.path.join(state, CONFIG_NAME)
+    socket = os.path.join(state, SOCKET_NAME)
+    config = os.path.join(state, CONFIG_NAME)
     return os.path.exists(socket) or os.path.exists(config) or _closed_folder(socket) == state
 
 

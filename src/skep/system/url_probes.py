@@ -53,7 +53,8 @@ def _session(check: UrlCheck) -> aiohttp.ClientSession:
 
 async def _follow(session: aiohttp.ClientSession, check: UrlCheck) -> UrlReply:
     """A redirect to another origin is no answer: a proxy sends those to HTTPS or to a login without the service."""
-    url, remark = URL(check.url), f", after {REDIRECTS_MAX} redirects"
+    url = URL(check.url)
+    remark = f", after {REDIRECTS_MAX} redirects"
     for _ in range(REDIRECTS_MAX + 1):
         response = await _get(session, url, check.connect_to)
         location = response.headers.get("Location")

@@ -31,7 +31,8 @@ class LoopbackServer:
 
     def __init__(self, address: str, app: ASGIApp, patience: ServerTimeouts | None = None) -> None:
         self._host, self._wanted = loopback_address(address)
-        self._app, self._patience = app, patience or ServerTimeouts()
+        self._app = app
+        self._patience = patience or ServerTimeouts()
         self.port = 0
 
     async def serve(self, stop: asyncio.Event) -> None:

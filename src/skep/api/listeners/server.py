@@ -104,7 +104,9 @@ class LimitedProtocol(HttpToolsProtocol):
         super().__init__(*args, **options)
         self._deadline: asyncio.TimerHandle | None = None
         self._stuck: asyncio.TimerHandle | None = None
-        self._body_bytes = self._earlier_bytes = self._other_bytes = 0
+        self._body_bytes = 0
+        self._earlier_bytes = 0
+        self._other_bytes = 0
         self._in_body = False
         self._close_websocket: Callable[[], None] | None = None
 

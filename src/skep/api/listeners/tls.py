@@ -47,7 +47,8 @@ class HandshakeError(ssl.SSLError):
 
     def __init__(self, cause: ssl.SSLError, alert: bytes) -> None:
         super().__init__(*cause.args)
-        self.cause, self.alert = cause, alert
+        self.cause = cause
+        self.alert = alert
 
     def final_bytes(self) -> bytes:
         """The bytes to send before closing the connection."""
@@ -76,7 +77,8 @@ def _is_expired(certificate: Mapping[str, Any] | None) -> bool:
 def _expired() -> ssl.SSLCertVerificationError:
     """The error that OpenSSL raises for an expired certificate."""
     error = ssl.SSLCertVerificationError(1, "certificate has expired")
-    error.verify_code, error.verify_message = _EXPIRED, "certificate has expired"
+    error.verify_code = _EXPIRED
+    error.verify_message = "certificate has expired"
     return error
 
 
@@ -180,7 +182,9 @@ class Certificates:
         check_use: Callable[[str], None] = lambda path: None,
     ) -> None:
         """Raises RefusedError if a file is unusable. `check_use` does so for a certificate that is not a server's."""
-        self.files, self._check_use, self._look_every_s = files, check_use, look_every_s
+        self.files = files
+        self._check_use = check_use
+        self._look_every_s = look_every_s
         self.replaced = lambda: None
         self._stamps = files.stamps()
         self.client_cas = _certificates_in(_text(files.client_ca, CLIENT_CA))
@@ -209,7 +213,8 @@ class Certificates:
             log.warning("cannot load the renewed certificates; keeping the old ones", reason=str(error))
             return
         log.info("certificates were renewed", cert=self.files.cert, client_ca=self.files.client_ca)
-        before, self.client_cas = self.client_cas, client_cas
+        before = self.client_cas
+        self.client_cas = client_cas
         if before - client_cas:
             self.replaced()
 
@@ -367,7 +372,8 @@ class TlsProtocol(LimitedProtocol):
         if not self.is_trusted():
             self._disconnect()
             return
-        method, path = self.parser.get_method().decode(), self.url.partition(b"?")[0].decode("latin-1")
+        method = self.parser.get_method().decode()
+        path = self.url.partition(b"?")[0].decode("latin-1")
         is_exempt = opens_page(method, path, self.headers) or sibling_page(method, path, self.headers, self.web_servers)
         if (page := foreign_page(self.headers)) and not is_exempt:
             self.tell(f"{self.tls_peer.name}: {page}")
@@ -403,7 +409,8 @@ class TlsServer:
         """Raises ValueError for an invalid address."""
         self._web_servers = https_origins(web_servers)
         self._host, self._wanted = listen_address(address)
-        self._app, self._patience = app, patience or ServerTimeouts()
+        self._app = app
+        self._patience = patience or ServerTimeouts()
         self._door = TlsAcceptor(certificates, Refusals(), handshake_s)
         self.port = 0
 
@@ -432,7 +439,9 @@ class TlsAcceptor:
     ) -> None:
         """`prepare` runs before each handshake."""
         self._prepare = prepare
-        self._certificates, self._refusals, self._handshake_s = certificates, refusals, handshake_s
+        self._certificates = certificates
+        self._refusals = refusals
+        self._handshake_s = handshake_s
         self._handshakes: set[asyncio.Task[None]] = set()
         self._open: WeakSet[TlsProtocol] = WeakSet()
         self._dismissed: deque[asyncio.Transport] = deque()

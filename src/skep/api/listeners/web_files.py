@@ -54,7 +54,8 @@ class WebFiles:
     """
 
     def __init__(self, api: ASGIApp, origins: tuple[str, ...] = ()) -> None:
-        self._api, self._origins = api, origins
+        self._api = api
+        self._origins = origins
         sources = " ".join(["connect-src 'self'", *(origin + LEADER_PATH for origin in origins)])
         policy = SECURITY_HEADERS["content-security-policy"].replace("connect-src 'self'", sources)
         self._headers = SECURITY_HEADERS | {"content-security-policy": policy}

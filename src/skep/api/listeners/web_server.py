@@ -45,8 +45,11 @@ _LOOPBACK_HOST = re.compile(r"(localhost|127(\.\d{1,3}){3}|\[::1\])(:\d+)?", re.
 
 # --- The user of a local TCP socket: see sock_diag(7)
 
-_NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST = 4, 20, 1
-_ESTABLISHED, _LISTENING = 1, 10
+_NETLINK_SOCK_DIAG = 4
+_SOCK_DIAG_BY_FAMILY = 20
+_NLM_F_REQUEST = 1
+_ESTABLISHED = 1
+_LISTENING = 10
 _REQUEST = struct.Struct("=IHH8x BB6x HH16s16s4xq")  # nlmsghdr, inet_diag_req_v2, inet_diag_sockid
 _RESPONSE = struct.Struct("=4xH10x xB62xI")  # nlmsg_type, idiag_state, idiag_uid
 
@@ -80,7 +83,8 @@ class WebProtocol(LimitedProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        client, server = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
+        client = transport.get_extra_info("peername")
+        server = transport.get_extra_info("sockname")
         self.uid = socket_owner(client, server) if client else None
         self.holder: Client | None = None
         self._connected_s = self.loop.time()
@@ -183,7 +187,8 @@ class WebServer:
     def _authorize(self, scope: Scope) -> Response | None:
         """Put the client's identity into the scope's state, or return the rejection."""
         connection: WebProtocol = scope["state"]["connection"]
-        key, uid = _key_of(scope), connection.uid
+        key = _key_of(scope)
+        uid = connection.uid
         grant = self._keys.verify(key)
         if grant is None:
             return unauthorized(REVOKED_LINK if key else ask_for_link("a key is required"))

@@ -25,7 +25,9 @@ from skep.api.access import LEADER_PATH, Credential, Role
 from skep.model.installed import ServerReply
 from skep.model.json import JsonObject
 
-CLIENT, ROLE, CREDENTIAL = "skep-client", "skep-role", "skep-credential"
+CLIENT = "skep-client"
+ROLE = "skep-role"
+CREDENTIAL = "skep-credential"
 """The headers with the client's identity. The leader checks the credential too: this server may have lost the store."""
 
 ACCEPT_STALE = "skep-accept-stale"
@@ -43,7 +45,8 @@ STARTING = "skep-starting"
 SILENCE_S = 75.0
 """Ends a read or a terminal that receives nothing. Longer than any long poll, heartbeat or ping."""
 
-KEEPALIVE_S, UNACKNOWLEDGED_S = 1, 5
+KEEPALIVE_S = 1
+UNACKNOWLEDGED_S = 5
 """The interval of TCP keepalives, and how long the other host may ignore them or a request's data.
 
 Its kernel acknowledges both, however busy the server is.
@@ -74,7 +77,8 @@ class Call:
     @property
     def is_repeatable(self) -> bool:
         """Whether sending it changes nothing. A terminal starts only with its first message."""
-        method, path = self.scope.get("method"), self.scope["path"]
+        method = self.scope.get("method")
+        path = self.scope["path"]
         is_preview = method == "POST" and (path == "/v1/check" or path.endswith("/plan"))
         return self.is_read or is_preview or self.scope["type"] == "websocket"
 
@@ -92,7 +96,9 @@ class Attempt:
     """
 
     def __init__(self, call: Call, address: str, context: ssl.SSLContext, *, accepts_stale: bool) -> None:
-        self._call, self.address, self._context = call, address, context
+        self._call = call
+        self.address = address
+        self._context = context
         state = call.scope["state"]
         self._headers = {
             name.decode(): text.decode("latin-1") for name, text in call.scope["headers"] if name in _PASSED
@@ -105,7 +111,10 @@ class Attempt:
         self._response: aiohttp.ClientResponse | None = None
         self._unsent: list[Message] = []
         self._is_terminal_open = False
-        self.may_have_arrived = self.is_misdirected = self.is_starting = self.is_answered = False
+        self.may_have_arrived = False
+        self.is_misdirected = False
+        self.is_starting = False
+        self.is_answered = False
         self.fault = "it does not respond"
 
     async def run(self, connect_s: float) -> None:
@@ -150,11 +159,14 @@ class Attempt:
 
     def _url(self) -> URL:
         scope = self._call.scope
-        path, query = scope["raw_path"].decode(), quote(scope["query_string"], string.punctuation)
+        path = scope["raw_path"].decode()
+        query = quote(scope["query_string"], string.punctuation)
         return URL.build(scheme="https", authority=self.address, path=path, query_string=query, encoded=True)
 
     def _note_misdirected(self, headers: Container[str]) -> None:
-        self.may_have_arrived, self.is_misdirected, self.is_starting = False, True, STARTING in headers
+        self.may_have_arrived = False
+        self.is_misdirected = True
+        self.is_starting = STARTING in headers
         self.fault = "it is still starting" if self.is_starting else NOT_LEADING
 
     async def _request(self, session: aiohttp.ClientSession) -> None:
@@ -174,7 +186,8 @@ class Attempt:
             self.is_answered = True
             return
         await call.send(start)
-        self._unsent, self.is_answered = [{"type": "http.response.body"}], True
+        self._unsent = [{"type": "http.response.body"}]
+        self.is_answered = True
         async for part in response.content.iter_any():
             await call.send({"type": "http.response.body", "body": part, "more_body": True})
 
@@ -186,10 +199,12 @@ class Attempt:
             if error.status == MISDIRECTED:
                 self._note_misdirected(error.headers or ())
             else:
-                self._unsent, self.is_answered = [{"type": "websocket.close"}], True
+                self._unsent = [{"type": "websocket.close"}]
+                self.is_answered = True
             return
         await self._call.send({"type": "websocket.accept"})
-        self._is_terminal_open = self.is_answered = True
+        self._is_terminal_open = True
+        self.is_answered = True
         sending = asyncio.create_task(self._relay_input(other))
         try:
             await self._relay_output(other)

@@ -19,7 +19,8 @@ from skep.model.errors import SkepError
 
 _NAME = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "skep server")])
 
-_FIRST_DAY, _LAST_DAY = datetime(1950, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, tzinfo=UTC)
+_FIRST_DAY = datetime(1950, 1, 1, tzinfo=UTC)
+_LAST_DAY = datetime(9999, 12, 31, tzinfo=UTC)
 """The certificate is valid at any date, because clocks can jump."""
 
 

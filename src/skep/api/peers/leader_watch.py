@@ -29,9 +29,11 @@ class LeaderWatch:
         self._leadership = leadership
         self._seen: object = None
         self._holder: object = None
-        self._changed, self._holder_changed = asyncio.Event(), asyncio.Event()
+        self._changed = asyncio.Event()
+        self._holder_changed = asyncio.Event()
         self._leader_seen_s = self._store_worked_s = time.monotonic()
-        self._renewals, self._proofs = 0, 0
+        self._renewals = 0
+        self._proofs = 0
         self._renewed_s = self._missed_s = -math.inf
         self._polling = asyncio.create_task(self._poll(), name="leader watch")
         self.is_closed = False
@@ -55,7 +57,8 @@ class LeaderWatch:
 
     def is_cut_off(self) -> bool:
         """Whether the leader keeps renewing its lease while no attempt reaches it. No hand-over will mend that."""
-        view, now_s = self._look(), time.monotonic()
+        view = self._look()
+        now_s = time.monotonic()
         is_alive = bool(view.leader) and now_s - self._renewed_s < RENEWED_S
         return is_alive and self._proofs >= PROOFS and now_s - self._missed_s <= MISSED_S
 

@@ -48,7 +48,8 @@ class PeerServer:
     async def _handle(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Run the request as the client that the other server names. No other listener reads these headers."""
         headers = Headers(scope=scope)
-        name, role = unquote(headers.get(CLIENT, "")), headers.get(ROLE, "")
+        name = unquote(headers.get(CLIENT, ""))
+        role = headers.get(ROLE, "")
         if not name or role not in (Role.ADMIN, Role.VIEWER):
             problem = Problem("this port serves only requests that other servers forward", "Forbidden")
             await problem_response(403, problem)(scope, receive, send)

@@ -67,7 +67,8 @@ def clusters_router(commands: ClusterCommands, status: Status) -> APIRouter:
 def nodes_router(nodes: Nodes) -> APIRouter:
     """The routes below /v1/nodes."""
     router = APIRouter(tags=["nodes"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
-    change, with_body = answer(NodeChangeView), problems(415, 502)
+    change = answer(NodeChangeView)
+    with_body = problems(415, 502)
 
     @router.get("", response_model=answer(NodeListView), operation_id="list_nodes", name="nodes")
     async def list_nodes(cluster: ClusterName = "") -> NodeListView:

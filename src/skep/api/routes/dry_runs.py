@@ -15,7 +15,8 @@ from skep.model.views import DryRun, PlanView
 def dry_run_router(dry_runs: DryRuns, kind: Kind) -> APIRouter:
     """POST /{name}/COMMAND/plan and GET /{name}/commands."""
     router = APIRouter(tags=[f"{kind}s"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 502))
-    view, with_body = answer(PlanView), problems(415)
+    view = answer(PlanView)
+    with_body = problems(415)
 
     async def plan(name: str, request: DryRun) -> PlanView:
         return (await dry_runs.of_command(Key(kind, name), request))[0]

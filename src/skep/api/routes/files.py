@@ -64,7 +64,8 @@ def files_router(commands: Commands, dry_runs: DryRuns, reading: FileParser) -> 
     @router.post("/delete", response_model=answers(ChangeView), operation_id="delete")
     async def delete(body: DeleteBody, request: Request) -> tuple[ChangeView, ...]:
         check_orphan(body.orphan, cascade=body.cascade, dissolve=body.dissolve)
-        files, by = await reading.read(_texts(body.files)), Caller(who(request), body.why, body.if_generation)
+        files = await reading.read(_texts(body.files))
+        by = Caller(who(request), body.why, body.if_generation)
         if body.orphan:
             return await commands.free_files(files, by)
         return await commands.delete_files(files, by, cascade=body.cascade, dissolve=body.dissolve)

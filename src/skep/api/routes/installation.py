@@ -130,7 +130,8 @@ def _add_rebuild_routes(
     @router.post("/rebuild", response_model=answer(RebuildView), operation_id="prepare_rebuild")
     async def prepare(body: RebuildBody, large: Large = False) -> RebuildView:
         """Choose backups and nodes for the volumes that no node has. The stacks' next deploys restore them first."""
-        rebuilds, files = installed().rebuilds, await parser.read([(file.name, file.text) for file in body.files])
+        rebuilds = installed().rebuilds
+        files = await parser.read([(file.name, file.text) for file in body.files])
         stacks = [parsed.spec for parsed in parse(files) if isinstance(parsed.spec, StackSpec)]
         return await rebuilds.prepare(stacks, body.stacks, body.start_empty, body.at_s or 0.0)
 

@@ -81,7 +81,8 @@ def _probing(leadership: Leadership) -> Callable[[], Awaitable[LeaderView]]:
 async def _take(leadership: Leadership) -> bool:
     try:
         async with asyncio.timeout(TAKE_S):
-            clock_s, ask_at_s = asyncio.get_running_loop().time, 0.0
+            clock_s = asyncio.get_running_loop().time
+            ask_at_s = 0.0
             while not leadership.plane().is_ready():
                 if clock_s() >= ask_at_s:
                     await leadership.ask_to_lead()

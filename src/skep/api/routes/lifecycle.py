@@ -14,7 +14,8 @@ from skep.model.lifecycle import Verb
 from skep.model.spec import Key, Kind
 from skep.model.views import Caller, ChangeView, PlanView
 
-SERVICES_MAX, NAME_MAX = 1000, 255
+SERVICES_MAX = 1000
+NAME_MAX = 255
 
 _DESCRIPTIONS: dict[Verb, str] = {
     "restart": "Replace all replicas at their usual pace, with the same spec and build.",

@@ -65,7 +65,8 @@ class CancelRoundBody(Body):
 def maintenance_router(rounds: Rounds) -> APIRouter:
     """The routes below /v1/clusters/{name}/maintenance."""
     router = APIRouter(tags=["clusters"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404))
-    path, with_body = "/{name}/maintenance", problems(409, 415, 502)
+    path = "/{name}/maintenance"
+    with_body = problems(409, 415, 502)
     changes: dict[str, Any] = {"response_model": answer(Round), "responses": with_body}
 
     @router.get(path, response_model=answer(Round), operation_id="get_maintenance", name="maintenance")

@@ -49,7 +49,8 @@ _KEY_GAUGES: tuple[tuple[str, str, Callable[[KeyView], float]], ...] = (
 
 def metrics_router(plane: ControlPlane, leadership: Leadership | None) -> APIRouter:
     """GET /metrics. The text of 10,000 workloads takes a second, so a thread writes it, for one client at a time."""
-    router, turn = APIRouter(tags=["health"], default_response_class=PlainTextResponse), asyncio.Lock()
+    router = APIRouter(tags=["health"], default_response_class=PlainTextResponse)
+    turn = asyncio.Lock()
 
     @router.get("", operation_id="metrics", responses={**COMMON_ERRORS, 200: {"content": PLAIN_TEXT}})
     async def metrics() -> Response:
@@ -64,7 +65,8 @@ def metrics_router(plane: ControlPlane, leadership: Leadership | None) -> APIRou
 
 async def _sample(plane: ControlPlane) -> MetricsSample:
     """A server that is not ready reports only on itself."""
-    info, status = plane.server.info, plane.status
+    info = plane.server.info
+    status = plane.status
     if not plane.is_ready():
         return MetricsSample(info)
     return MetricsSample(info, True, await status.views(None), await status.clusters(), await newest_event(status))

@@ -54,7 +54,8 @@ def reading_router(status: Status, volumes: Volumes, kind: Kind, listing: Listin
 def changing_router(commands: Commands, kind: Kind) -> APIRouter:
     """The commands that change one object."""
     router = APIRouter(tags=[f"{kind}s"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 502))
-    change, with_body = answer(ChangeView), problems(415)
+    change = answer(ChangeView)
+    with_body = problems(415)
 
     @router.delete("/{name}", response_model=answers(ChangeView), operation_id=f"remove_{kind}")
     async def remove(
@@ -70,7 +71,8 @@ def changing_router(commands: Commands, kind: Kind) -> APIRouter:
         with cascade. dissolve: let the hosts of a managers' group leave their Swarm, which ends it. if_generation:
         delete only if the object is at this generation."""
         check_orphan(orphan, cascade=cascade, dissolve=dissolve)
-        key, by = Key(kind, name), Caller(who(request), why, if_generation)
+        key = Key(kind, name)
+        by = Caller(who(request), why, if_generation)
         if orphan:
             return (await commands.free(key, by),)
         return await commands.delete(key, by, cascade=cascade, dissolve=dissolve)

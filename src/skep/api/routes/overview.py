@@ -40,7 +40,8 @@ class Encoder:
         parts = [msgspec.json.encode({"version": overview.version, "atSeconds": overview.at_s})[:-1]]
         async with self._turns[type(overview)]:
             for field in fields(RemovedItems):
-                items, key = getattr(overview, field.name), (type(overview), field.name)
+                items = getattr(overview, field.name)
+                key = (type(overview), field.name)
                 if key not in self._texts or self._texts[key][0] is not items:
                     self._texts[key] = items, await json_array(items)
                 parts += [f',"{field.name}":'.encode(), self._texts[key][1]]
@@ -51,7 +52,8 @@ class Encoder:
 
 def overview_router(status: Status) -> APIRouter:
     """GET /v1/overview and /v1/overview/stream."""
-    router, encoder = APIRouter(tags=["status"], responses=COMMON_ERRORS), Encoder()
+    router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
+    encoder = Encoder()
 
     @router.get("", response_model=answer(Overview), operation_id="overview")
     async def overview() -> Response:
@@ -80,7 +82,8 @@ async def _stream(request: Request, status: Status, encoder: Encoder, message: O
         if message.version == version:
             yield HEARTBEAT
         else:
-            version, event = message.version, b"change" if isinstance(message, OverviewChange) else b"snapshot"
+            version = message.version
+            event = b"change" if isinstance(message, OverviewChange) else b"snapshot"
             yield b"event: %b\nid: %b\ndata: %b\n" % (event, version.encode(), await encoder.encode(message))
         try:
             message = await until_stop(request, status.overview(version, HEARTBEAT_S))

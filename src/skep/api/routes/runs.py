@@ -63,7 +63,8 @@ class RunBody(CancelBody):
 def runs_router(runs: Runs, logs: RunLogs) -> APIRouter:
     """The routes below /v1/workloads/{name}/runs."""
     router = APIRouter(tags=["runs"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
-    one, with_body = answer(Run), problems(415, 502)
+    one = answer(Run)
+    with_body = problems(415, 502)
 
     @router.get("/{name}/runs", response_model=answers(Run), operation_id="list_runs", name="runs")
     async def list_runs(name: str, request: Request) -> list[Run]:

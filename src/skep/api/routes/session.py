@@ -56,7 +56,9 @@ def session_router(
     @router.get("/session", response_model=answer(Session), operation_id="session", responses=problems(401))
     async def session(request: Request) -> Session:
         """Describe the client and the server."""
-        info, hostname, servers = plane.server.info, socket.gethostname(), getattr(request.state, "web_servers", ())
+        info = plane.server.info
+        hostname = socket.gethostname()
+        servers = getattr(request.state, "web_servers", ())
         role: Literal["admin", "viewer"] = "admin" if may_change(request) else "viewer"
         return Session(who(request), role, hostname, info.controller, info.version, leadership is not None, servers)
 

@@ -78,7 +78,8 @@ class StackCancelBody(Body):
 def stack_transfers_router(transfers: StackTransfers) -> APIRouter:
     """Routes below /v1/stacks/{name}."""
     router = APIRouter(tags=["stacks"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
-    single, listed = answer(StackTransfer), answer(StackBackupsView)
+    single = answer(StackTransfer)
+    listed = answer(StackBackupsView)
     for body_type in (StackBackupBody, StackRestoreBody, StackDrillBody):
         _add_start(router, transfers, body_type)
 
@@ -113,7 +114,8 @@ def stack_transfers_router(transfers: StackTransfers) -> APIRouter:
 
 def _add_start(router: APIRouter, transfers: StackTransfers, body_type: Any) -> None:
     """Add the route that starts one kind of transfer, and that of its plan."""
-    kind, errors = body_type.kind, problems(415, 502)
+    kind = body_type.kind
+    errors = problems(415, 502)
 
     @router.post(
         f"/{{name}}/{kind}",

@@ -310,7 +310,8 @@ def _located_errors(stack: Stack) -> Iterator[None]:
 
 def _changed_positions(stack: Stack, plan: StackPlanView) -> tuple[PositionView, ...]:
     """The lines that cause the plan's changes. A field that is not in the files has the line of its closest parent."""
-    prefix, changes = f"{stack.name}_", ("created", "configured", "adopted", "rotated")
+    prefix = f"{stack.name}_"
+    changes = ("created", "configured", "adopted", "rotated")
     paths = [f"{one.kind}s.{one.name.removeprefix(prefix)}" for one in plan.objects if one.change in changes]
     for service in plan.services:
         if service.change in changes:

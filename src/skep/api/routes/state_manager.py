@@ -78,7 +78,8 @@ def submit_router(commands: Commands, reading: FileParser) -> APIRouter:
 
 def reference_status_router(plane: ControlPlane, *, is_new_term: bool) -> APIRouter:
     """Requests that have waited for a new leader arrive before its first observations, so they wait for those too."""
-    router, texts = APIRouter(tags=["reference"]), Texts(reference_text)
+    router = APIRouter(tags=["reference"])
+    texts = Texts(reference_text)
 
     @router.get("", operation_id="reference_status", response_model=list[StatusBody], responses=COMMON_ERRORS)
     async def status() -> Response:

@@ -45,7 +45,8 @@ class RemovalBody(VolumeBody):
 def volumes_router(volumes: Volumes) -> APIRouter:
     """The routes below /v1/volumes."""
     router = APIRouter(tags=["volumes"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
-    change, with_body = answer(VolumeChangeView), problems(415, 502)
+    change = answer(VolumeChangeView)
+    with_body = problems(415, 502)
 
     @router.get("", response_model=answer(VolumeListView), operation_id="list_volumes", name="volumes")
     async def list_volumes(cluster: ClusterName = "") -> VolumeListView:

@@ -27,16 +27,19 @@ def back_up(file: str, form: str, **flags: Flag) -> None:
       skep backup /srv/backup/skep.db
       skep backup "skep-$(date +%F).db" --state-dir /srv/skep
     """
-    folder, target = _folder(flags), absolute(file)
+    folder = _folder(flags)
+    target = absolute(file)
     if _names_a_store(flags):
         from skep.server import store_commands  # noqa: PLC0415 - the whole server
 
         settings = settings_of(flags)
-        source, done = str(settings.store), store_commands.back_up(settings, target)
+        source = str(settings.store)
+        done = store_commands.back_up(settings, target)
     else:
         from skep.store import backup  # noqa: PLC0415 - the server's store
 
-        source, done = str(folder), backup.back_up(folder, target)
+        source = str(folder)
+        done = backup.back_up(folder, target)
     _report(done, form, f"backed up {source} to {done.path}")
 
 
@@ -54,16 +57,19 @@ def restore(file: str, force: bool, form: str, **flags: Flag) -> None:
       skep restore /srv/backup/skep.db
       skep restore skep-2026-12-18.db --state-dir /srv/skep --force
     """
-    folder, source = _folder(flags), absolute(file)
+    folder = _folder(flags)
+    source = absolute(file)
     if _names_a_store(flags):
         from skep.server import store_commands  # noqa: PLC0415 - the whole server
 
         settings = settings_of(flags)
-        target, done = str(settings.store), store_commands.restore(settings, source, force=force)
+        target = str(settings.store)
+        done = store_commands.restore(settings, source, force=force)
     else:
         from skep.store import backup  # noqa: PLC0415 - the server's store
 
-        target, done = str(folder), backup.restore(source, folder, force=force)
+        target = str(folder)
+        done = backup.restore(source, folder, force=force)
         if _names_a_store(flags):
             sys.stderr.write(
                 f"skep: the restored skep.toml names another store. To restore that one too, run this command "

@@ -34,7 +34,8 @@ def clean(client: Client, name: str, dry_run: bool, why: str, form: str) -> None
 
 def lines(view: View, now_s: float) -> list[str]:
     """A row for each image, and then a summary of each node."""
-    dry_run, nodes = view["dryRun"], view["nodes"]
+    dry_run = view["dryRun"]
+    nodes = view["nodes"]
     rows = tuple(row for node in nodes for row in _rows(node, dry_run, now_s))
     table = [*show_whole(Table(("NODE", "IMAGE", "AGE", "SIZE", "ACTION", "DETAIL"), rows)), ""] if rows else []
     summaries = [plain(f"{node['node']}: {' '.join(_summary(node, dry_run))}") for node in nodes]
@@ -49,8 +50,10 @@ def _rows(node: View, dry_run: bool, now_s: float) -> Iterator[tuple[str, ...]]:
 
 
 def _summary(node: View, dry_run: bool) -> Iterator[str]:
-    removed, kept = len(node["removed"]), node["kept"]
-    verb, unknown = "would remove" if dry_run else "removed", sum(one["reason"] == "unknown" for one in kept)
+    removed = len(node["removed"])
+    kept = node["kept"]
+    verb = "would remove" if dry_run else "removed"
+    unknown = sum(one["reason"] == "unknown" for one in kept)
     if removed:
         yield f"{verb} {removed} of {_images(removed + len(kept))} ({_freed(node)})."
     elif not node["error"]:
@@ -68,7 +71,8 @@ def _images(count: int) -> str:
 
 
 def _freed(node: View) -> str:
-    least, most = size_text(node["freedMinBytes"]), size_text(node["freedMaxBytes"])
+    least = size_text(node["freedMinBytes"])
+    most = size_text(node["freedMaxBytes"])
     return most if least == most else f"{least} to {most}" if node["freedMinBytes"] else f"up to {most}"
 
 

@@ -133,7 +133,9 @@ def recover(
 
 
 def _recovery(view: View) -> list[str]:
-    cluster, manager, group = plain(view["cluster"]), plain(view["manager"]), plain(view["group"])
+    cluster = plain(view["cluster"])
+    manager = plain(view["manager"])
+    group = plain(view["group"])
     if view["recovered"]:
         then = f"{group} {REFILLS}: skep wait {group}" if group else JOIN_BY_HAND
         return [f"The Swarm {cluster} was recovered from {manager}. {then}"]

@@ -43,7 +43,8 @@ def check(names: tuple[str, ...], stack: str | None, form: str, **flags: Flag) -
     keys, asked = _checked_specs(names, stack, str(settings.socket) if settings else socket_path(None, None), faults)
     if faults:
         raise Failure("\n".join(([f"{len(faults)} errors:"] if len(faults) > 1 else []) + faults))
-    rows, schedules = _origins(settings, flags), _next_runs_s(settings)
+    rows = _origins(settings, flags)
+    schedules = _next_runs_s(settings)
     found = {
         "settings": [{"name": name, "value": value, "from": origin} for name, value, origin in rows],
         "schedules": [{"name": name, "nextRunsSeconds": [*times_s]} for name, times_s in schedules.items()],
@@ -91,7 +92,8 @@ def _parsed(files: list[dict[str, str]]) -> list[str]:
 
 def _origins(settings: Settings, flags: Mapping[str, Flag]) -> list[tuple[str, str, str]]:
     """Name, value and source of every setting."""
-    flagged, filed = given(flags), _in_file(str(settings.config))
+    flagged = given(flags)
+    filed = _in_file(str(settings.config))
     rows = []
     for row in SETTINGS:
         value = getattr(settings, row.name)

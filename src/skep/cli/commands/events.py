@@ -63,7 +63,8 @@ def _read(client: Client, key: str, since: tuple[int, float]) -> list[dict[str, 
 
 def _follow(client: Client, key: str, since: tuple[int, float], form: str) -> None:
     """Print events as they happen, until interrupted."""
-    columns, (number, ago_s) = _EventColumns(), since
+    columns = _EventColumns()
+    number, ago_s = since
     earliest_s = time.time() - ago_s if ago_s else 0.0
     for polled in poll_events(client, number, lambda after: _query(key, after), lambda all: _select(client, key, all)):
         batch = [found for found in polled if found["atSeconds"] >= earliest_s]

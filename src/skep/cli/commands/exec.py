@@ -20,7 +20,9 @@ from websockets.uri import parse_uri
 from skep.cli.client import Client
 from skep.cli.errors import ConnectionLost, Failure
 
-STDIN, STDOUT, STDERR = 0, 1, 2
+STDIN = 0
+STDOUT = 1
+STDERR = 2
 CHUNK = 64 * 1024
 
 SILENCE_S = 90.0
@@ -94,11 +96,14 @@ class _Session:
 
     def __init__(self, client: Client, connection: socket.SocketType, name: str, start: dict[str, Any]) -> None:
         self.replica = name
-        self._client, self._socket, self._start = client, connection, start
+        self._client = client
+        self._socket = connection
+        self._start = start
         self._protocol = ClientProtocol(parse_uri(f"ws://skep/v1/workloads/{quote(os.fsencode(name), safe='')}/exec"))
         self._terminal = ExitStack()
         self._unsent = b""
-        self._requested = self._reads_stdin = False
+        self._requested = False
+        self._reads_stdin = False
         self._last: dict[str, Any] | None = None
 
     def run(self, signals: int) -> dict[str, Any]:
@@ -150,7 +155,8 @@ class _Session:
         except self._client.would_block:
             return
         except OSError:  # the server's last messages may still be unread
-            self._unsent, self._reads_stdin = b"", False
+            self._unsent = b""
+            self._reads_stdin = False
 
     def _receive(self) -> None:
         try:

@@ -106,10 +106,12 @@ def _visited(hosts: Sequence[NewHost]) -> list[NewHost]:
     """The hosts with their addresses. A failed login is only a warning, if the address is known without it."""
     with ThreadPoolExecutor(LOGINS_AT_ONCE) as threads:
         visits = list(threads.map(_visit, (host.target for host in hosts)))
-    found, faults = [], []
+    found = []
+    faults = []
     for host, first in zip(hosts, visits, strict=True):
         visit = _visit_with_prompts(host.target) if needs_answer(first.warning) else first
-        login, named = login_text(host.target), host.target.host
+        login = login_text(host.target)
+        named = host.target.host
         address = host.address or (str(ip_address(named)) if is_address(named) else visit.reached)
         if why := _address_doubt(address, visit, is_given=bool(host.address) or is_address(named)):
             if host.address:

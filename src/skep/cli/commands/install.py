@@ -58,14 +58,17 @@ def install(
       skep install prod --adopt
       skep install prod --restore
     """
-    folder, terminal, allowed = Folder.open(path), Terminal(is_confirmed=confirmed), Consent(**consent)
+    folder = Folder.open(path)
+    terminal = Terminal(is_confirmed=confirmed)
+    allowed = Consent(**consent)
     if (empty or at_s) and not allowed.restore:
         raise Failure(f"{'--at' if at_s else '--start-empty'} needs --restore")
     secrets = Secrets.unlock(folder)
     settings, stacks = _read(folder, secrets)
     handover = _handover(secrets, settings, allowed)
     rebuilder = Rebuilder(settings, stacks, terminal, empty, at_s) if allowed.restore else None
-    before, wheels = folder.marker, wheels or os.environ.get("SKEP_WHEELS")
+    before = folder.marker
+    wheels = wheels or os.environ.get("SKEP_WHEELS")
     program = Program(__version__, build_id(), partial(fetch, wheels=Path(wheels) if wheels else None))
     machines = Machines(before.name, folder.machines(), terminal.progress, adopt=allowed.adopt)
     leader = ApiLeader(
@@ -107,7 +110,8 @@ def _result(name: str, handover: Handover, *, has_changes: bool, is_dry: bool) -
 
 def _read(folder: Folder, secrets: Secrets) -> tuple[FolderSettings, Sequence[FolderStack]]:
     """Raises InvalidError with the faults of all files."""
-    faults, settings = list[Fault](), None
+    faults: list[Fault] = []
+    settings = None
     with _collecting(faults):
         folder.hosts()
     with _collecting(faults):

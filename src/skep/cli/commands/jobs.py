@@ -18,7 +18,8 @@ from skep.model.durations import duration_text
 
 ACTIVE = ("starting", "running")
 
-POLL_MIN_S, POLL_MAX_S = 0.05, 1.0
+POLL_MIN_S = 0.05
+POLL_MAX_S = 1.0
 """Pauses between requests while a run starts."""
 
 LONG_POLL_S = 20
@@ -149,7 +150,9 @@ def _follow(client: Client, run: View, form: str) -> View:
 
 def wait_for_runs(client: Client, workload: str, deadline_s: float) -> None:
     """Return once the workload has no active run. Raises Failure at the deadline, which is monotonic."""
-    told, path, advice = "", _runs_path(workload), f"See `skep job history {workload}`"
+    told = ""
+    path = _runs_path(workload)
+    advice = f"See `skep job history {workload}`"
     for runs in poll(client, lambda: client.get(path), _notify, advice, outage_s=OUTAGE_S, deadline_s=deadline_s):
         if not (active := [run["name"] for run in runs if run["state"] in ACTIVE]):
             return
@@ -164,7 +167,8 @@ def _has_ended(run: View) -> bool:
 
 def _until(client: Client, run: View, is_reached: Callable[[View], bool]) -> View:
     """Say why the run waits, if that lasts."""
-    began_s, told = time.monotonic(), ""
+    began_s = time.monotonic()
+    told = ""
     path = _path(run) + (f"?wait_s={LONG_POLL_S}" if is_reached is _has_ended else "")
     polls = poll(
         client,
@@ -244,7 +248,8 @@ def history(client: Client, name: str, form: str) -> None:
 
 
 def _row(run: View) -> tuple[str, ...]:
-    started_s, ended_s = run["startedSeconds"], run["endedSeconds"]
+    started_s = run["startedSeconds"]
+    ended_s = run["endedSeconds"]
     details = (
         run["program"] and f"command {run['program']}",
         f"{run['count']} due times" if run["count"] > 1 else "",

@@ -9,7 +9,9 @@ from skep.cli.errors import Failure, NoServer
 from skep.cli.output import Table, emit, show
 from skep.infrakit.cli import client, json_text, log
 
-GROUP_TAG, DETACHED_TAG, KIND_TAG = "infrakit.group", "skep.detached", "skep.kind"
+GROUP_TAG = "infrakit.group"
+DETACHED_TAG = "skep.detached"
+KIND_TAG = "skep.kind"
 
 LIST_S = 330.0
 """The cloud plugin gives up a listing after 300 s."""

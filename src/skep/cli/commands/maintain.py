@@ -52,7 +52,8 @@ def maintain(client: Client, name: str, detach: bool, wait: bool, form: str, **o
       skep maintain prod --resume --ignore worker-2
     """
     check_detach(detach, wait)
-    path, action = f"{path_of('cluster', name)}/maintenance", _action(options)
+    path = f"{path_of('cluster', name)}/maintenance"
+    action = _action(options)
     if action == "start":
         round = _start(client, path, options, form)
     elif action:
@@ -129,13 +130,15 @@ def _warnings(view: View) -> list[str]:
 
 def _follow(client: Client, path: str, round: View) -> View:
     """Return the round once it no longer runs. The server may be on a host that reboots, so it gets that much time."""
-    progress, outage_s = PlainProgress(), round["work"]["rebootTimeoutSeconds"]
+    progress = PlainProgress()
+    outage_s = round["work"]["rebootTimeoutSeconds"]
     advice = plain(f"The round continues. To follow it, run: skep maintain {round['cluster']}")
     try:
         for current in poll(client, lambda: client.get(path), progress.say, advice, outage_s=outage_s):
             if current["id"] != round["id"]:
                 raise Failure("the round has ended, and another one has begun. For its result, see `skep events`")
-            told, round = _news(round), current
+            told = _news(round)
+            round = current
             if round["state"] != "running":
                 break
             for text in (*_news(round), _activity(round)):
@@ -197,7 +200,8 @@ _FORCIBLE = ("drain", "test", "settle", "spread")
 
 
 def _stop_text(round: View) -> str:
-    command, node = f"skep maintain {round['cluster']}", _node_name(round)
+    command = f"skep maintain {round['cluster']}"
+    node = _node_name(round)
     outages = (one for each in round["nodes"] if each["id"] == round["nodeId"] for one in each["outages"])
     down = [one["service"] for one in outages if one["service"] and round["step"] in ("run", "reboot", "return")]
     lines = [

@@ -34,7 +34,8 @@ def ls(client: Client, cluster: str, form: str) -> None:
       skep node ls --cluster production -o wide
     """
     found = client.get(f"/v1/nodes?cluster={quoted(cluster)}")
-    nodes, errors = found["nodes"], found["errors"]
+    nodes = found["nodes"]
+    errors = found["errors"]
     nothing = [] if errors else ["There are no Swarm nodes. To list plain Engines, use `skep cluster describe NAME`."]
     emit(nodes, form, lambda: show_whole(tables.nodes(nodes, form == "wide")) if nodes else nothing)
     if errors:
@@ -76,7 +77,8 @@ def drain(
     check_detach(detach, wait)
     body: View = {"cluster": cluster, "why": why, "force": force, "dryRun": dry_run}
     change = _request_drain(client, name, body, repository, move_data=move_data)
-    node, effects = change["node"], change["effects"]
+    node = change["node"]
+    effects = change["effects"]
     name = plain(node["name"])
     if form == "table":
         _show_plan(change)
@@ -168,7 +170,8 @@ def effects_table(effects: list[View]) -> Table:
 
 def _wait_until_drained(client: Client, node: View, timeout_s: float) -> View:
     """Return the drained node. Raises Failure if the drain is cancelled or the time runs out."""
-    name, progress = plain(node["name"]), PlainProgress()
+    name = plain(node["name"])
+    progress = PlainProgress()
     advice = f"The drain continues. To cancel it, run: skep activate {name}"
     deadline_s = time.monotonic() + (timeout_s or math.inf)
     polls = poll(
@@ -178,7 +181,8 @@ def _wait_until_drained(client: Client, node: View, timeout_s: float) -> View:
         for current in chain([node], polls):
             if current is None:
                 raise Failure(f"node {name} has left the Swarm")
-            state, detail = current["availability"], plain(current["detail"])
+            state = current["availability"]
+            detail = plain(current["detail"])
             if state == "drained":
                 return current
             if state != "draining":

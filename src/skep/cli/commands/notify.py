@@ -21,7 +21,8 @@ def test(client: Client, name: str, form: str) -> None:
     if not name.strip(".") or "/" in name:
         raise Failure(f"{name!r} is not a receiver's name. List the receivers with `skep config check`")
     answer = client.post(f"/v1/receivers/{quoted(name)}/test", None, SEND_S)
-    status, detail = plain(answer["status"]), [plain(answer["detail"])] if answer["detail"] else []
+    status = plain(answer["status"])
+    detail = [plain(answer["detail"])] if answer["detail"] else []
     if answer["accepted"]:
         emit(answer, form, lambda: [f"Receiver {name} accepted the test: {status}", *detail])
         return

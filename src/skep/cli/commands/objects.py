@@ -71,7 +71,8 @@ def scale(
     Example:
       skep {kind} {command} {name} 3 --wait
     """
-    path, body = path_of(kind, name) + "/scale", with_reason({"count": count}, why, if_generation)
+    path = path_of(kind, name) + "/scale"
+    body = with_reason({"count": count}, why, if_generation)
     if dry_run:
         report_plans([client.post(f"{path}/plan", body)], form)
     else:
@@ -161,7 +162,8 @@ def rollback(
       skep {kind} {command} {name} --wait
       skep {kind} {command} {name} --to 3 --why "revision 4 loses orders"
     """
-    path, body = path_of(kind, name) + "/rollback", with_reason({} if to is None else {"to": to}, why, if_generation)
+    path = path_of(kind, name) + "/rollback"
+    body = with_reason({} if to is None else {"to": to}, why, if_generation)
     if dry_run:
         report_plans([client.post(f"{path}/plan", body)], form)
     else:

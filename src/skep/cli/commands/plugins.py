@@ -24,7 +24,9 @@ ASK_S = 2.0
 """Handshake timeout. Plugins answer a handshake from memory."""
 
 
-ANSWERING, SILENT, STALE = "answering", "silent", "stale"
+ANSWERING = "answering"
+SILENT = "silent"
+STALE = "stale"
 """The handshake succeeded; it failed or timed out; no process is listening."""
 
 
@@ -50,7 +52,8 @@ class Plugin:
         except log.Failure as error:
             cause = error.__cause__ or error
             if isinstance(cause, ConnectionRefusedError | FileNotFoundError):
-                self.state, self.detail = STALE, "no process is listening"
+                self.state = STALE
+                self.detail = "no process is listening"
             elif isinstance(cause, TimeoutError):
                 self.detail = f"no response within {ASK_S:g} s"
             else:
@@ -197,10 +200,13 @@ class _Start:
     """Starts a plugin's program unless the plugin already responds."""
 
     def __init__(self, folder: Path, name: str, flags: tuple[str, ...]) -> None:
-        self._folder, self._name, self._flags = folder, name, flags
+        self._folder = folder
+        self._name = name
+        self._flags = flags
         self._log = folder / LOGS / f"{name}.log"
         self._before = self._answering()
-        self._from, self._fault = 0, ""
+        self._from = 0
+        self._fault = ""
         if self._before is None:
             try:
                 self._process = self._spawn(_program(name))

@@ -26,7 +26,8 @@ def resume(client: Client, dry_run: bool, confirmed: bool) -> None:
       skep resume --dry-run
       skep resume --yes
     """
-    pause, terminal = client.get("/v1/installation/pause"), Terminal(is_confirmed=confirmed)
+    pause = client.get("/v1/installation/pause")
+    terminal = Terminal(is_confirmed=confirmed)
     if not pause["isPaused"]:
         say("No changes: the site is not paused. To resume a stack, use `skep stack resume NAME`.")
         return

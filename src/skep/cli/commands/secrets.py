@@ -124,7 +124,8 @@ def _prompted(name: str) -> bytes:
 def _hidden_input(prompt: str) -> bytes:
     """A line, and the rest of a paste. getpass would drop that rest, and the secret would be its first line."""
     terminal = sys.stdin.fileno()
-    usual, hidden = termios.tcgetattr(terminal), termios.tcgetattr(terminal)
+    usual = termios.tcgetattr(terminal)
+    hidden = termios.tcgetattr(terminal)
     hidden[tty.LFLAG] &= ~termios.ECHO
     try:
         termios.tcsetattr(terminal, termios.TCSAFLUSH, hidden)

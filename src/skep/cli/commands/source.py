@@ -119,7 +119,9 @@ class _AwaitedCommit:
     """Decides when the wait for a commit ends. The server retries an unreachable repository, so that does not."""
 
     def __init__(self, commit: str) -> None:
-        self._commit, self._was_newest, self._polls = commit, False, set[float]()
+        self._commit = commit
+        self._was_newest = False
+        self._polls: set[float] = set()
 
     def has_ended(self, view: View) -> bool:
         self._polls.add(view["polledAtSeconds"])

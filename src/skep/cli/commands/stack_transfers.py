@@ -165,7 +165,8 @@ class _Requests(TransferRequests):
         return {"setId": plan["setId"], "atSeconds": None}
 
     def result(self, ended: View) -> str:
-        stack, name = ended["stack"], f"set {short_id(ended['setId'])}"
+        stack = ended["stack"]
+        name = f"set {short_id(ended['setId'])}"
         if ended["kind"] == "backup":
             size = "" if ended["sizeBytes"] is None else f" ({size_text(ended['sizeBytes'])})"
             return f"Stack {stack} is backed up to {ended['repository']}, as {name}{size}."

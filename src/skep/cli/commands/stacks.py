@@ -151,7 +151,8 @@ def rollback(
       skep stack rollback shop --wait
       skep stack rollback shop --to 3 --why "generation 4 loses orders"
     """
-    path, body = path_of("stack", name) + "/rollback", with_reason({} if to is None else {"to": to}, why, if_generation)
+    path = path_of("stack", name) + "/rollback"
+    body = with_reason({} if to is None else {"to": to}, why, if_generation)
     if dry_run:
         report_plans([client.post(f"{path}/plan", body, FILES_TIMEOUT_S)], form)
     else:
@@ -187,7 +188,8 @@ def rm(
     if dry_run:
         report_plans([client.post(with_query(f"{path}/delete/plan", "", condition), {})[0] for path in paths], form)
         return
-    changes, errors = [], []
+    changes = []
+    errors = []
     for path in paths:
         try:
             summary = {} if form in {"json", "yaml"} else {"changed": _removal_lines(client, path)}

@@ -77,7 +77,8 @@ NODE_IS_UP = ("NodeDraining", "NodeDrained", "NodeMaintained", "NodeLeftDrained"
 
 
 def _problem_lines(problems: Sequence[View], ready: set[str], wide: bool) -> list[str]:
-    lines, limit = [], None if wide else SHOWN
+    lines = []
+    limit = None if wide else SHOWN
     for attention, heading in HEADINGS.items():
         if found := [problem for problem in problems if problem["attention"] == attention]:
             lines += ["", f"{heading}:", *(line for one in found[:limit] for line in _problem(one, ready, limit))]

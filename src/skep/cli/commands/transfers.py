@@ -145,7 +145,8 @@ class _Requests(TransferRequests):
         return {} if plan["volumes"][1:] else {"snapshot": plan["snapshot"], "atSeconds": None}
 
     def result(self, ended: View) -> str:
-        volume, snapshot = ended["volume"], f"snapshot {short_id(ended['snapshot'])}"
+        volume = ended["volume"]
+        snapshot = f"snapshot {short_id(ended['snapshot'])}"
         if ended["kind"] == "backup":
             size = "" if ended["sizeBytes"] is None else f" ({size_text(ended['sizeBytes'])})"
             return f"Volume {volume} is backed up to {ended['repository']}, as {snapshot}{size}."

@@ -36,7 +36,8 @@ def uninstall(
     if no_backup and backup is not None:
         raise Failure("--backup and --no-backup cannot be combined")
     folder = Folder.open(path)
-    name, file = folder.marker.name, None if no_backup else _backup_file(folder, backup)
+    name = folder.marker.name
+    file = None if no_backup else _backup_file(folder, backup)
 
     def ask(server: SshTarget) -> list[str]:
         with closing(installed_servers([server])) as client:

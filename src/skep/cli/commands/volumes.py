@@ -26,7 +26,8 @@ def ls(client: Client, cluster: str, form: str) -> None:
       skep volume ls --cluster production -o json
     """
     found = client.get(f"/v1/volumes?cluster={quoted(cluster)}")
-    volumes, errors = found["volumes"], found["errors"]
+    volumes = found["volumes"]
+    errors = found["errors"]
     nothing = [] if errors else ["No service on a Swarm has a volume that skep pins."]
     emit(volumes, form, lambda: volume_lines(volumes, show_whole) if volumes else nothing)
     if errors:
@@ -88,7 +89,8 @@ def rm(
     if is_plan and not (dry_run or change["losses"]) and can_ask(form):
         _show(change, form, "")
         ask()
-        shown, is_plan = change, False
+        shown = change
+        is_plan = False
         change = client.post(volume_path(name, "remove"), body | {"dryRun": False}, CHANGE_S)
         change |= {part: [line for line in change[part] if line not in shown[part]] for part in ("steps", "notes")}
     data = f"the old copy of volume {name} on node {node}" if node else f"the data of volume {name}"

@@ -65,7 +65,8 @@ def print_logs(
     query += "" if tail is None else f"&tail={tail}"
     query += "&previous=1" if previous else ""
     stream = EventStream(client, f"{path}{'&' if '?' in path else '?'}{query}")
-    printer, code = _Printer(prefix=not no_prefix, timestamps=timestamps), 0
+    printer = _Printer(prefix=not no_prefix, timestamps=timestamps)
+    code = 0
     if follow:
         _close_with_stdout(stream)
     for index, (kind, data) in enumerate(_resuming(stream, follow)):
@@ -99,7 +100,9 @@ def _close_with_stdout(stream: EventStream) -> None:
 
 def _resuming(stream: EventStream, follow: bool) -> Iterator[tuple[str, Any]]:
     """Yield the events up to `end`. Once a server has been reached, reconnect whenever the stream breaks."""
-    started, failures, start_by_s = False, 0, time.monotonic() + OUTAGE_S_MAX
+    started = False
+    failures = 0
+    start_by_s = time.monotonic() + OUTAGE_S_MAX
     while True:
         cursor = stream.last_id
         try:
@@ -146,7 +149,8 @@ class _Printer:
     """Prints lines as `web.3@node | text`. Text for a pipe or a file is not changed."""
 
     def __init__(self, prefix: bool, timestamps: bool) -> None:
-        self._prefix, self._timestamps = prefix, timestamps
+        self._prefix = prefix
+        self._timestamps = timestamps
         self._labels: dict[tuple[str, str], str] = {}
         self._colours: dict[str, int] = {}
         self._width = 0
@@ -154,7 +158,8 @@ class _Printer:
     def add_sources(self, sources: Sequence[Line]) -> None:
         """Give each new replica a colour, and make room for its label."""
         for source in sources:
-            replica, node = source["replica"], source["node"]
+            replica = source["replica"]
+            node = source["node"]
             if (replica, node) not in self._labels:
                 label = plain(replica if replica.endswith(f".{node}") else f"{replica}@{node}")
                 self._labels[replica, node], self._width = label, max(self._width, len(label))

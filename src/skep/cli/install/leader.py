@@ -48,8 +48,10 @@ class ApiLeader:
 
     def _client(self, servers: Sequence[SshTarget]) -> Client:
         if (key := frozenset(servers)) not in self._clients:
-            self._clients[key] = client = installed_servers(servers)
-            client.on_stale, client.tells_waits = reject_stale, False
+            client = installed_servers(servers)
+            self._clients[key] = client
+            client.on_stale = reject_stale
+            client.tells_waits = False
         return self._clients[key]
 
     def expect_rebuild(self, hosts: Sequence[HostState]) -> None:
@@ -59,7 +61,8 @@ class ApiLeader:
     def preview(
         self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], *, is_final: bool
     ) -> Preview:
-        client, groups = self._client(servers) if servers else None, ["apply machines.yaml"]
+        client = self._client(servers) if servers else None
+        groups = ["apply machines.yaml"]
         self._unchecked = known if self.adopt and not client else ()
         if client and self.adopt:
             self.machines.await_names(client, known)
@@ -72,7 +75,8 @@ class ApiLeader:
             if is_final and not is_outage(error):
                 raise
         repositories = plan_repositories(client, self.settings, may_create=not self.rebuilder)
-        source, stacks = self.handover.plan(client, self.stacks), StacksPlan([], has_work=False)
+        source = self.handover.plan(client, self.stacks)
+        stacks = StacksPlan([], has_work=False)
         if not self.handover.has_stacks:
             # The server's plan of a deploy would call a rebuild's volumes new, and name due times that are paused.
             asked = None if self._rebuild_plan else client
@@ -143,7 +147,8 @@ class ApiLeader:
 
     def _deliver_content(self, client: Client, require_lock: Callable[[], None]) -> list[str]:
         """A stack may serve a repository. So one that did not open is tried again, before the stacks that use it."""
-        names, unopened = {stack.spec.name for stack in self.stacks}, deliver_repositories(client, self.settings)
+        names = {stack.spec.name for stack in self.stacks}
+        unopened = deliver_repositories(client, self.settings)
         held = self._held_back(unopened)
         failures = self._deploy(client, held, require_lock)
         if unopened and (tried := names - held):

@@ -35,7 +35,10 @@ class Machines:
     """The groups of the installation `name`. `tell` gets a host's address or a group's key, and its progress."""
 
     def __init__(self, name: str, file: parse.SourceFile, tell: Callable[[str, str], None], *, adopt: bool) -> None:
-        self._name, self._file, self._tell, self._adopt = name, file, tell, adopt
+        self._name = name
+        self._file = file
+        self._tell = tell
+        self._adopt = adopt
         specs = (parsed.spec for parsed in parse.read([file], Kind.GROUP)[0])
         self._groups = [spec for spec in specs if isinstance(spec, GroupSpec)]
 
@@ -129,7 +132,8 @@ class Machines:
         began_s = active_s = time.monotonic()
         faults: list[str] = []
         for views in self._poll(client, lambda: _views(client), WAIT_S):
-            now_s, late = time.monotonic(), []
+            now_s = time.monotonic()
+            late = []
             for goal in wanted:
                 view = views.get(goal.key)
                 if view is None:

@@ -44,8 +44,12 @@ class Rebuilder:
         at_s: float | None = None,
     ) -> None:
         self._at_s = at_s
-        self._settings, self._stacks, self._console, self._empty = settings, stacks, console, sorted(empty)
-        self._specs = specs = [stack.spec for stack in stacks]
+        self._settings = settings
+        self._stacks = stacks
+        self._console = console
+        self._empty = sorted(empty)
+        specs = [stack.spec for stack in stacks]
+        self._specs = specs
         self._workloads = [
             workload_of(service, spec.name, spec.cluster, spec.resolve_image)
             for spec in specs
@@ -53,7 +57,8 @@ class Rebuilder:
         ]
         covers = covers_of(specs, self._workloads)
         self._covers = [cover for cover in covers if cover.volume not in empty]
-        self._covered, self.is_paused = sorted({cover.volume for cover in covers}), False
+        self._covered = sorted({cover.volume for cover in covers})
+        self.is_paused = False
         self._told: Collection[str] = ()
         if unknown := [f"{name}{did_you_mean(name, self._covered)}" for name in empty if name not in self._covered]:
             raise Failure(
@@ -62,11 +67,11 @@ class Rebuilder:
 
     def preview(self, hosts: Sequence[HostState]) -> Mapping[str, Sequence[str]]:
         """The parts of the plan that need no Swarm."""
-        nodes, repositories = [*map(_node, hosts)], [*self._settings.repositories.values()]
+        nodes = [*map(_node, hosts)]
+        repositories = [*self._settings.repositories.values()]
         addresses = [name for node in nodes for name in (node.addr, node.hostname)]
-        self._told = lost = [
-            *map(str, gaps(Holdings(self._specs, self._workloads, repositories, addresses, self._covered)))
-        ]
+        lost = [*map(str, gaps(Holdings(self._specs, self._workloads, repositories, addresses, self._covered)))]
+        self._told = lost
         data = [
             f"{cover.volume}: restore from repository {cover.repository}, unless a node has it"
             for cover in self._covers
@@ -95,7 +100,8 @@ class Rebuilder:
         self, client: Client, require_lock: Callable[[], None], told: Collection[str] = (), **options: bool
     ) -> None:
         """Raises Failure unless all stacks were seen ready. Those that serve a repository come back first."""
-        used, left = {cover.repository for cover in self._covers}, {spec.name for spec in self._specs}
+        used = {cover.repository for cover in self._covers}
+        left = {spec.name for spec in self._specs}
         servers = {name: serving(self._settings.repositories[name], self._specs) for name in used}
         try:
             self.pause(client)

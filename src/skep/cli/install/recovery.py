@@ -13,8 +13,10 @@ from skep.planner.installation.recovery import Recovery
 
 def recover_installation(manager: str, why: str, form: str, *, confirmed: bool) -> None:
     """For the installation around the working directory. The JSON has the fields of the API's response."""
-    folder, holder = Folder.open(None), lock_holder("recover")
-    visit, name = Visit(folder, connected, holder, locks=confirmed), folder.marker.name
+    folder = Folder.open(None)
+    holder = lock_holder("recover")
+    visit = Visit(folder, connected, holder, locks=confirmed)
+    name = folder.marker.name
     note = f"{holder}: {why}" if why else holder
     with interruptible():
         plan = asyncio.run(recover(visit, Terminal(is_confirmed=confirmed), manager, note, is_confirmed=confirmed))

@@ -44,14 +44,16 @@ def plan_repositories(client: Client | None, settings: FolderSettings, *, may_cr
 
 def deliver_repositories(client: Client, settings: FolderSettings, *, may_create: bool = True) -> dict[str, str]:
     """Print the changes, and return the failures by repository. The leader must have these settings already."""
-    timeout_s, failures = DELIVERY_S * max(1, len(settings.repositories)), {}
+    timeout_s = DELIVERY_S * max(1, len(settings.repositories))
+    failures = {}
     body = {**_body(settings), "mayCreate": may_create}
     try:
         results = next(poll(client, lambda: client.post(PATH, body, timeout_s), say))
     except Failure as error:
         return dict.fromkeys(settings.repositories or [""], f"cannot deliver the secrets of the repositories: {error}")
     for result in results:
-        subject, errors = f"repository {result['name']}", [plain(text) for text in result["errors"]]
+        subject = f"repository {result['name']}"
+        errors = [plain(text) for text in result["errors"]]
         if result["change"] == RepositoryChange.FAILED:
             failures[result["name"]] = f"{subject}: its new secrets and settings are not in effect: {'; '.join(errors)}"
             continue

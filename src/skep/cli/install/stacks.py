@@ -146,7 +146,8 @@ def plan_stacks(
         found = _Comparison(client, stacks)
     except Failure as error:
         return _uncompared(stacks, adopt, str(error))
-    needs, lines = needs_of(found.specs), []
+    needs = needs_of(found.specs)
+    lines = []
     for name in _in_order(needs):
         undone = f", which replaces a change by hand ({found.by_hand(name)})" if found.by_hand(name) else ""
         lines.append(f"stack/{name}: {_ACTIONS[found.verdicts[name]]}{undone}")
@@ -156,7 +157,8 @@ def plan_stacks(
 
 
 def _uncompared(stacks: Sequence[FolderStack], adopt: bool, cause: str) -> StacksPlan:
-    by_name, lines = {stack.spec.name: stack for stack in stacks}, []
+    by_name = {stack.spec.name: stack for stack in stacks}
+    lines = []
     for name in _in_order(needs_of([stack.spec for stack in stacks])):
         services = ", ".join(service.name for service in by_name[name].spec.contents.services) or "no services"
         lines += [f"stack/{name}: deploy, if it is new or changed ({services})", *_warnings(by_name[name])]
@@ -224,7 +226,8 @@ def deliver_stacks(
     """
     deploys = _Deploys(client, timeout_s, _options(adopt, no_backup), told)
     found = deploys.patiently(lambda: _Comparison(client, stacks, skipped))
-    first, started = set() if is_rebuild else awaited_first(found.specs), dict[str, Goal]()
+    first = set() if is_rebuild else awaited_first(found.specs)
+    started: dict[str, Goal] = {}
     for wave in waves(needs_of(found.specs)):
         for request in wave:
             require_lock()
@@ -244,7 +247,10 @@ class _Deploys:
     """Starts deploys, which the server runs in parallel, and collects their failures."""
 
     def __init__(self, client: Client, timeout_s: float, options: Mapping[str, bool], told: Collection[str]) -> None:
-        self._client, self._timeout_s, self._options, self._told = client, timeout_s, options, set(told)
+        self._client = client
+        self._timeout_s = timeout_s
+        self._options = options
+        self._told = set(told)
         self.failures: list[str] = []
 
     def patiently(self, call: Callable[[], T]) -> T:
@@ -260,7 +266,8 @@ class _Deploys:
 
     def start(self, stacks: Sequence[FolderStack], *, shows_effects: bool) -> dict[str, Goal]:
         """Send one request. Returns the goal of each stack, or nothing after a failure."""
-        marks, changes = {stack.spec.name: stack.mark for stack in stacks}, []
+        marks = {stack.spec.name: stack.mark for stack in stacks}
+        changes = []
         with self.noting_failure(f"could not deploy {', '.join(str(stack.spec.key) for stack in stacks)}: "):
             body = {**self._options, "why": WHY, "marks": marks}
             changes = self.patiently(lambda: _send(self._client, "/v1/apply", stacks, **body))

@@ -19,7 +19,8 @@ class Terminal:
     """Implements Console. The plan goes to stdout, and the rest to stderr."""
 
     def __init__(self, *, is_confirmed: bool) -> None:
-        self._is_confirmed, self._began_s = is_confirmed, time.monotonic()
+        self._is_confirmed = is_confirmed
+        self._began_s = time.monotonic()
         self._shown: dict[str, str] = {}
 
     def show(self, sections: Mapping[str, Sequence[str]], notes: Sequence[str]) -> None:

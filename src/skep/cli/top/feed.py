@@ -33,7 +33,8 @@ class Feed:
     """Follows the overview and the events until the process ends. Calls `notify` after each change."""
 
     def __init__(self, client: Client, notify: Callable[[], None]) -> None:
-        self._client, self._notify = client, notify
+        self._client = client
+        self._notify = notify
         self._unpaused = threading.Event()
         self._unpaused.set()
         self._overview = Overview()
@@ -41,11 +42,14 @@ class Feed:
         self._events: deque[Item] = deque(maxlen=EVENTS_KEPT)
         self._descriptions: dict[Subject, tuple[str, ...]] = {}
         self._described: tuple[Subject | None, int] = (None, 0)
-        self._outage, self._heard_s, self._is_stale = "", 0.0, False
+        self._outage = ""
+        self._heard_s = 0.0
+        self._is_stale = False
         client.on_stale = lambda _: None  # the banner shows the age
         client.tells_waits = False
         self._error: Exception | None = None
-        self._started, self._page_changed = threading.Event(), threading.Event()
+        self._started = threading.Event()
+        self._page_changed = threading.Event()
 
     def start(self) -> None:
         """Wait for the first snapshot. Raises Failure if the server does not send it."""
@@ -60,7 +64,8 @@ class Feed:
             raise self._error
         now_s = time.time()
         server_s = (self._heard_s if self._outage else now_s) + self._clock_offset_s
-        events, age_s = tuple(self._events), now_s - self._heard_s
+        events = tuple(self._events)
+        age_s = now_s - self._heard_s
         cause = self._client.stale_cause.capitalize() if self._is_stale else ""
         return State(self._overview, server_s, events, self._descriptions, self._outage, age_s, cause)
 
@@ -97,7 +102,8 @@ class Feed:
                 if stream.stale_s is not None:
                     self._show_stale(message, stream.stale_s)
                     break
-                self._overview, self._outage = self._overview.updated(message, self._checkpoint), ""
+                self._overview = self._overview.updated(message, self._checkpoint)
+                self._outage = ""
                 self._is_stale = False
                 self._started.set()
                 self._notify()
@@ -108,7 +114,8 @@ class Feed:
                 raise
             if not self._outage:
                 self._heard_s = time.time() - (SILENCE_S if isinstance(error.__cause__, TimeoutError) else 0)
-            self._outage, self._is_stale = plain(str(error)), False
+            self._outage = plain(str(error))
+            self._is_stale = False
         self._notify()
         time.sleep(RECONNECT_S)
 
@@ -119,7 +126,8 @@ class Feed:
         elif not self._outage:
             self._heard_s = time.time()
         effect = ", but nothing is repaired" if self._client.stale_cause == NO_LEADER else ""
-        self._outage, self._is_stale = f"Containers keep running{effect}. See `skep leader`.", True
+        self._outage = f"Containers keep running{effect}. See `skep leader`."
+        self._is_stale = True
         self._client.move_on()
         self._started.set()
 

@@ -14,7 +14,8 @@ from skep.cli.top.symbols import RESOURCES, Resource, disk_figures, glyphs, idle
 from skep.cli.top.text import BOLD, GREY, SELECTED, Line, beside, fit, spread, wrap
 
 MATRIX_NODES_MAX = 24
-COLUMN_MIN, COLUMN_MAX = 6, 26
+COLUMN_MIN = 6
+COLUMN_MAX = 26
 NAME_LINES_MAX = 3
 FIGURES_WIDTH = len("0.25/16G 100%")
 """A narrower column shows reservations as percentages."""
@@ -30,8 +31,10 @@ class Grid:
     """The list of services that both layouts have on their left."""
 
     def __init__(self, search: Search, width: int) -> None:
-        self.search, self.width = search, width
-        self._overview = overview = search.overview
+        self.search = search
+        self.width = width
+        overview = search.overview
+        self._overview = overview
         self._services = [overview.services[id] for id in search.services]
         self._nodes = [overview.nodes[id] for id in search.nodes]
         self.service_rows: list[Row] = list(zip(search.services))
@@ -39,7 +42,8 @@ class Grid:
             len(str(max(map(itemgetter(count), self._services), default=0))) for count in ("ready", "desired")
         )
         self._name_width = min(width // 3, max(10, max(map(len, search.services), default=0)))
-        self._image_width = self._use_width = 0
+        self._image_width = 0
+        self._use_width = 0
 
     @property
     def label_width(self) -> int:
@@ -120,7 +124,8 @@ class Matrix(Grid):
         service = self._services[row]
         replicas = self.search.replicas_of(("workload", service["id"]))
         if not replicas and (note := idle_note(service, now_s)):
-            left, right = self.label_width + 1, max(1, self.width - self.label_width - 2)
+            left = self.label_width + 1
+            right = max(1, self.width - self.label_width - 2)
             return self._heading(row) + beside([(self._label(service, selected), left), (wrap(note, right), right)])
         by_node = defaultdict(list)
         for replica in replicas:
@@ -184,7 +189,8 @@ class Fleet(Grid):
             self.node_rows += [ids[start : start + across] for start in range(0, len(ids), across)]
 
     def draw_service(self, row: int, selected: str, now_s: float) -> list[Line]:
-        service, note = self._services[row], idle_note(self._services[row], now_s)
+        service = self._services[row]
+        note = idle_note(self._services[row], now_s)
         below = [[("", "    "), *line] for line in wrap(note, max(1, self.label_width - 4))] if note else []
         unplaced = self._unplaced(self.search.replicas_of(("workload", service["id"])), self.label_width)
         return (
@@ -209,7 +215,8 @@ class Fleet(Grid):
         return [*title, *beside(tiles, gap=2), []]
 
     def _tile(self, id: str, selected: bool, highlight: str) -> list[Line]:
-        node, width = self._overview.nodes[id], self._tile_width
+        node = self._overview.nodes[id]
+        width = self._tile_width
         status = node_status(self._overview, node, width - cells(node["name"]) - 1)
         name = [(SELECTED if selected else BOLD, node["name"]), ("", " "), status]
         figures = _tile_figures(_resource_values(node), width)

@@ -24,7 +24,8 @@ class Page(ABC):
     subject: Subject | None = None
 
     def __init__(self, *panes: Pane) -> None:
-        self.panes, self.focus = panes, panes[0]
+        self.panes = panes
+        self.focus = panes[0]
         self.query = ""
 
     @abstractmethod
@@ -82,7 +83,9 @@ class OverviewPage(Page):
     hints = ("j/k move", "←/→ nodes", "Enter describe", "l logs", "s shell", "/ find", "e events")
 
     def __init__(self, complete: bool = False) -> None:
-        self._problems, self._services, self._nodes = Pane("problem"), Pane("workload"), Pane("node")
+        self._problems = Pane("problem")
+        self._services = Pane("workload")
+        self._nodes = Pane("node")
         self._unmanaged = Pane("text")
         super().__init__(self._problems, self._services, self._nodes, self._unmanaged)
         self._complete = complete
@@ -134,7 +137,8 @@ class OverviewPage(Page):
     def _fill(self, state: State, width: int, height: int) -> None:
         grid = self._grid
         if (grid.search.overview, grid.search.query, grid.width) != (state.overview, self.query, width):
-            self._grid = grid = choose_grid(Search(state.overview, self.query), width)
+            grid = choose_grid(Search(state.overview, self.query), width)
+            self._grid = grid
         problems = [one for one in grid.search.problems if is_shown(one, state.now_s)]
         self._problems.fill(
             [(one["id"],) for one in problems], ProblemList(state, problems, width, self._complete).draw
@@ -175,9 +179,11 @@ class DetailPage(Page):
     subject: Subject
 
     def __init__(self, subject: Subject, name: str) -> None:
-        self._text, self._replicas = Pane("text"), Pane("replica")
+        self._text = Pane("text")
+        self._replicas = Pane("replica")
         super().__init__(self._text, self._replicas)
-        self.subject, self.name = subject, name
+        self.subject = subject
+        self.name = name
         self._table: _ReplicaTable | None = None
 
     def title(self, overview: Overview) -> Line:
@@ -187,7 +193,8 @@ class DetailPage(Page):
         self._text.fill_text([] if self.query else self._description(state, width))
         table = self._table
         if table is None or (table.overview, table.query) != (state.overview, self.query):
-            self._table = table = _ReplicaTable(state.overview, self._listed(state.overview), self.query)
+            table = _ReplicaTable(state.overview, self._listed(state.overview), self.query)
+            self._table = table
         self._replicas.fill(table.rows, partial(table.draw, now_s=state.now_s, width=width))
         self._keep_focus()
         lines = [[(GREY, "─" * width)]] if height > SHORT else []
@@ -255,8 +262,10 @@ class _ReplicaTable:
     """The replicas that match a query, unhealthy ones first."""
 
     def __init__(self, overview: Overview, replicas: list[Item], query: str) -> None:
-        self.overview, self.query = overview, query
-        self._nodes = nodes = {id: one["name"] for id, one in overview.nodes.items()}
+        self.overview = overview
+        self.query = query
+        nodes = {id: one["name"] for id, one in overview.nodes.items()}
+        self._nodes = nodes
         for word in query.casefold().split():
             replicas = [
                 one for one in replicas if word in f"{one['id']} {one['state']} {nodes.get(one['node'], '')}".casefold()

@@ -19,12 +19,15 @@ class Pane:
         self.rows: Sequence[Row] = ()
         self._draw: Draw = lambda row, selected: []
         self._height = 1
-        self._above = self._below = 0
+        self._above = 0
+        self._below = 0
         self.rewind()
 
     def rewind(self) -> None:
         """Show the first rows, and keep showing them until the user moves."""
-        self._row = self._column = self._top = 0
+        self._row = 0
+        self._column = 0
+        self._top = 0
         self._offset = 0  # hidden lines of a selected row that is taller than the pane
         self._moved = False
 
@@ -34,7 +37,8 @@ class Pane:
 
     def fill(self, rows: Sequence[Row], draw: Draw) -> None:
         """Set the contents. If the selected item is gone, the item in its place is selected."""
-        selected, before = self.selected, self._row
+        selected = self.selected
+        before = self._row
         self.rows, self._draw = rows, cache(draw)
         self._row = max(0, min(before, len(rows) - 1))
         if self.selected != selected:
@@ -65,14 +69,16 @@ class Pane:
         if self.rows and 0 <= self._offset + direction <= self._size(self._row) - self._height:
             self._offset += direction
         elif 0 <= self._row + direction < len(self.rows):
-            self._row, self._offset = self._row + direction, 0
+            self._row = self._row + direction
+            self._offset = 0
         else:
             return False
         return True
 
     def page(self, direction: int) -> bool:
         """Move by the pane's height. Returns False at the end."""
-        start, lines = self._row, 0
+        start = self._row
+        lines = 0
         while lines < max(1, self._height - 1) and self.step(direction):
             size = self._size(self._row)
             lines += size if size <= self._height else 1
@@ -81,7 +87,8 @@ class Pane:
 
     def end(self) -> None:
         if self.rows:
-            self._row, self._moved = len(self.rows) - 1, True
+            self._row = len(self.rows) - 1
+            self._moved = True
             self._offset = max(0, self._size(self._row) - self._height)
 
     def sideways(self, direction: int) -> bool:
@@ -89,20 +96,26 @@ class Pane:
         length = len(self.rows[self._row]) if self.rows else 0
         column = min(self._column, length - 1) + direction
         if column == length and self._row + 1 < len(self.rows):
-            self._row, self._offset, column = self._row + 1, 0, 0
+            self._row = self._row + 1
+            self._offset = 0
+            column = 0
         elif not 0 <= column < length:
             return False
-        self._column, self._moved = column, True
+        self._column = column
+        self._moved = True
         return True
 
     def lines(self, height: int, focused: bool) -> list[Line]:
         """Up to `height` lines that include the selected row."""
-        self._height, self._above, self._below = max(1, height), 0, 0
+        self._height = max(1, height)
+        self._above = 0
+        self._below = 0
         if not self.rows:
             return []
         self._scroll()
         lines: list[Line] = []
-        row, end = self._top, self._offset + self._height
+        row = self._top
+        end = self._offset + self._height
         while row < len(self.rows) and len(lines) < end:
             lines += self._draw(row, self.selected if focused and row == self._row else "")
             row += 1
@@ -122,7 +135,8 @@ class Pane:
         self._offset = max(0, min(self._offset, self._size(self._row) - self._height))
 
     def _first_visible(self, last: int) -> int:
-        row, used = last, self._size(last)
+        row = last
+        used = self._size(last)
         while row and (used := used + self._size(row - 1)) <= self._height:
             row -= 1
         return row

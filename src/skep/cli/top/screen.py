@@ -101,7 +101,8 @@ class Screen:
 
     def _back(self) -> None:
         if self._typing or self.page.query:
-            self._typing, self.page.query = False, ""
+            self._typing = False
+            self.page.query = ""
         elif len(self._pages) > 1:
             self._pages.pop()
 
@@ -128,8 +129,10 @@ class Screen:
 
     def _selection(self) -> tuple[Subject, str] | None:
         """The selected subject and its name."""
-        page, overview = self.page, self._state.overview
-        kind, id = page.focus.kind, page.focus.selected
+        page = self.page
+        overview = self._state.overview
+        kind = page.focus.kind
+        id = page.focus.selected
         if not id or kind in {"event", "text"}:
             return (page.subject, page.name) if isinstance(page, DetailPage) else None
         if kind == "problem":
@@ -145,9 +148,11 @@ class Screen:
         if subject[0] == "replica":
             replica = self._state.overview.replicas[name]
             node = self._state.overview.nodes.get(replica["node"])
-            subject, name = ("workload", replica["service"]), replica["service"]
+            subject = ("workload", replica["service"])
+            name = replica["service"]
             if subject == self.page.subject and node:
-                subject, name = ("node", node["id"]), node["name"]
+                subject = ("node", node["id"])
+                name = node["name"]
         if subject != self.page.subject:
             self._pages.append(DetailPage(subject, name))
 

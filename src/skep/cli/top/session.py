@@ -30,7 +30,8 @@ class Session:
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._terminal, self._screen = Terminal(), Screen()
+        self._terminal = Terminal()
+        self._screen = Screen()
         self._feed = Feed(client, self._terminal.wake)
 
     def run(self) -> None:
@@ -52,9 +53,11 @@ class Session:
                 self._open_shell(action.target)
 
     def _browse(self) -> Action:
-        screen, terminal = self._screen, self._terminal
+        screen = self._screen
+        terminal = self._terminal
         while True:
-            state, (width, height) = self._feed.state(), terminal.size()
+            state = self._feed.state()
+            width, height = terminal.size()
             badge = "?" if state.outage else urgent_count(state.overview)
             with self._feed.paused():
                 terminal.draw(screen.frame(state, width, height), f"({badge}) skep top" if badge else "skep top")

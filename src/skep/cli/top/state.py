@@ -242,7 +242,8 @@ class Search:
     """The services and nodes that match a query. Each word must occur in a replica's service or in its node."""
 
     def __init__(self, overview: Overview, query: str) -> None:
-        self.overview, self.query = overview, query
+        self.overview = overview
+        self.query = query
         self._words = query.casefold().split()
         self._all = (1 << len(self._words)) - 1
         self._services = self._missing_words(overview.service_texts)

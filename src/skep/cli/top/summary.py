@@ -97,7 +97,10 @@ class ProblemList:
     """Draws problems as rows. Unless `complete`, errors and affected services take one line each."""
 
     def __init__(self, state: State, problems: Sequence[Item], width: int, complete: bool) -> None:
-        self._state, self._problems, self._width, self._complete = state, problems, width, complete
+        self._state = state
+        self._problems = problems
+        self._width = width
+        self._complete = complete
         self._name_width = min(36, max((cells(one["name"]) for one in problems), default=0) + 8)
 
     def draw(self, row: int, selected: str) -> list[Line]:
@@ -118,7 +121,8 @@ class ProblemList:
             name = fit(name, self._name_width) if self._width >= WIDE else name
             return [[*name, (GREEN, "  resolved: "), (GREY, problem["cause"])]]
         since = f"for {elapsed(self._state.now_s - problem['sinceSeconds'])}" if problem["sinceSeconds"] else ""
-        cause, steps = ("", localised(problem["cause"])), self._steps(problem)
+        cause = ("", localised(problem["cause"]))
+        steps = self._steps(problem)
         if self._width < WIDE:
             if width < 40:
                 lines = wrap([*name, ("", "  "), cause, (GREY, f" {since}")], width)
@@ -131,7 +135,8 @@ class ProblemList:
         steps_width = width * 3 // 10
         cause_width = width - self._name_width - SINCE_WIDTH - steps_width - 6
         spare = max(0, cause_width - CAUSE_WIDTH_MAX)
-        cause_width, steps_width = cause_width - spare, steps_width + spare
+        cause_width = cause_width - spare
+        steps_width = steps_width + spare
         columns = [
             (wrap(name, self._name_width), self._name_width),
             (wrap([cause], cause_width) + self._notes(problem, cause_width), cause_width),

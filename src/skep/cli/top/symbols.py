@@ -101,7 +101,8 @@ def idle_note(service: Item, now_s: float) -> Line:
     """Why a service has no replicas: its schedule with the last result and the next run, or its stop."""
     if not (schedule := service.get("schedule")):  # an older server knows neither
         return [(GREY, f"stopped {service['stopped']}")] if service.get("stopped") else []
-    last, next_s = schedule["last"], schedule["nextSeconds"]
+    last = schedule["last"]
+    next_s = schedule["nextSeconds"]
     result: Line = [(GREY, "no runs yet")]
     if last:
         age = elapsed(now_s - (last["endedSeconds"] or last["dueSeconds"]))
@@ -136,7 +137,8 @@ class Resource:
     def reserved(self, *nodes: Item, percent: bool = False) -> Span:
         """`1.5/4`, or a percentage. `-` if the total is unknown."""
         field = f"{self.field}Reserved"
-        part, total = sum([one[field] for one in nodes]), sum([one[self.field] for one in nodes])
+        part = sum([one[field] for one in nodes])
+        total = sum([one[self.field] for one in nodes])
         style, text = _percent(part, total)
         if percent or not total:
             return style, text
@@ -148,7 +150,8 @@ class Resource:
 
     def used(self, *nodes: Item) -> Span:
         """The percentage in use on the measured nodes, or `-`."""
-        field, measured = f"{self.field}Used", self.measured(*nodes)
+        field = f"{self.field}Used"
+        measured = self.measured(*nodes)
         return _percent(sum([one[field] for one in measured]), sum([one[self.field] for one in measured]))
 
     def bar(self, node: Item, width: int) -> Span:
@@ -172,7 +175,8 @@ class Resource:
 
     def service_summary(self, service: Item, use: Item) -> Line:
         """The same, with the total of several replicas."""
-        line, replicas = self.of_service(service, use), use["replicas"]
+        line = self.of_service(service, use)
+        replicas = use["replicas"]
         if replicas > 1:
             line += [(GREY, " in the busiest replica, "), ("", self._figure(use, "Total")), (GREY, " in total")]
         return [*line, (GREY, f"; {use['measured']} of {replicas} measured" if use["measured"] < replicas else "")]

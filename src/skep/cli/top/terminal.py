@@ -27,8 +27,10 @@ PASTE = "<bracketed-paste>"
 """Pasted text arrives as one key with this prefix."""
 KEY_NAMES = {"c-m": "enter", "c-j": "enter", "c-i": "tab", "c-h": "backspace"}
 SIGNAL_KEYS: dict[int, str] = {signal.SIGTSTP: "c-z", signal.SIGWINCH: "c-l", signal.SIGCONT: "c-l"}
-SAVE_TITLE, RESTORE_TITLE = "\x1b[22;0t", "\x1b[23;0t"
-BEGIN_FRAME, END_FRAME = "\x1b[?2026h", "\x1b[?2026l"
+SAVE_TITLE = "\x1b[22;0t"
+RESTORE_TITLE = "\x1b[23;0t"
+BEGIN_FRAME = "\x1b[?2026h"
+END_FRAME = "\x1b[?2026l"
 """Terminals that support synchronized output show the frame at once."""
 
 
@@ -110,7 +112,8 @@ class Terminal(Printer):
     @contextmanager
     def full_screen(self) -> Iterator[None]:
         output = self.output
-        self._drawn, self._title = [], ""
+        self._drawn = []
+        self._title = ""
         with self.raw_keys():
             try:
                 output.write_raw(SAVE_TITLE)
@@ -155,7 +158,8 @@ class Terminal(Printer):
         presses = self._input.read_keys() if ready else self._input.flush_keys()
         if self._input.closed or not os.isatty(keyboard):
             sys.exit(128 + signal.SIGHUP)
-        keys, self._signal_keys = self._signal_keys, []
+        keys = self._signal_keys
+        self._signal_keys = []
         for press in presses:
             name = getattr(press.key, "value", press.key)
             keys.append(PASTE + press.data if name == PASTE else KEY_NAMES.get(name, name))
@@ -174,5 +178,6 @@ class Terminal(Printer):
                     self.output.cursor_goto(row + 1, 1)
                     self.write(line)
             self.output.write_raw(END_FRAME)
-        self._drawn, self._title = lines, title
+        self._drawn = lines
+        self._title = title
         self.output.flush()

@@ -15,8 +15,13 @@ Span = tuple[str, str]
 Line = list[Span]
 
 # Mid-tones of the 256-colour palette, which are readable on both light and dark backgrounds.
-GREY, GREEN, RED, BLUE, AMBER = "#808080", "#5f875f", "#d75f5f", "#0087d7", "#af8700"
-BOLD, SELECTED = "bold", "bold reverse"
+GREY = "#808080"
+GREEN = "#5f875f"
+RED = "#d75f5f"
+BLUE = "#0087d7"
+AMBER = "#af8700"
+BOLD = "bold"
+SELECTED = "bold reverse"
 
 _text = itemgetter(1)
 _width = lru_cache(maxsize=4096)(cells)

@@ -21,7 +21,10 @@ class ConflictCheck:
     """Compares new specs with stored ones. Ignores existing conflicts and objects that are being deleted."""
 
     def __init__(self, catalog: SpecCatalog, topology: Topology, plugins: Plugins, static: StaticClusters) -> None:
-        self._catalog, self._topology, self._plugins, self._static = catalog, topology, plugins, static
+        self._catalog = catalog
+        self._topology = topology
+        self._plugins = plugins
+        self._static = static
 
     async def refuse(self, specs: Sequence[Spec]) -> None:
         """Raise RefusedError with one line for each conflict."""
@@ -186,7 +189,8 @@ class ConflictCheck:
                 users.setdefault(port, []).append(name)
         if all(len(users[port]) == 1 for spec in publishing for port in there[spec.name]):
             return []
-        places, conflicts = self._clusters(applied, stored), dict[tuple[str, frozenset[str]], str]()
+        places = self._clusters(applied, stored)
+        conflicts: dict[tuple[str, frozenset[str]], str] = {}
         for spec in publishing:
             for port in there[spec.name]:
                 for other in users[port]:

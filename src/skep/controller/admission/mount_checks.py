@@ -24,7 +24,8 @@ class MountChecks:
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
         changed = defaultdict[str, list[tuple[Key, WorkloadSpec]]](list)
         for key, spec in ((request.key, spec) for request in requests for spec in request.workloads):
-            stored, cluster = await self.catalog.get(spec.key), self.observations.made_in(spec.key)
+            stored = await self.catalog.get(spec.key)
+            cluster = self.observations.made_in(spec.key)
             if stored and cluster and stored.spec != to_json(spec):
                 changed[cluster].append((key, spec))
         notes = defaultdict[Key, tuple[str, ...]](tuple)

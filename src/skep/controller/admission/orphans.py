@@ -60,7 +60,10 @@ class SwarmLookup:
     def __init__(
         self, catalog: SpecCatalog, topology: Topology, clusters: ClusterRegistry, static: StaticClusters
     ) -> None:
-        self._catalog, self._topology, self._clusters, self._static = catalog, topology, clusters, static
+        self._catalog = catalog
+        self._topology = topology
+        self._clusters = clusters
+        self._static = static
 
     async def homes(self, old: GroupSpec, new: GroupSpec) -> SwarmMove:
         documents = await self._catalog.list()
@@ -115,7 +118,10 @@ class MachineLookup:
     def __init__(
         self, catalog: SpecCatalog, plugins: Plugins, observations: Observations, elsewhere: Elsewhere
     ) -> None:
-        self._catalog, self._plugins, self._observations, self._elsewhere = catalog, plugins, observations, elsewhere
+        self._catalog = catalog
+        self._plugins = plugins
+        self._observations = observations
+        self._elsewhere = elsewhere
 
     async def before(self, key: Key) -> PreviousSpec | None:
         """Return the previous spec, or None if no usable one is stored."""
@@ -147,11 +153,15 @@ class OrphanCheck:
     """Rejects specs that would orphan machines. Lists machines only if the plugin or Swarm membership changes."""
 
     def __init__(self, lookout: MachineLookup, finder: SwarmLookup, topology: Topology, plugins: Plugins) -> None:
-        self._lookout, self._finder, self._topology, self._plugins = lookout, finder, topology, plugins
+        self._lookout = lookout
+        self._finder = finder
+        self._topology = topology
+        self._plugins = plugins
 
     async def refusals(self, spec: GroupSpec, before: PreviousSpec) -> list[str]:
         """Return the reasons why `spec` must not replace the previous spec."""
-        is_moved, leaves = self._is_moved(spec, before.spec), self._leaves(spec, before.spec)
+        is_moved = self._is_moved(spec, before.spec)
+        leaves = self._leaves(spec, before.spec)
         if is_moved:
             return _paused(before) or _plugin_change(spec, before, await self._lookout.present(before))
         return await self._of_swarm(spec, before) if leaves else []
@@ -195,7 +205,9 @@ def _paused(before: PreviousSpec) -> list[str]:
 
 def _plugin_change(spec: GroupSpec, before: PreviousSpec, present: ExistingMachines) -> list[str]:
     """Reject a plugin change while the old plugin may have machines. A freed group passes if listing fails."""
-    group, old, new = spec.id, before.spec.instance.plugin, spec.instance.plugin
+    group = spec.id
+    old = before.spec.instance.plugin
+    new = spec.instance.plugin
     if present.silent and not before.freed:
         return [
             f"group {group} may have machines of plugin {old}, which {new} cannot manage. Listing them failed: "

@@ -45,7 +45,9 @@ class EffectPredictor:
     """Predicts effects from the last observation, without calling an engine. Shared by plan and the commands."""
 
     def __init__(self, topology: Topology, observations: Observations, hosts: HostGroups) -> None:
-        self._topology, self._observations, self._hosts = topology, observations, hosts
+        self._topology = topology
+        self._observations = observations
+        self._hosts = hosts
 
     async def of(
         self,
@@ -117,12 +119,11 @@ class EffectPredictor:
         if not isinstance(after, GroupSpec) or not any(volumes.values()):
             return ()
         if self._topology.lender(after):
-            held, noun = held_hosts(*await self._hosts.state_after(after, request, volumes)), "host"
+            held = held_hosts(*await self._hosts.state_after(after, request, volumes))
+            noun = "host"
         else:
-            held, noun = (
-                held_machines(*await self._group_state(before, after, self._observations.seen(after.key))),
-                "machine",
-            )
+            held = held_machines(*await self._group_state(before, after, self._observations.seen(after.key)))
+            noun = "machine"
         note = Note(NoteKind.HOLDS_DATA, detail=explain_hold(sorted(held, key=lambda one: one.id), noun))
         return (explain_note(note, after.key.name),) if held else ()
 
@@ -254,14 +255,18 @@ class Preview:
     """Asks the reconcilers what they would do; changes nothing."""
 
     def __init__(self, catalog: SpecCatalog, observations: Observations, predictor: EffectPredictor) -> None:
-        self._catalog, self._observations, self._predictor = catalog, observations, predictor
+        self._catalog = catalog
+        self._observations = observations
+        self._predictor = predictor
 
     async def worlds(self, specs: Sequence[Spec], options: ApplyOptions = PLAIN) -> Worlds:
         """The documents before and after the groups and workloads among `specs` are accepted."""
-        there, wanted = {document.key: document for document in await self._catalog.list()}, {}
+        there = {document.key: document for document in await self._catalog.list()}
+        wanted = {}
         for spec in specs:
             if isinstance(spec, GroupSpec | WorkloadSpec):
-                before, again = await self._catalog.before(spec.key), self._observations.awaits_apply(spec.key)
+                before = await self._catalog.before(spec.key)
+                again = self._observations.awaits_apply(spec.key)
                 wanted[spec.key] = document_after(spec, before, options, again=again)
         return Worlds(there, there | wanted)
 
@@ -326,7 +331,8 @@ class Preview:
 
 def document_after(spec: Spec, before: SpecDocument | None, options: ApplyOptions, *, again: bool) -> SpecDocument:
     """The document that accepting this spec would make."""
-    text, resolve = to_json(spec), options.resolve and isinstance(spec, WorkloadSpec)
+    text = to_json(spec)
+    resolve = options.resolve and isinstance(spec, WorkloadSpec)
     if before is not None and not (again or resolve) and is_unchanged(before, text, options.adopt):
         return before
     return next_document(spec.key, text, before, uid="", adopt=options.adopt, resolve=resolve)
@@ -346,7 +352,8 @@ def _pace(spec: Spec, plan: Plan, observed: Observed) -> tuple[str, ...]:
         return ()
     outdated = [a for a in plan.actions if a.reason is Reason.OUTDATED]
     changed = [path for a in outdated if a.kind is ActionKind.UPDATE for path in a.detail]
-    recreates, notes = "Mode" in changed, []
+    recreates = "Mode" in changed
+    notes = []
     if service_spec.needs_canary(spec, changed, recreates=recreates) and any(m.running for m in observed.members):
         notes.append(f"one extra replica tests the release for {service_spec.monitor_s(spec):g} s first")
     if recreates:

@@ -51,7 +51,9 @@ class SafetyCheck:
         reach: MachineReach | None = None,
     ) -> None:
         self._reach = reach
-        self._topology, self._clusters, self._static = topology, clusters, static
+        self._topology = topology
+        self._clusters = clusters
+        self._static = static
         self._lookout = MachineLookup(catalog, plugins, observations, elsewhere)
         finder = SwarmLookup(catalog, topology, clusters, static)
         self._left_behind = OrphanCheck(self._lookout, finder, topology, plugins)
@@ -82,7 +84,8 @@ class SafetyCheck:
 
     def _of_hosts(self, spec: GroupSpec, before: PreviousSpec) -> list[str]:
         """Check a change to a group of hosts. Nothing replaces a host, so the group keeps its kind."""
-        old, new = self._topology.membership(before.spec), self._topology.membership(spec)
+        old = self._topology.membership(before.spec)
+        new = self._topology.membership(spec)
         home = self._clusters.joined_by(spec.id) or (new.cluster if new else "")
         if before.document.removed:
             return [f"group {spec.id} is being deleted. Apply the spec again when the deletion is complete"]
@@ -120,7 +123,8 @@ class SafetyCheck:
 
     def _of_kind(self, spec: GroupSpec, old: GroupSpec) -> list[str]:
         """Reject a change of role or cluster. In an unformed cluster, all managers would be replaced at once."""
-        founded, wanted = self._topology.membership(old), self._topology.membership(spec)
+        founded = self._topology.membership(old)
+        wanted = self._topology.membership(spec)
         if founded is None or wanted is None or wanted.role is not Role.MANAGER:
             return [f"group {spec.id} holds the managers of a Swarm: its flavor can't be changed to another kind"]
         cluster = founded.cluster or old.id
@@ -133,7 +137,8 @@ class SafetyCheck:
 
     def _of_ids(self, spec: GroupSpec, old: GroupSpec) -> list[str]:
         """Reject removing the only manager, or scaling down to one manager that does not exist yet."""
-        before, after = old.allocation.logical_ids, spec.allocation.logical_ids
+        before = old.allocation.logical_ids
+        after = spec.allocation.logical_ids
         if len(before) == 1 and before[0] not in after:
             return [f"group {spec.id} has one manager, {before[0]}: removing it would destroy the Swarm"]
         if len(after) == 1 and after[0] not in before:

@@ -23,7 +23,9 @@ class ClusterKinds:
     """Finds the kind of each workload's cluster, from the stored specs and those being applied."""
 
     def __init__(self, catalog: SpecCatalog, topology: Topology, static: StaticClusters) -> None:
-        self._catalog, self._topology, self._static = catalog, topology, static
+        self._catalog = catalog
+        self._topology = topology
+        self._static = static
 
     async def kinds(self, specs: Sequence[Spec]) -> Mapping[Key, ClusterKind]:
         """Return the cluster kind of each workload in `specs`, or UNKNOWN if it cannot be determined yet."""
@@ -50,7 +52,9 @@ class Validator:
         self, plugins: Plugins, destinations: ClusterKinds | None = None, elsewhere: Elsewhere = all_here
     ) -> None:
         """Without `destinations`, only the limits common to all cluster kinds are checked."""
-        self._plugins, self._destinations, self._elsewhere = plugins, destinations, elsewhere
+        self._plugins = plugins
+        self._destinations = destinations
+        self._elsewhere = elsewhere
 
     async def check(self, parsed: Sequence[ParsedSpec], before: Sequence[Fault] = ()) -> None:
         """Raise InvalidError with the faults in `before` and those of all specs. A missing plugin is a fault."""

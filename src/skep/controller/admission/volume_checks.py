@@ -169,7 +169,8 @@ class VolumeChecks:
 
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
         """What each object's plan says about data. It repeats nothing that was true of the stored spec."""
-        found, read = {}, await self._clusters(requests)
+        found = {}
+        read = await self._clusters(requests)
         for one, cluster in read:
             found[one.key] = await self._policy_notes(one, cluster, _beside(cluster, read))
             found[one.key] += await self._access_notes(one, cluster) if found[one.key] else ()
@@ -198,9 +199,13 @@ class VolumeChecks:
         names = (*request.pruned, *(spec.name for spec in request.workloads))
         specs = (*request.workloads, *(cluster.stored[name] for name in names if name in cluster.stored))
         volumes = {mount.source for spec in specs for mount in spec.mounts}
-        before, after, now_s = [*cluster.stored.values()], cluster.after(beside), self.clock.wall_s()
-        stack, pins = request.key.name, ClusterFacts(after, cluster.engines, cluster.sites).pins
-        old, new = promise_of(stack, request.earlier, before, pins), promise_of(stack, request.contents, after, pins)
+        before = [*cluster.stored.values()]
+        after = cluster.after(beside)
+        now_s = self.clock.wall_s()
+        stack = request.key.name
+        pins = ClusterFacts(after, cluster.engines, cluster.sites).pins
+        old = promise_of(stack, request.earlier, before, pins)
+        new = promise_of(stack, request.contents, after, pins)
         members = [member.volume for member in new.data.members] if new else []
         sizes = {volume: self.pins.transfers.of(cluster.name, volume).size_bytes for volume in members}
         sets = await self.pins.set_policies(cluster.name)

@@ -61,11 +61,16 @@ class Courier:
     """Call `run` for a receiver of messages, and `beat` for a heartbeat."""
 
     def __init__(self, receiver: Receiver, parts: CourierParts) -> None:
-        self.receiver, self._parts, self._clock = receiver, parts, parts.clock
+        self.receiver = receiver
+        self._parts = parts
+        self._clock = parts.clock
         self._outbox = Outbox()
         self._stored: Outbox | None = None
-        self._saving, self._has_message, self._retry = asyncio.Lock(), asyncio.Event(), asyncio.Event()
-        self._is_failing = self._is_store_failing = False
+        self._saving = asyncio.Lock()
+        self._has_message = asyncio.Event()
+        self._retry = asyncio.Event()
+        self._is_failing = False
+        self._is_store_failing = False
 
     async def run(self, outbox: Outbox, newest_event: int) -> None:
         """Continue a stored outbox. A crash frees the numbers of unstored events, and new topics have no past."""
@@ -89,7 +94,8 @@ class Courier:
     async def _collect_results(self) -> None:
         if not {Topic.DEPLOYS, Topic.JOBS}.intersection(self.receiver.on):
             return
-        before, events = self._outbox, self._parts.event_log.since(self._outbox.cursor)
+        before = self._outbox
+        events = self._parts.event_log.since(self._outbox.cursor)
         found, deploying = await self._parts.results.find(before.on, events, before.deploying, self._clock.wall_s())
         if events and self._stored and (unread := events[0].seq - before.cursor - 1):
             log.warning("events expired before alerts read them: raise events_kept", events=unread)
@@ -98,7 +104,8 @@ class Courier:
         )
 
     def _decide(self) -> None:
-        monitor, alerts = self._parts.monitor, [one.alert for one in self._outbox.watched]
+        monitor = self._parts.monitor
+        alerts = [one.alert for one in self._outbox.watched]
         ruled_out = {one.id for one in alerts if monitor.rules_out(one.id, one.kind, one.name, one.cluster)}
         findings = Findings(monitor.known_problems, ruled_out, self._clock.wall_s())
         outbox = watch(self._outbox, self.receiver, findings)
@@ -121,7 +128,8 @@ class Courier:
                     log.warning("cannot store an outbox", receiver=self.receiver.name, error=str(error))
                 self._is_store_failing = True
             else:
-                self._stored, self._is_store_failing = outbox, False
+                self._stored = outbox
+                self._is_store_failing = False
 
     # --- Sending
 

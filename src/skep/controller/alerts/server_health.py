@@ -17,7 +17,8 @@ from skep.store.documents import WRITE_TEST_PATH
 ALERTS = "alerts"
 """The name of the couriers' work."""
 
-FAILING_S, QUIET_S = 30.0, 15.0
+FAILING_S = 30.0
+QUIET_S = 15.0
 """Writes that keep failing for FAILING_S are a problem, until none has failed for QUIET_S.
 
 One success proves little: a full disk may still take a small write.
@@ -35,9 +36,14 @@ class ServerHealth:
         controller: str,
         publish: Callable[[str, Sequence[ProblemView]], None],
     ) -> None:
-        self._store, self._supervisor, self._clock = store, supervisor, clock
-        self._controller, self._publish, self._alarm = controller, publish, Alarm(clock)
-        self._first_s, self._last_s = math.inf, -math.inf
+        self._store = store
+        self._supervisor = supervisor
+        self._clock = clock
+        self._controller = controller
+        self._publish = publish
+        self._alarm = Alarm(clock)
+        self._first_s = math.inf
+        self._last_s = -math.inf
         """The monotonic times of the first and the last of the writes that have failed lately."""
         store.listeners.append(self._note_failure)
 
@@ -68,7 +74,8 @@ class ServerHealth:
         return False
 
     def _note_failure(self, error: str) -> None:
-        was_failing, self._last_s = self.is_store_failing, self._clock.monotonic_s()
+        was_failing = self.is_store_failing
+        self._last_s = self._clock.monotonic_s()
         self._first_s = min(self._first_s, self._last_s)
         if self.is_store_failing and not was_failing:
             since_s = self._clock.wall_s() - (self._last_s - self._first_s)

@@ -15,10 +15,13 @@ from skep.store.documents import BACKUP_SCHEDULES_PATH
 class BackupSchedules(Schedules):
     """They go by `cluster/volume`. `Transfers` skips overlaps, and nothing suspends a backup."""
 
-    path, title = BACKUP_SCHEDULES_PATH, "backup schedules"
+    path = BACKUP_SCHEDULES_PATH
+    title = "backup schedules"
 
     def __init__(self, policies: Policies, transfers: Transfers, holds: Holds) -> None:
-        self._policies, self._transfers, self._holds = policies, transfers, holds
+        self._policies = policies
+        self._transfers = transfers
+        self._holds = holds
         self._known: dict[str, tuple[str, str]] = {}
 
     def attach(self, scheduler: Scheduler) -> None:
@@ -27,7 +30,8 @@ class BackupSchedules(Schedules):
     async def unannounced(self) -> Collection[str]:
         covered = (await self._policies.all()).items()
         now = {name: (one.policy.schedule, one.policy.timezone) for name, one in covered if one.policy.schedule}
-        before, self._known = self._known, now
+        before = self._known
+        self._known = now
         return sorted({name for name, _ in before.items() ^ now.items()})
 
     async def find(self, name: str) -> Schedule | None:

@@ -18,10 +18,12 @@ SETUP_S = 3600.0
 class DoctorSchedules(Schedules):
     """They go by cluster. A checkup can be repeated, so its due time is stored after it."""
 
-    path, title = DOCTOR_SCHEDULES_PATH, "checkups"
+    path = DOCTOR_SCHEDULES_PATH
+    title = "checkups"
 
     def __init__(self, doctor: Doctor) -> None:
-        self._doctor, self._records = doctor, doctor.records
+        self._doctor = doctor
+        self._records = doctor.records
         self._began_s = doctor.clock.monotonic_s()
 
     def attach(self, scheduler: Scheduler) -> None:

@@ -39,11 +39,16 @@ class _Declared:
 class MaintenanceSchedules(Schedules):
     """They go by group. As a leader task, it starts the rounds of the waiting due times."""
 
-    path, title = MAINTENANCE_SCHEDULES_PATH, "maintenance schedules"
+    path = MAINTENANCE_SCHEDULES_PATH
+    title = "maintenance schedules"
 
     def __init__(self, catalog: SpecCatalog, hosts: HostGroups, rounds: Rounds, clock: Clock) -> None:
-        self._catalog, self._hosts, self._rounds, self._clock = catalog, hosts, rounds, clock
-        self._records, self.alarm = rounds.records, Alarm(clock)
+        self._catalog = catalog
+        self._hosts = hosts
+        self._rounds = rounds
+        self._clock = clock
+        self._records = rounds.records
+        self.alarm = Alarm(clock)
         self._errors: dict[str, str] = {}
         """Why the round of each waiting group could not be planned."""
         self._records.listeners.append(self.alarm.ring)
@@ -65,7 +70,8 @@ class MaintenanceSchedules(Schedules):
     async def find(self, name: str) -> Schedule | None:
         if (declared := await self._declared(name)) is None:
             return None
-        document, policy = declared.document, declared.policy
+        document = declared.document
+        policy = declared.policy
         changed_s = document.history[0].when_s if document.history else math.inf
         last = self._records.of(declared.cluster).due(name)
         start = ScheduleStart(document.uid, policy.schedule, policy.timezone, changed_s)
@@ -114,8 +120,10 @@ class MaintenanceSchedules(Schedules):
 
     async def _start(self, due: Due, declared: _Declared) -> str:
         """Start the round, or let it wait. Returns why it will never start, or ""."""
-        policy, last = declared.policy, self._records.of(declared.cluster).last
-        state, end_s = last.round.state if last else None, due.due_s + policy.window_s
+        policy = declared.policy
+        last = self._records.of(declared.cluster).last
+        state = last.round.state if last else None
+        end_s = due.due_s + policy.window_s
         if declared.document.paused:
             return f"the group was paused {paused_by(declared.document)}"
         if due.due_s < self._rounds.driver.restored_s:
@@ -128,7 +136,8 @@ class MaintenanceSchedules(Schedules):
             return f"{self._errors.pop(due.group, 'skep was not running')} until its window closed"
         if state in (RoundState.STOPPED, RoundState.RUNNING):
             return ""
-        why, force = f"group {due.group}", policy.allow_outages
+        why = f"group {due.group}"
+        force = policy.allow_outages
         request = RoundRequest(
             declared.cluster, policy.work, WHO, why, force=force, group=due.group, window_end_s=end_s
         )

@@ -21,10 +21,15 @@ from skep.store.documents import SCHEDULES_PATH, SpecDocument
 class RunSchedules(Schedules):
     """They go by the name of the workload."""
 
-    path, title = SCHEDULES_PATH, "job schedules"
+    path = SCHEDULES_PATH
+    title = "job schedules"
 
     def __init__(self, catalog: SpecCatalog, runs: Runs, status: Status, holds: Holds, clock: Clock) -> None:
-        self._catalog, self._runs, self._status, self._holds, self._clock = catalog, runs, status, holds, clock
+        self._catalog = catalog
+        self._runs = runs
+        self._status = status
+        self._holds = holds
+        self._clock = clock
 
     def attach(self, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
@@ -83,7 +88,8 @@ class RunSchedules(Schedules):
 
     async def review(self, name: str, start: ScheduleStart | None) -> float:
         """A failure explains why a job is overdue, so it has one of the two problems."""
-        problem, late_s = None, math.inf
+        problem = None
+        late_s = math.inf
         if start:
             history = await self._runs.history(name)
             problem = run_problem(history.runs)
@@ -92,6 +98,7 @@ class RunSchedules(Schedules):
             if self._holds.excuses(late_s):
                 late_s = self._clock.wall_s() + CLOCK_CHECK_S
             elif late_s <= self._clock.wall_s():
-                problem, late_s = overdue_problem(name, history, late_s), math.inf
+                problem = overdue_problem(name, history, late_s)
+                late_s = math.inf
         self._status.monitor.set_problems(f"runs of {name}", [problem] if problem else [])
         return late_s

@@ -79,7 +79,10 @@ class Scheduler:
     def __init__(
         self, store: LeaderStore, schedules: Schedules, pause: SitePause, supervisor: Supervisor, clock: Clock
     ) -> None:
-        self._schedules, self.pause, self._supervisor, self._clock = schedules, pause, supervisor, clock
+        self._schedules = schedules
+        self.pause = pause
+        self._supervisor = supervisor
+        self._clock = clock
         self._starts = Documents(store, schedules.path, ScheduleStart, is_disposable=True)
         self._wake_s: dict[str, float] = {}
         """The wall time at which each schedule is looked at again."""

@@ -20,10 +20,14 @@ from skep.store.documents import STACK_SCHEDULES_PATH
 class StackSchedules(Schedules):
     """They go by `schedule_name`. `StackTransfers` skips a due time that meets a transfer of its own kind."""
 
-    path, title = STACK_SCHEDULES_PATH, "stack schedules"
+    path = STACK_SCHEDULES_PATH
+    title = "stack schedules"
 
     def __init__(self, policies: Policies, transfers: StackTransfers, holds: Holds, clock: Clock) -> None:
-        self._policies, self._transfers, self._holds, self._clock = policies, transfers, holds, clock
+        self._policies = policies
+        self._transfers = transfers
+        self._holds = holds
+        self._clock = clock
         self._records = transfers.records
         self._known: set[tuple[str, str, str]] = set()
         self._starting = defaultdict[str, asyncio.Lock](asyncio.Lock)
@@ -39,7 +43,8 @@ class StackSchedules(Schedules):
             for stack, covered in (await self._policies.stacks()).items()
             for kind, start in schedules_of(covered, self._records.of(stack)).items()
         }
-        before, self._known = self._known, now
+        before = self._known
+        self._known = now
         return sorted({name for name, _, _ in before ^ now})
 
     async def _named(self, name: str) -> tuple[CoveredStack | None, StackTransferKind]:

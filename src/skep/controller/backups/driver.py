@@ -51,8 +51,12 @@ class Driver:
         wake: Callable[[Key], None],
         supervisor: Supervisor,
     ) -> None:
-        self._records, self._places, self._jobs = records, places, jobs
-        self._event_log, self._clock, self._wake = event_log, clock, wake
+        self._records = records
+        self._places = places
+        self._jobs = jobs
+        self._event_log = event_log
+        self._clock = clock
+        self._wake = wake
         self._tasks = KeyedTasks(supervisor, "transfers", self._step, self._after_error)
         self._is_shared = False
         records.listeners.append(lambda cluster, volume: self._attend())
@@ -152,13 +156,15 @@ class Driver:
 
     def _completed(self, stored: StoredTransfer, work: _Work, facts: Facts) -> Facts:
         others = [one for one in self._records.unfinished() if one.transfer != stored.transfer]
-        idle_s, term = work.idle_s, self._records.term
+        idle_s = work.idle_s
+        term = self._records.term
         new = [other.repository for other in self._records.reservations() if other.creates_repository]
         return replace(facts, now_s=self._clock.wall_s(), term=term, idle_s=idle_s, others=others, being_created=new)
 
     async def _decide(self, stored: StoredTransfer, work: _Work, facts: Facts) -> bool:
         """Store the next state. Returns True if there is none yet, so that the present one is to be carried out."""
-        transfer, waits = stored.transfer, list[Wait]()
+        transfer = stored.transfer
+        waits: list[Wait] = []
 
         def advanced(now: StoredTransfer) -> StoredTransfer:
             turn = steps.advance(now, self._completed(now, work, facts)) if now == stored else now
@@ -209,7 +215,9 @@ class Driver:
 
         It stays until no late request can create it again. One that writes to a volume stays until its end is certain.
         """
-        transfer, order, writes = stored.transfer, orders.order_of(stored, job), job.step in orders.RESTORES
+        transfer = stored.transfer
+        order = orders.order_of(stored, job)
+        writes = job.step in orders.RESTORES
         if not await self._has_cluster(transfer):
             return None
         is_overdue = not (writes or transfer.is_active) and self._clock.wall_s() - transfer.ended_s > steps.END_S
@@ -233,8 +241,10 @@ def _key(transfer: Transfer) -> str:
 
 def _progress(stored: StoredTransfer, wait: Wait, jobs: Mapping[str, JobState | None]) -> Progress:
     """The total of a restore's job grows while it compares files, so the snapshot's size counts until it is reached."""
-    step, states = stored.transfer.step, [one for one in jobs.values() if one]
-    done, total = sum(one.done_bytes for one in states), sum(one.total_bytes for one in states)
+    step = stored.transfer.step
+    states = [one for one in jobs.values() if one]
+    done = sum(one.done_bytes for one in states)
+    total = sum(one.total_bytes for one in states)
     if step is Step.READ or (total and step in (Step.FIRST_RESTORE, Step.RESTORE)):
         volumes = {job.volume for job in stored.jobs}
         total = max(total, sum(one.size_bytes or 0 for one in stored.cargo if one.volume in volumes))

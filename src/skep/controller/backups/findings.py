@@ -28,7 +28,8 @@ class Findings:
 
     async def note(self, repository: Repository, order: Order, state: JobState) -> None:
         """This can be repeated. An unreadable record stops only the repository's upkeep, which reports it."""
-        failure, now_s = state.outcome if isinstance(state.outcome, Failure) else None, self.clock.wall_s()
+        failure = state.outcome if isinstance(state.outcome, Failure) else None
+        now_s = self.clock.wall_s()
         new = UpkeepRecord(repository.name, now_s)
         with suppress(RefusedError):
             if failure and failure.cause is Cause.DAMAGED:

@@ -34,8 +34,12 @@ class TransferGuard:
     def __init__(
         self, backend: Backend, marks: Marks, topology: Topology, clock: Clock, wake: Callable[[Key], None]
     ) -> None:
-        self._backend, self._topology, self._clock, self._wake = backend, topology, clock, wake
-        self._marks, self._records = marks, marks.records
+        self._backend = backend
+        self._topology = topology
+        self._clock = clock
+        self._wake = wake
+        self._marks = marks
+        self._records = marks.records
         self._halted: dict[Key, tuple[str, WorkloadSpec, Halt]] = {}
         self._records.listeners.append(self._wake_released)
 
@@ -64,7 +68,8 @@ class TransferGuard:
 
     async def _halt(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Halt | None:
         """An expiry is stored before the workload starts, so the transfer cannot move the pin after that."""
-        spec, cluster = spec_of(document.spec), record.made_in or self._topology.cluster_of(document, world)
+        spec = spec_of(document.spec)
+        cluster = record.made_in or self._topology.cluster_of(document, world)
         assert isinstance(spec, WorkloadSpec)
         if document.removed or must_not_run(document) or not cluster or not self._halt_of(cluster, spec):
             return None

@@ -13,7 +13,8 @@ from skep.model.stack_transfers import StoredStackTransfer
 from skep.model.transfers import StoredTransfer
 from skep.ports import Clock
 
-POLL_MIN_S, POLL_MAX_S = 0.05, 2.0
+POLL_MIN_S = 0.05
+POLL_MAX_S = 2.0
 """A step is observed after a twentieth of its age, within these limits. No event reports the end of a task."""
 
 CLEANUP_MAX_S = 30.0
@@ -51,7 +52,8 @@ class JobWork(Generic[Stored]):
     def begin_turn(self, stored: Stored, stage: object) -> None:
         self.stored = stored
         if stage != self.stage:
-            self.stage, self.done_bytes = stage, 0
+            self.stage = stage
+            self.done_bytes = 0
             self.stage_s = self.progress_s = self.clock.monotonic_s()
 
     def note_progress(self) -> None:

@@ -25,7 +25,10 @@ class Marks:
     """UnavailableError and NotReadyError mean that the cluster cannot be seen now."""
 
     def __init__(self, pins: Pins, jobs: Jobs, clock: Clock, *, has_repositories: bool) -> None:
-        self._pins, self._jobs, self._clock, self._has_repositories = pins, jobs, clock, has_repositories
+        self._pins = pins
+        self._jobs = jobs
+        self._clock = clock
+        self._has_repositories = has_repositories
         self.records = pins.transfers
         self._job_labels = {CONTROLLER_LABEL: jobs.controller, VOLUME_LABEL: ""}
         self._recalled: set[tuple[str, str]] = set()

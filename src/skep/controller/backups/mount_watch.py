@@ -35,8 +35,13 @@ class MountWatch:
         publish: Callable[[str, Sequence[ProblemView]], None],
         interval_s: float,
     ) -> None:
-        self._mounts, self._pins, self._clusters, self._clock = mounts, pins, clusters, clock
-        self._publish, self._interval_s, self.alarm = publish, interval_s, Alarm(clock)
+        self._mounts = mounts
+        self._pins = pins
+        self._clusters = clusters
+        self._clock = clock
+        self._publish = publish
+        self._interval_s = interval_s
+        self.alarm = Alarm(clock)
         self._found: dict[str, list[UnsavedFiles]] = {}
         self._jobs: dict[str, dict[str, tuple[float, float]]] = {}
         """By cluster and container, the monotonic times of its first and its next job."""
@@ -70,10 +75,10 @@ class MountWatch:
 
     def _take_due(self, cluster: str, containers: Sequence[LiveContainer]) -> set[str]:
         """Return the IDs of the containers whose job is due, and schedule their next one."""
-        before, now_s = self._jobs.get(cluster, {}), self._clock.monotonic_s()
-        self._jobs[cluster] = jobs = {
-            container.id: before.get(container.id, (now_s, now_s)) for container in containers
-        }
+        before = self._jobs.get(cluster, {})
+        now_s = self._clock.monotonic_s()
+        jobs = {container.id: before.get(container.id, (now_s, now_s)) for container in containers}
+        self._jobs[cluster] = jobs
         due = {id: first_s for id, (first_s, next_s) in jobs.items() if next_s <= now_s}
         jobs |= {
             id: (first_s, now_s + min(self._interval_s, max(LIST_S, now_s - first_s))) for id, first_s in due.items()

@@ -171,14 +171,16 @@ class Places:
 
     async def _dependants(self, stored: StoredTransfer) -> tuple[Dependant, ...]:
         """A user of the volumes may belong to another stack."""
-        users, graph = await self._declared(replace(stored, dependants=())), dict[str, tuple[Dependency, ...]]()
+        users = await self._declared(replace(stored, dependants=()))
+        graph: dict[str, tuple[Dependency, ...]] = {}
         for stack in sorted({user.spec.stack.stack for user in users.values() if user.spec.stack}):
             if (document := await self.catalog.get(Key(Kind.STACK, stack))) and not document.fault:
                 graph.update(turns.graph_of(running_revisions(document)))
         return turns.dependants_of(users, graph)
 
     async def _declared(self, stored: StoredTransfer) -> dict[str, _Declared]:
-        found, cluster = {}, stored.transfer.cluster
+        found = {}
+        cluster = stored.transfer.cluster
         for document in await self.catalog.list(Kind.WORKLOAD):
             spec = spec_of(document.spec)
             if not (isinstance(spec, WorkloadSpec) and (spec.mounts or spec.stack) and concerns(stored, spec)):
@@ -190,7 +192,8 @@ class Places:
         return found
 
     async def _user(self, stored: StoredTransfer, document: SpecDocument, spec: WorkloadSpec) -> User:
-        record, seen = await self.observations.record(document.key), self.observations.seen(document.key)
+        record = await self.observations.record(document.key)
+        seen = self.observations.seen(document.key)
         is_foreign = bool(document.fault) or is_taken_over(document, record)
         has_replicas = not document.removed and (bool(spec.count) or spec.mode == "global")
         should_run = has_replicas and not stopped_by(document) and not is_foreign
@@ -209,7 +212,8 @@ class Places:
 
     def _damaged(self, stored: StoredTransfer) -> list[StoredTransfers]:
         """The volumes on which no service starts, even after this transfer."""
-        transfer, records = stored.transfer, self.pins.transfers
+        transfer = stored.transfer
+        records = self.pins.transfers
         marked = [document for document in records.open(transfer.cluster) if document.damage]
         others = (document for document in marked if document.volume not in transfer.volumes)
         return marked if stored.outcome else [one for one in others if records.of(one.cluster, one.volume).damage]
@@ -223,9 +227,12 @@ class Places:
             yield from (User(run.name, is_busy=True) for run in earlier)
 
     async def _on_swarm(self, stored: StoredTransfer, declared: Mapping[str, _Declared]) -> Sight:
-        transfer, nodes = stored.transfer, watched_nodes(stored)
-        volumes, data = transfer.volumes, await self.read(transfer.cluster, transfer.volumes, declared)
-        is_backup, guarded = transfer.kind is TransferKind.BACKUP, {*guarded_volumes(stored)}
+        transfer = stored.transfer
+        nodes = watched_nodes(stored)
+        volumes = transfer.volumes
+        data = await self.read(transfer.cluster, transfer.volumes, declared)
+        is_backup = transfer.kind is TransferKind.BACKUP
+        guarded = {*guarded_volumes(stored)}
         services = [one for one in data.services if guarded.intersection(local_volumes(one.spec, written=is_backup))]
         found = [pin for volume in volumes if (pin := site_of(data, volume).pin)]
         pins = {pin.volume: pin.node_id for pin in found}
@@ -272,13 +279,16 @@ class Places:
     async def _on_engine(self, stored: StoredTransfer, declared: Mapping[str, _Declared]) -> Sight:
         [source] = watched_nodes(stored)
         containers = _mounting(await self.static.engine(stored.transfer.cluster, source).containers({}), stored)
-        users, marks = {name: one.user for name, one in declared.items()}, set()
+        users = {name: one.user for name, one in declared.items()}
+        marks = set()
         for one in containers:
-            name, runs = one.labels.get(WORKLOAD_LABEL) or self._adopter(one, declared), one.state not in _ENDED
+            name = one.labels.get(WORKLOAD_LABEL) or self._adopter(one, declared)
+            runs = one.state not in _ENDED
             if RUN_LABEL in one.labels:
                 users[one.name] = User(one.name, is_active=runs, is_busy=runs)
             elif name in declared:
-                user, restart = users[name], with_restart(declared[name].spec).restart
+                user = users[name]
+                restart = with_restart(declared[name].spec).restart
                 is_up = one.state == "running" and one.health in ("", "healthy")
                 is_up = is_up or (restart.is_one_shot and one.state == "exited" and stored.transfer.step is Step.START)
                 users[name] = replace(
@@ -328,7 +338,8 @@ def _service_user(
     nodes: Collection[str],
     pins: Mapping[str, str],
 ) -> User:
-    tasks, own = data.tasks_of(service), declared.get(service.name)
+    tasks = data.tasks_of(service)
+    own = declared.get(service.name)
     left = [task for task in unended(service, tasks) if task.node_id in nodes or not task.node_id]
     homes = {pins[volume] for volume in local_volumes(service.spec, written=True) if volume in pins}
     is_up = any(task.runs and (not homes or task.node_id in homes) for task in tasks)

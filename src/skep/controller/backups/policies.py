@@ -20,7 +20,9 @@ class Policies:
     """`listeners` are called whenever the policies may have changed."""
 
     def __init__(self, catalog: SpecCatalog, topology: Topology, pins: Pins) -> None:
-        self._catalog, self._topology, self._pins = catalog, topology, pins
+        self._catalog = catalog
+        self._topology = topology
+        self._pins = pins
         self._stacks: set[str] = set()
         self._declaring: dict[Key, SpecDocument] = {}
         self._found: Mapping[str, CoveredVolume] | None = {}
@@ -79,7 +81,8 @@ class Policies:
                 if declared or not services_of(name, here.values()):
                     here |= {spec.name: spec for spec in wanted_workloads(document.spec, cluster).values()}
                 data = members_of(name, policy, [*here.values()], await self._pins.stored(cluster))
-                services, changed_s = services_of(name, here.values()), document.history[0].when_s
+                services = services_of(name, here.values())
+                changed_s = document.history[0].when_s
                 found[name] = CoveredStack(cluster, name, policy, data.members, data.outside, services, changed_s)
         return found
 

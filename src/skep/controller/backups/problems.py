@@ -55,9 +55,16 @@ class BackupProblems:
         excuses: Callable[[float], bool],
         pause: SitePause,
     ) -> None:
-        self._store, self._policies, self._records, self._clock = store, policies, records, clock
-        self._publish, self._excuses, self.alarm = publish, excuses, Alarm(clock)
-        self._upkeep, self._repositories, self._pause = upkeep, repositories, pause
+        self._store = store
+        self._policies = policies
+        self._records = records
+        self._clock = clock
+        self._publish = publish
+        self._excuses = excuses
+        self.alarm = Alarm(clock)
+        self._upkeep = upkeep
+        self._repositories = repositories
+        self._pause = pause
         self._stacks = stacks
         stacks.listeners.append(self.alarm.ring)
         upkeep.listeners.append(self.alarm.ring)
@@ -83,7 +90,8 @@ class BackupProblems:
         starts = {name: await self._since_s(one) for name, one in covered.items() if one.policy.schedule}
         records = {name: self._records.of(one.cluster, one.volume) for name, one in covered.items()}
         records |= {full_name(one.cluster, one.volume): one for one in self._records.all()}
-        now_s, problems = self._clock.wall_s(), []
+        now_s = self._clock.wall_s()
+        problems = []
         for name, record in sorted(records.items()):
             policy = covered[name].policy if name in covered else None
             problems += volume_problems(record, policy, starts.get(name, now_s), now_s)

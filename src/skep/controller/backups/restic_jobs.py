@@ -50,12 +50,14 @@ PROBE_S = 45.0
 PROGRESS_S = 1.0
 """The least time between two reads of a running job's log."""
 
-POLL_MIN_S, POLL_MAX_S = 0.05, 2.0
+POLL_MIN_S = 0.05
+POLL_MAX_S = 2.0
 
 CLEANUP_S = 30.0
 """How long `run` waits for a job to stop, so that restic can give its lock back."""
 
-_STORED, _PASSING = "stored", "passing"
+_STORED = "stored"
+_PASSING = "passing"
 """Values of HELPER_LABEL. No document names a passing job, so the next term removes what a crash has left."""
 
 DISK = "-disk"
@@ -84,8 +86,12 @@ class ResticJobs:
         clock: Clock,
         rng: Random,
     ) -> None:
-        self._jobs, self.repositories, self._image, self._clock = jobs, repositories, image, clock
-        self.pause, self._rng = pause, rng
+        self._jobs = jobs
+        self.repositories = repositories
+        self._image = image
+        self._clock = clock
+        self.pause = pause
+        self._rng = rng
         self._progress: dict[str, tuple[float, JobState]] = {}
         self._swept: set[tuple[str, str]] = set()
         self._passing: dict[str, Order] = {}
@@ -110,7 +116,8 @@ class ResticJobs:
 
     async def observe(self, order: Order) -> JobState | None:
         """None if the job does not exist. A job that has an outcome and `may_run` must still be stopped."""
-        place, state = await self._place(order), None
+        place = await self._place(order)
+        state = None
         for driver in self._drivers(order, place).values():
             parts = await driver.observe()
             state = None if parts is None else await self._state(order, place, driver, parts)
@@ -193,7 +200,9 @@ class ResticJobs:
         return any(order.repository == repository and order.action == Prune() for order in self._passing.values())
 
     async def _follow(self, order: Order, limit_s: float) -> JobState:
-        state, exists, since_s = JobState(), False, self._clock.monotonic_s()
+        state = JobState()
+        exists = False
+        since_s = self._clock.monotonic_s()
         used = self._used_by(order)
         with suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
@@ -218,7 +227,8 @@ class ResticJobs:
 
     async def _sweep(self, order: Order) -> None:
         """Remove the passing jobs that a crash or a failed removal has left. A killed one would leave its lock."""
-        cluster, source = order.cluster, (await self._place(order)).source
+        cluster = order.cluster
+        source = (await self._place(order)).source
         if (cluster, source) in self._swept:
             return
         labels = {HELPER_LABEL: _PASSING, CONTROLLER_LABEL: self._jobs.controller}
@@ -240,7 +250,8 @@ class ResticJobs:
     # --- Places
 
     async def _place(self, order: Order) -> _Place:
-        cluster, static = order.cluster, self._jobs.static
+        cluster = order.cluster
+        static = self._jobs.static
         if static.has(cluster):
             seen = static.known(cluster)
             seen = await static.sight(cluster) if seen.kind is ClusterKind.UNKNOWN else seen
@@ -273,7 +284,8 @@ class ResticJobs:
         return order.candidate or self.repositories.get(order.repository)
 
     async def _on_engine(self, helper: Helper, source: str) -> Job:
-        order, repository = helper.order, helper.repository
+        order = helper.order
+        repository = helper.repository
         if repository and not repository.files:
             raise RejectedError(f"a plain Engine has no secrets: add `files` to [repositories.{repository.name}]")
         if read := read_volume(order.action):
@@ -282,7 +294,8 @@ class ResticJobs:
         return Job(order.cluster, container_body(helper), (source,))
 
     async def _on_swarm(self, helper: Helper, name: str) -> Job:
-        cluster, repository = helper.order.cluster, helper.repository
+        cluster = helper.order.cluster
+        repository = helper.repository
         async with self._jobs.manager(cluster) as manager:
             secrets, networks = await access_of(manager, repository) if repository else ({}, {})
             if repository and (fault := access_fault(repository, cluster, secrets, networks)):
@@ -298,13 +311,15 @@ class ResticJobs:
     async def _state(self, order: Order, place: _Place, driver: JobDriver, parts: Sequence[JobPart]) -> JobState:
         if not parts:
             return JobState()
-        part, repository = parts[0], self._used_by(order)
+        part = parts[0]
+        repository = self._used_by(order)
         if part.end is None:
             if part.has_started:
                 return await self._running(order, driver, part)
             closed = await self._jobs.closed_node(order.cluster, order.node) if part.detail and order.node else None
             return JobState(closed, detail=part.detail)
-        has_succeeded, action = part.end.state is RunState.SUCCEEDED, order.action
+        has_succeeded = part.end.state is RunState.SUCCEEDED
+        action = order.action
         log: Sequence[LogLine] = ()
         if restic_output.has_result(action) if has_succeeded else part.end.exit_code is not None:
             if part.task and (part.node is None or part.node.state == "down"):
@@ -315,7 +330,8 @@ class ResticJobs:
             outcome = restic_output.result(order, place.origin, part.node_name, log)
         else:
             outcome = restic_output.failure(order, repository, part.node_name, part.end, log)
-        id, backups_s = restic_output.repository_id(log), restic_output.backups_s(order, outcome, log)
+        id = restic_output.repository_id(log)
+        backups_s = restic_output.backups_s(order, outcome, log)
         sets = restic_output.sets_beside(outcome, log)
         return JobState(outcome, part.may_run, part.has_started, repository_id=id, backups_s=backups_s, sets=sets)
 

@@ -32,7 +32,9 @@ class BackupSearches:
     """A deploy's search runs in the background, and its result is stored. That of `skep volume pin` is neither."""
 
     def __init__(self, places: Places, jobs: ResticJobs, supervisor: Supervisor) -> None:
-        self._places, self._records, self._jobs = places, places.pins.transfers, jobs
+        self._places = places
+        self._records = places.pins.transfers
+        self._jobs = jobs
         self._tasks = KeyedTasks(supervisor, "searches for backups", self._step)
 
     def start(self, new: NewVolume) -> None:
@@ -64,7 +66,8 @@ class BackupSearches:
 
     async def before_pin(self, cluster: str, volumes: Sequence[str], node: Node) -> tuple[list[str], list[str]]:
         """The losses and notes of a user's pin of these new volumes. Before the deploy, any repository may be meant."""
-        specs, origin = await self._places.specs(cluster), (await self._places.clusters.state(cluster)).id
+        specs = await self._places.specs(cluster)
+        origin = (await self._places.clusters.state(cluster)).id
         policies = await self._places.pins.policies(cluster, specs)
         declared = {mount.source for spec in specs for mount in spec.mounts}
         asked = [

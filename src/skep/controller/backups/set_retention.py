@@ -57,7 +57,8 @@ class SetRetention:
         document = await self.catalog.get(Key(Kind.STACK, covered.name))
         if document is None or policy_of(document) != covered.policy:
             return None
-        record, keep = self.records.of(covered.name), covered.policy.keep
+        record = self.records.of(covered.name)
+        keep = covered.policy.keep
         if before.last_good and before.last_good.release and _previous_keep(document) != keep:
             keep = None
         read = {cargo.snapshot for stored in self.transfers.unfinished() for cargo in stored.cargo}

@@ -31,7 +31,9 @@ class StackCargo:
     """The transfer is stored with its first volume, and found by its cluster, stack and ID."""
 
     def __init__(self, places: Places, jobs: ResticJobs, clock: Clock) -> None:
-        self._places, self._jobs, self._clock = places, jobs, clock
+        self._places = places
+        self._jobs = jobs
+        self._clock = clock
         self.records = places.pins.transfers
 
     # --- Plans
@@ -63,12 +65,14 @@ class StackCargo:
         return CargoPlan(stack_cargo.plan_view(stored, sight, [*of_mounts, *notes]), stored.cargo, free)
 
     async def _routed(self, request: CargoRequest) -> tuple[CargoRequest, list[str]]:
-        cluster, volumes = request.cluster, [item.volume for item in request.cargo]
+        cluster = request.cluster
+        volumes = [item.volume for item in request.cargo]
         await self._places.marks.recall(cluster)
         survey, named = await self._places.survey(cluster, request.node)
         looks = (self._places.pins.look_for(cluster, volume, survey.data.nodes) for volume in volumes)
         seen = dict(zip(volumes, await asyncio.gather(*looks), strict=True))
-        request, unused = replace(request, cargo=stack_cargo.with_homes(request.cargo, survey)), []
+        request = replace(request, cargo=stack_cargo.with_homes(request.cargo, survey))
+        unused = []
         if request.kind is TransferKind.RESTORE:
             cargo, refusals = stack_cargo.with_targets(request, survey, named, seen)
         else:

@@ -45,8 +45,12 @@ class Transfers:
     """An empty `cluster` stands for the one that has the volume."""
 
     def __init__(self, places: Places, jobs: ResticJobs, event_log: EventLog, clock: Clock) -> None:
-        self._places, self._jobs, self._event_log, self._clock = places, jobs, event_log, clock
-        self.records, self._observations = places.pins.transfers, places.observations
+        self._places = places
+        self._jobs = jobs
+        self._event_log = event_log
+        self._clock = clock
+        self.records = places.pins.transfers
+        self._observations = places.observations
         self._changed = asyncio.Event()
         self.records.listeners.append(self._note_change)
 
@@ -94,7 +98,8 @@ class Transfers:
         if refusals:
             raise RefusedError("\n".join(refusals))
         stored, of_mounts = await self._places.stops.plan(stored, sight)
-        stored, notes = plans.with_constraints_first(stored, sight), list[str]()
+        stored = plans.with_constraints_first(stored, sight)
+        notes: list[str] = []
         if request.kind is TransferKind.RESTORE:
             stored, notes = await self._probe_restore(stored, request, sight)
         elif request.kind is TransferKind.MOVE and probe:
@@ -127,7 +132,8 @@ class Transfers:
         return (await self._places.pins.policies(cluster, await self._places.specs(cluster))).get(volume)
 
     async def _listings(self, transfer: Transfer, request: TransferRequest, volume: str) -> _Listings:
-        cluster, policy = transfer.cluster, await self._policy(transfer.cluster, volume)
+        cluster = transfer.cluster
+        policy = await self._policy(transfer.cluster, volume)
         more = plans.repositories_with(request, policy, self.records.of(cluster, volume), self._jobs.repositories)
         names = dict.fromkeys((transfer.repository, *more))
         found = await asyncio.gather(*(self._snapshots(cluster, one, volume, transfer.target_id) for one in names))
@@ -191,7 +197,8 @@ class Transfers:
 
     async def _record(self, request: TransferRequest, cluster: str, state: TransferState, why: str) -> Transfer:
         """Store a due time that gets no steps."""
-        policy, now_s = await self._policy(cluster, request.volume), self._clock.wall_s()
+        policy = await self._policy(cluster, request.volume)
+        now_s = self._clock.wall_s()
         bare = plans.bare_transfer(request, cluster, request.repository or (policy.to if policy else ""), now_s)
         ended = replace(bare, state=state, step=Step.DONE, ended_s=now_s)
         is_failed = state is TransferState.FAILED
@@ -199,7 +206,8 @@ class Transfers:
         return await self._add(request, StoredTransfer(ended))
 
     async def _add(self, request: TransferRequest, stored: StoredTransfer) -> Transfer:
-        new, results = stored.transfer, list[tuple[Transfer, bool]]()
+        new = stored.transfer
+        results: list[tuple[Transfer, bool]] = []
 
         def added(document: StoredTransfers) -> StoredTransfers:
             if known := _repeated(request, document):
@@ -289,7 +297,8 @@ class Transfers:
         known = _known_snapshots(record)
         if stored:
             return replace(view, snapshots=tuple(one for one in known if one.repository in names))
-        snapshots, errors = list[SnapshotView](), []
+        snapshots: list[SnapshotView] = []
+        errors = []
         found = await asyncio.gather(*(self._snapshots(record.cluster, one, volume) for one in names))
         for name, listing in zip(names, found, strict=True):
             if isinstance(listing, Failure):

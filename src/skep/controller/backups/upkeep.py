@@ -45,8 +45,14 @@ class Upkeep:
         supervisor: Supervisor,
         clock: Clock,
     ) -> None:
-        self._policies, self._records, self._sets, self._jobs = policies, records, sets, jobs
-        self._event_log, self._supervisor, self._clock, self._documents = event_log, supervisor, clock, documents
+        self._policies = policies
+        self._records = records
+        self._sets = sets
+        self._jobs = jobs
+        self._event_log = event_log
+        self._supervisor = supervisor
+        self._clock = clock
+        self._documents = documents
         self._unsaved: dict[str, Callable[[UpkeepRecord], UpkeepRecord]] = {}
         self._yielding_s: dict[str, float] = {}
 
@@ -68,7 +74,8 @@ class Upkeep:
         if self._jobs.pause.is_on:
             return math.inf
         covered = await self._policies.using(name)
-        uses, now_s = self._uses(covered), self._clock.wall_s()
+        uses = self._uses(covered)
+        now_s = self._clock.wall_s()
 
         def current(record: UpkeepRecord | None) -> UpkeepRecord | None:
             record = record or (UpkeepRecord(name, now_s) if uses else None)
@@ -121,7 +128,8 @@ class Upkeep:
             del self._unsaved[name]
 
     async def _run_one(self, task: Task, orders: Sequence[Order]) -> Outcome:
-        covered, limit_s = task.uses[0].covered, upkeep.LIMITS_S[task.chore]
+        covered = task.uses[0].covered
+        limit_s = upkeep.LIMITS_S[task.chore]
         if task.subject and isinstance(covered, CoveredStack):
             outcome = await self._sets.run(covered, orders[0], limit_s)
         else:

@@ -70,7 +70,10 @@ class EventWatch:
         hear: Hear = _ignore_probe,
     ) -> None:
         self._hear = hear
-        self._wakeups, self._clusters, self._engines, self._clock = wakeups, clusters, engines, clock
+        self._wakeups = wakeups
+        self._clusters = clusters
+        self._engines = engines
+        self._clock = clock
         self._controller = controller
 
     async def run(self, plugins: Mapping[str, InstancePlugin], wake_all: Callable[[], None]) -> None:

@@ -36,8 +36,13 @@ class Identities:
         clock: Clock,
         publish: Callable[[str, Sequence[ProblemView]], None],
     ) -> None:
-        self._store, self._clusters, self._static, self._observations = store, clusters, static, observations
-        self._configured, self._clock, self._publish = configured, clock, publish
+        self._store = store
+        self._clusters = clusters
+        self._static = static
+        self._observations = observations
+        self._configured = configured
+        self._clock = clock
+        self._publish = publish
 
     async def begin(self, records: Collection[Record]) -> None:
         """Go by the stored IDs, so that no reconcile sees a second name.
@@ -73,7 +78,8 @@ class Identities:
         found = second_names(formed, declared, used)
         problems = [second_name_problem(name, first) for name, first in found.items() if name in used]
         self._publish("second names", problems)
-        before, static.second_names = static.second_names, {name: found[name] for name in sorted(found.keys() - used)}
+        before = static.second_names
+        static.second_names = {name: found[name] for name in sorted(found.keys() - used)}
         for name, first in sorted(before.items() ^ static.second_names.items()):
             if name not in before:
                 log.info("a cluster of the settings is a Swarm that has a name already", cluster=name, name=first)

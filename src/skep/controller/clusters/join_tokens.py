@@ -25,7 +25,8 @@ class TokenRotation:
     """Rotates issued tokens. The cluster's document lists their roles, so a pending rotation survives a restart."""
 
     def __init__(self, clusters: ClusterRegistry, clock: Clock) -> None:
-        self._clusters, self._clock = clusters, clock
+        self._clusters = clusters
+        self._clock = clock
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._joining: Counter[str] = Counter()
         self._awaited_s: dict[str, float] = {}

@@ -17,7 +17,8 @@ from skep.system.logs import log
 ANSWER_S = 25.0
 """Timeout for probing a manager. Without a leader, it blocks requests for up to 20 s."""
 
-TEST_NETWORK, TEST_ATTEMPTS = "skep-recovery-test", 3
+TEST_NETWORK = "skep-recovery-test"
+TEST_ATTEMPTS = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +43,9 @@ class Recovery:
     """Finds a surviving manager and recovers the Swarm from it. Caches nothing."""
 
     def __init__(self, clusters: ClusterRegistry, static: StaticClusters, engines: Engines) -> None:
-        self._clusters, self._static, self._engines = clusters, static, engines
+        self._clusters = clusters
+        self._static = static
+        self._engines = engines
 
     async def survivor(self, cluster: str, wanted: str) -> Survivor:
         """Return the manager `wanted`, or the only survivor. RefusedError if recovery is impossible or needless."""
@@ -76,7 +79,8 @@ class Recovery:
 
     async def check_networking(self, cluster: str, survivor: Survivor) -> None:
         """Raises RejectedError if Docker has lost its overlay networks in the recovery (semantics.md 4.8)."""
-        engine, cause = self._engines.engine(survivor.endpoint), ""
+        engine = self._engines.engine(survivor.endpoint)
+        cause = ""
         for _ in range(TEST_ATTEMPTS):
             try:
                 await engine.remove_network(TEST_NETWORK)  # an attempt without a response may have left it
@@ -92,7 +96,8 @@ class Recovery:
 
 def choose(outage: SwarmOutage, asked: Sequence[Asked], wanted: str) -> Survivor:
     """Choose the survivor. Docker does not report whose log is newest, so the user must choose among several."""
-    cluster, faults = outage.cluster, {failure.name: failure.fault for failure in outage.failures}
+    cluster = outage.cluster
+    faults = {failure.name: failure.fault for failure in outage.failures}
     if leading := [manager.name for manager in asked if manager.name not in faults]:
         raise RefusedError(
             f"there is nothing to recover: cluster {cluster} has a leader, {leading[0]}. If the other managers have "

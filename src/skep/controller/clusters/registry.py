@@ -80,7 +80,10 @@ class ClusterRegistry:
     def __init__(
         self, store: Store, engines: Engines, clock: Clock, changed: Callable[[str], None], static: StaticClusters
     ) -> None:
-        self._store, self._engines, self._clock, self._changed = store, engines, clock, changed
+        self._store = store
+        self._engines = engines
+        self._clock = clock
+        self._changed = changed
         self._static = static
         self._last_good: dict[str, tuple[str, float]] = {}
         self._patience_s: dict[str, float] = {}
@@ -104,7 +107,8 @@ class ClusterRegistry:
         without a Cluster could default to the wrong one. `joined_by` returns the cluster that a group's machines have
         joined, which stays the same when clusters are added.
         """
-        self._formers, self._joined_by = formers, joined_by
+        self._formers = formers
+        self._joined_by = joined_by
 
     async def begin(self, term: int) -> None:
         """Load the cluster names, and write under `term` from now on."""
@@ -174,7 +178,8 @@ class ClusterRegistry:
             raise NotFoundError(why)
         if not self._static.has(name):
             raise RefusedError(f"cluster {name} is formed by a group, which decides on its Swarm")
-        before, endpoints = self._static.swarm_id(name), [e.endpoint for e in self._static.known(name).engines]
+        before = self._static.swarm_id(name)
+        endpoints = [e.endpoint for e in self._static.known(name).engines]
         infos = dict(zip(endpoints, await asyncio.gather(*map(self._info, endpoints)), strict=True))
         if swarm_id == NO_SWARM_ID:
             _require_plain(name, infos)
@@ -245,7 +250,8 @@ class ClusterRegistry:
         last, asked_s = self._last_good.get(state.name, ("", 0.0))
         if last in {m.endpoint for m in state.managers} and self._clock.monotonic_s() - asked_s < TRUST_S:
             return self._engines.engine(last)
-        ask, round = partial(self._first_good, last, state), rounds.current()
+        ask = partial(self._first_good, last, state)
+        round = rounds.current()
         found = await (round.once((state.name, "manager"), ask) if round else ask())
         if isinstance(found, SwarmOutage):
             self._last_good.pop(state.name, None)
@@ -283,7 +289,8 @@ class ClusterRegistry:
         failures += [self._silence(state.name, names[endpoint], limit_s) for endpoint in silent]
         if self._static.has(state.name):
             failures += [failure for failure in self._static.failures(state.name) if failure.name not in names.values()]
-        outage = self.outages[state.name] = await self.outage_of(state, failures)
+        outage = await self.outage_of(state, failures)
+        self.outages[state.name] = outage
         return outage
 
     def _silence(self, cluster: str, manager: str, limit_s: float) -> ManagerFailure:

@@ -168,7 +168,8 @@ class _Cluster:
 
     def update(self, endpoint: _Endpoint, state: EngineState) -> None:
         if state != endpoint.state:
-            endpoint.state, self.sight = state, None
+            endpoint.state = state
+            self.sight = None
 
 
 class StaticClusters:
@@ -180,7 +181,9 @@ class StaticClusters:
     def __init__(
         self, static: Sequence[StaticCluster], engines: Engines, clock: Clock, changed: Callable[[str], None]
     ) -> None:
-        self._engines, self._clock, self._changed = engines, clock, changed
+        self._engines = engines
+        self._clock = clock
+        self._changed = changed
         self._turnstile = Turnstile()
         self._clusters = {c.name: _Cluster(c.name, e, ContainerLocations(e)) for c in static for e in [_endpoints(c)]}
         self.taken_over: set[str] = set()
@@ -212,18 +215,22 @@ class StaticClusters:
         cluster = self._cluster(name)
         if swarm_id == cluster.swarm_id:
             return
-        cluster.swarm_id, cluster.sight = swarm_id, None
+        cluster.swarm_id = swarm_id
+        cluster.sight = None
         for endpoint in cluster.endpoints.values():
             is_outside = endpoint.failure is not None and endpoint.failure.fault is ManagerFault.NO_SWARM
             if is_outside or endpoint.other_swarm or endpoint.state.cluster_id not in ("", swarm_id):
-                endpoint.due_s, endpoint.failed_probes, endpoint.other_swarm = -inf, 0, ""
+                endpoint.due_s = -inf
+                endpoint.failed_probes = 0
+                endpoint.other_swarm = ""
 
     def forget_swarm(self, name: str) -> None:
         """Let the next probes decide on the cluster's kind, as at the first start."""
         self.expect(name, "")
         cluster = self._cluster(name)
         for endpoint in cluster.endpoints.values():
-            endpoint.due_s, endpoint.failure = -inf, None
+            endpoint.due_s = -inf
+            endpoint.failure = None
             cluster.update(endpoint, EngineState(endpoint.state.source, endpoint.state.endpoint))
 
     def failures(self, name: str) -> list[ManagerFailure]:
@@ -289,7 +296,8 @@ class StaticClusters:
 
     def doubt(self, name: str, source: str, reason: str) -> None:
         """Mark an engine unreachable after a failed call or a broken event stream."""
-        cluster, endpoint = self._cluster(name), self._endpoint(name, source)
+        cluster = self._cluster(name)
+        endpoint = self._endpoint(name, source)
         if endpoint.silent_since_s is not None:
             return
         self._mark_unreachable(cluster, endpoint, reason, self._clock.monotonic_s())
@@ -328,7 +336,8 @@ class StaticClusters:
 
     def heard(self, name: str, source: str) -> None:
         """Record a successful call. An engine of unknown kind still needs a probe to become reachable."""
-        cluster, endpoint = self._cluster(name), self._endpoint(name, source)
+        cluster = self._cluster(name)
+        endpoint = self._endpoint(name, source)
         endpoint.heard_s = self._clock.monotonic_s()
         if endpoint.silent_since_s is None or not endpoint.state.heard:
             return
@@ -342,7 +351,8 @@ class StaticClusters:
 
     def silences(self, name: str) -> dict[str, float]:
         """Return how many seconds each unreachable engine has been unreachable."""
-        now_s, endpoints = self.now_s(), self._cluster(name).silent
+        now_s = self.now_s()
+        endpoints = self._cluster(name).silent
         return {s: now_s - e.silent_since_s for s, e in endpoints.items() if e.silent_since_s is not None}
 
     def losses(self, name: str) -> dict[str, float]:
@@ -364,7 +374,8 @@ class StaticClusters:
 
     def _probe(self, cluster: _Cluster, endpoint: _Endpoint) -> asyncio.Task[None] | None:
         """Start a probe if one is due. Returns the running probe if the caller should wait for it."""
-        known_silent, now_s = endpoint.failed_probes > 0, self._clock.monotonic_s()
+        known_silent = endpoint.failed_probes > 0
+        now_s = self._clock.monotonic_s()
         if endpoint.probe is None and now_s >= endpoint.due_s:
             endpoint.asked_s = now_s
             endpoint.probe = asyncio.create_task(self._ask(cluster, endpoint), name=f"ask {endpoint.state.endpoint}")
@@ -394,7 +405,8 @@ class StaticClusters:
             self._failed(cluster, endpoint, str(endpoint.failure))
         else:
             cluster.update(endpoint, state)
-            endpoint.due_s, endpoint.other_swarm = self._clock.monotonic_s() + TRUST_S, ""
+            endpoint.due_s = self._clock.monotonic_s() + TRUST_S
+            endpoint.other_swarm = ""
             self._mark_reachable(cluster, endpoint)
 
     def _failed(self, cluster: _Cluster, endpoint: _Endpoint, error: str, other_swarm: str = "") -> None:
@@ -414,14 +426,16 @@ class StaticClusters:
         _set_error(cluster, endpoint, error)
 
     def _mark_reachable(self, cluster: _Cluster, endpoint: _Endpoint) -> None:
-        endpoint.silent_since_s, endpoint.failed_probes = None, 0
+        endpoint.silent_since_s = None
+        endpoint.failed_probes = 0
         cluster.silent.pop(endpoint.state.source, None)
         endpoint.reasons.clear()
         cluster.update(endpoint, replace(endpoint.state, answers=True, lost=False, error=""))
 
     def _judge(self, cluster: _Cluster) -> None:
         """Update which engines are lost. This changes with time, even without a probe."""
-        now_s, endpoints = self._clock.monotonic_s(), cluster.endpoints
+        now_s = self._clock.monotonic_s()
+        endpoints = cluster.endpoints
         silences = [
             Silence(source, e.failed_probes, now_s - e.silent_since_s, e.state.lost)
             for source, e in cluster.silent.items()
@@ -430,7 +444,8 @@ class StaticClusters:
         loss = judge(silences, len(endpoints), cluster.brake, now_s)
         if loss.partitioned != cluster.partitioned:
             cluster.sight = None
-        cluster.partitioned, cluster.brake = loss.partitioned, loss.brake
+        cluster.partitioned = loss.partitioned
+        cluster.brake = loss.brake
         for source in loss.lost:
             if not endpoints[source].state.lost:
                 cluster.update(endpoints[source], replace(endpoints[source].state, lost=True))
@@ -444,7 +459,9 @@ class StaticClusters:
 
     def _announce(self, cluster: _Cluster) -> None:
         """Call `changed` if the cluster's state has changed, ignoring error texts."""
-        wakes, cluster.announcing, cluster.wakes = cluster.wakes, False, False
+        wakes = cluster.wakes
+        cluster.announcing = False
+        cluster.wakes = False
         self._judge(cluster)
         seen = _sight(cluster)
         shown = replace(seen, engines=tuple(replace(e, error="") if e.error else e for e in seen.engines))

@@ -71,7 +71,9 @@ class Topology:
         standing: Callable[[], Collection[str]] = frozenset,
         made_in: Callable[[Key], str] = _nowhere_yet,
     ) -> None:
-        self._plugins, self._standing, self._made_in = plugins, standing, made_in
+        self._plugins = plugins
+        self._standing = standing
+        self._made_in = made_in
         self._cache_key = object()
 
     def places(self, documents: Sequence[SpecDocument]) -> tuple[Place, ...]:
@@ -166,7 +168,8 @@ class Topology:
 
     def is_current(self, machine: InstanceDescription, spec: GroupSpec, before: SpecDocument) -> bool:
         """Whether a machine of the group `before` is up to date under `spec`, by the planner's rule."""
-        made, needs = made_of(machine.tags, spec, first_spec(before)), machine.tags.get(REPLACE_TAG, "")
+        made = made_of(machine.tags, spec, first_spec(before))
+        needs = machine.tags.get(REPLACE_TAG, "")
         return made == fingerprint(spec) or (bool(needs) and needs == self.replace_sha(spec))
 
     def replace_sha(self, spec: GroupSpec) -> str:

@@ -33,9 +33,16 @@ class Commands:
     """Every command may raise any SkepError: NotFoundError for an unknown key, ConflictError for another generation."""
 
     def __init__(self, intake: Intake, writer: SpecWriter, homes: GroupHomes, volumes: Volumes) -> None:
-        self._intake, self._writer, self._homes, self._volumes = intake, writer, homes, volumes
-        self._kinds, self._checks, self._topology = intake.kinds, intake.checks, intake.hosts.topology
-        self._catalog, self._event_log, self._observations = writer.catalog, writer.event_log, writer.observations
+        self._intake = intake
+        self._writer = writer
+        self._homes = homes
+        self._volumes = volumes
+        self._kinds = intake.kinds
+        self._checks = intake.checks
+        self._topology = intake.hosts.topology
+        self._catalog = writer.catalog
+        self._event_log = writer.event_log
+        self._observations = writer.observations
         self.on_applied: list[Callable[[Sequence[Spec]], Awaitable[None]]] = []
 
     # --- Apply
@@ -48,7 +55,8 @@ class Commands:
         The next reconcile flushes the events, so the caller waits for only one disk write.
         """
         admitted = await self._intake.admit(files, options)
-        specs, warnings = admitted.specs, await self._intake.check_images_and_hosts(admitted, options)
+        specs = admitted.specs
+        warnings = await self._intake.check_images_and_hosts(admitted, options)
         of_data = await self._intake.data_notes(admitted)
         await self._require_generations([spec.key for spec in specs], by, options.if_generations)
         apply = partial(self._apply_one, admitted, by, options)
@@ -134,7 +142,8 @@ class Commands:
         return await self._finished([await self._mark_deleted(key, by, again, leave) for key, leave in doomed.items()])
 
     async def _mark_deleted(self, key: Key, by: Caller, again: bool, leave: bool) -> ChangeView:
-        before, predictor = await self._catalog.require(key), self._writer.predictor
+        before = await self._catalog.require(key)
+        predictor = self._writer.predictor
         after = await self._catalog.mark_removed(key, self._writer.author(by), again=again, leave=leave)
         lost = predictor.lost_data(key, leave=after.leave)
         effects = await predictor.of_removal(before, leave=after.leave)
@@ -171,7 +180,8 @@ class Commands:
 
     async def free_files(self, files: Sequence[SourceFile], by: Caller) -> tuple[ChangeView, ...]:
         """Free the objects in the files, skipping missing ones. Frees none if one of them is being deleted."""
-        keys, changes = keys_in(files, by.if_generation), []
+        keys = keys_in(files, by.if_generation)
+        changes = []
         if going := sorted([str(key) for key in keys if (one := await self._catalog.get(key)) and one.removed]):
             raise RefusedError(f"deletion of {', '.join(going)} is already in progress; nothing was freed")
         for key in keys:
@@ -217,7 +227,8 @@ class Commands:
     async def pause(self, key: Key, by: Caller) -> ChangeView:
         """Pause rollouts, also those under way in a stack's workloads. Healing and scaling continue (W49)."""
         change = await self._pause(key, await self._observations.record(key), by)
-        document, owned = await self._catalog.require(key), await self._observations.owned_by(key)
+        document = await self._catalog.require(key)
+        owned = await self._observations.owned_by(key)
         for one in owned:
             record = await self._observations.record(one.key)
             if not one.removed and record.settled != one.generation:

@@ -31,8 +31,13 @@ class DryRuns:
     def __init__(
         self, intake: Intake, writer: SpecWriter, homes: GroupHomes, preview: Preview, lifecycle: Lifecycle
     ) -> None:
-        self._intake, self._writer, self._homes, self._preview = intake, writer, homes, preview
-        self._kinds, self._catalog, self._observations = intake.kinds, writer.catalog, writer.observations
+        self._intake = intake
+        self._writer = writer
+        self._homes = homes
+        self._preview = preview
+        self._kinds = intake.kinds
+        self._catalog = writer.catalog
+        self._observations = writer.observations
         self._lifecycle = lifecycle
 
     async def check(self, files: Sequence[SourceFile]) -> tuple[str, ...]:
@@ -43,7 +48,8 @@ class DryRuns:
         """Return the changes that `apply` would make."""
         existing = {document.key: document for document in await self._catalog.list()}
         admitted = await self._intake.admit(files, options)
-        specs, warnings = admitted.specs, await self._intake.check_images_and_hosts(admitted, options)
+        specs = admitted.specs
+        warnings = await self._intake.check_images_and_hosts(admitted, options)
         await self._observations.refresh(*(spec.key for spec in specs if spec.key in existing))
         worlds = await self._preview.worlds(specs, options)
         plans = [await self._homes.planned(await admitted.candidates[spec.key].plan(worlds), spec) for spec in specs]
@@ -60,7 +66,8 @@ class DryRuns:
 
     async def available(self, key: Key) -> tuple[str, ...]:
         """Return the commands that apply to the object now. Calls no engine."""
-        document, kind = await self._catalog.require(key), self._kinds[key.kind]
+        document = await self._catalog.require(key)
+        kind = self._kinds[key.kind]
         stands_alone = document.owner is None
         if document.removed or document.fault:
             return ("apply", "delete") if stands_alone and not document.removed else ()
@@ -95,7 +102,8 @@ class DryRuns:
             await self._writer.require_generation(key, request.if_generation)
         existing = [key for key in keys if await self._catalog.get(key)]
         await self._observations.refresh(*existing)
-        checks, topology = self._intake.checks, self._intake.hosts.topology
+        checks = self._intake.checks
+        topology = self._intake.hosts.topology
         doomed = await to_delete(set(existing), checks, topology, cascade=request.cascade, dissolve=request.dissolve)
         return tuple([await self._deletion(one, leave) for one, leave in doomed.items()])
 
@@ -103,7 +111,8 @@ class DryRuns:
         kind = self._kinds[document.key.kind]
         match request.command:
             case "scale":
-                update, owner = await kind.scaled(document, request.count), document.owner
+                update = await kind.scaled(document, request.count)
+                owner = document.owner
                 plan = _noted(await self._preview.of_update(document, update.spec), *update.notes)
                 return _noted(plan, f"the next deploy of stack {owner.stack} can reset the count") if owner else plan
             case "rollback":

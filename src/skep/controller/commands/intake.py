@@ -50,7 +50,8 @@ class Intake:
         hidden = [(one, hidden_faults(one)) for one in parsed]
         readable = [one for one, its_faults in hidden if not its_faults]
         found = [*faults, *(fault for _, its_faults in hidden for fault in its_faults)]
-        specs, candidates = [one.spec for one in readable], {}
+        specs = [one.spec for one in readable]
+        candidates = {}
         for one in readable:
             try:
                 candidates[one.spec.key] = await self.kinds[one.spec.key.kind].admit(one, specs, options)
@@ -84,7 +85,8 @@ class Intake:
 
 def _under_first_names(parsed: Sequence[ParsedSpec], names: Mapping[str, str]) -> tuple[list[ParsedSpec], Notes]:
     """Replace the second names of Swarms. A group's is among its flavor's properties, which are stored as written."""
-    placed, notes = [], {}
+    placed = []
+    notes = {}
     for source in parsed:
         spec = source.spec
         if not isinstance(spec, GroupSpec) and (first := names.get(spec.cluster)):

@@ -77,15 +77,20 @@ class Lifecycle:
     def __init__(
         self, kinds: Mapping[Kind, KindHandler], writer: SpecWriter, runs: Runs, mounts: RealMounts, logs: PreviousLogs
     ) -> None:
-        self._mounts, self._logs = mounts, logs
-        self._kinds, self._writer, self._runs = kinds, writer, runs
-        self._catalog, self._observations = writer.catalog, writer.observations
+        self._mounts = mounts
+        self._logs = logs
+        self._kinds = kinds
+        self._writer = writer
+        self._runs = runs
+        self._catalog = writer.catalog
+        self._observations = writer.observations
 
     async def available(self, document: SpecDocument) -> dict[str, bool]:
         """Whether each verb would change the object. Calls no engine."""
         if document.key.kind is Kind.GROUP:
             return {}
-        targets, applies = await self._targets(document, ()), dict[str, bool]()
+        targets = await self._targets(document, ())
+        applies: dict[str, bool] = {}
         for verb in DONE:
             try:
                 applies[verb] = self._decide(verb, document, targets, is_whole=True).plans[0].change != "unchanged"
@@ -106,7 +111,8 @@ class Lifecycle:
         saving = self._logs.save(decision.changed if verb == "stop" else ())
         decision, _ = await asyncio.gather(self._with_files(verb, decision), saving)
         await self._writer.require_generation(key, by.if_generation)
-        author, generations = self._writer.author(by), {}
+        author = self._writer.author(by)
+        generations = {}
         stop = Stop(by.who, author.when_s, by.why)
         if verb == "start" or (verb == "stop" and decision.stack and not services):
             await self._mark_stack(verb, decision, stop, by)
@@ -177,10 +183,8 @@ class Lifecycle:
         return [await self._target(one) for one in workloads]
 
     async def _target(self, workload: SpecDocument) -> _Target:
-        record, (view, _) = (
-            await self._observations.record(workload.key),
-            await self._kinds[Kind.WORKLOAD].summary(workload),
-        )
+        record = await self._observations.record(workload.key)
+        view, _ = await self._kinds[Kind.WORKLOAD].summary(workload)
         return _Target(workload, record, view, await self.active_runs(workload))
 
     async def active_runs(self, document: SpecDocument) -> list[str]:
@@ -207,7 +211,8 @@ class Lifecycle:
 
     def _loss(self, verb: Verb, target: _Target) -> str:
         """`docker restart` keeps anonymous volumes, so nobody expects a restart to delete them."""
-        seen, name = self._observations.seen(target.document.key), target.spec.name
+        seen = self._observations.seen(target.document.key)
+        name = target.spec.name
         if verb != "restart" or target.spec.stack or not (seen and isinstance(seen.actuator, ContainerActuator)):
             return ""
         if not are_used(one.container for one in seen.actuator.found):
@@ -215,7 +220,9 @@ class Lifecycle:
         return f"new containers would lose its anonymous volumes. Run `skep workload stop {name} --wait`, and start it"
 
     def _plan(self, verb: Verb, target: _Target) -> PlanView:
-        key, stop, spec = str(target.document.key), target.document.stopped, target.spec
+        key = str(target.document.key)
+        stop = target.document.stopped
+        spec = target.spec
         if verb == "restart":
             why = _needs_no_restart(target) or ("" if spec.count or spec.mode == "global" else "it has no replicas")
             if why:
@@ -237,7 +244,8 @@ class Lifecycle:
 
     def _has_finished(self, target: _Target) -> bool:
         """Whether all replicas have run to their end with the present spec."""
-        seen, record = self._observations.seen(target.document.key), target.record
+        seen = self._observations.seen(target.document.key)
+        record = target.record
         members = seen.observed.members if seen else ()
         if not members:
             return bool(record.ledger.completed)
@@ -250,7 +258,9 @@ class Lifecycle:
 
     def _pace(self, target: _Target) -> tuple[str, ...]:
         """The notes on a restart's downtime, and on anything that it cannot keep."""
-        seen, spec, image = self._observations.seen(target.document.key), target.spec, target.record.image
+        seen = self._observations.seen(target.document.key)
+        spec = target.spec
+        image = target.record.image
         if seen and isinstance(seen.actuator, ContainerActuator):
             return tuple(filter(None, [pace_on_engines(spec)]))
         is_exact = "@" in image or is_id(image) or unaliased(image) != image
@@ -294,7 +304,8 @@ def _effects(effect: str, count: int) -> tuple[EffectView, ...]:
 
 def _refusal(verb: Verb, target: _Target, is_named: bool) -> str:
     """Why the command must not go ahead. The restart of a whole stack skips the services that need none."""
-    document, record = target.document, target.record
+    document = target.document
+    record = target.record
     owner = f"stack {document.owner.stack}" if document.owner else f"workload {document.key.name}"
     if document.fault:
         return document.fault
@@ -312,7 +323,8 @@ def _refusal(verb: Verb, target: _Target, is_named: bool) -> str:
 
 def _standstill(document: SpecDocument) -> str:
     """Why nothing of the object may roll now."""
-    kind, name = document.key.kind, document.key.name
+    kind = document.key.kind
+    name = document.key.name
     if stop := document.stopped:
         return f"it was stopped {attribution(stop.who, stop.why)}. Run `skep {kind} start {name}`"
     if document.paused:
@@ -321,7 +333,9 @@ def _standstill(document: SpecDocument) -> str:
 
 
 def _needs_no_restart(target: _Target) -> str:
-    document, view, restart = target.document, target.view, with_restart(target.spec).restart
+    document = target.document
+    view = target.view
+    restart = with_restart(target.spec).restart
     if document.stopped:
         return _standstill(document)
     if target.spec.schedule:

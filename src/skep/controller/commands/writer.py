@@ -48,8 +48,10 @@ class SpecWriter:
         self, update: Update, by: Caller, *, adopt: bool = False, request: Sequence[Spec] = ()
     ) -> ChangeView:
         """Store a checked spec of `request`, and describe the change. Raises OtherGenerationError."""
-        spec, author = update.spec, self.author(replace(by, why=_reason(update, by.why)))
-        text, again = to_json(spec), update.again or self.observations.awaits_apply(spec.key)
+        spec = update.spec
+        author = self.author(replace(by, why=_reason(update, by.why)))
+        text = to_json(spec)
+        again = update.again or self.observations.awaits_apply(spec.key)
         for _ in range(WRITE_ATTEMPTS):
             before = await self.catalog.get(spec.key)
             earlier = before or await self.catalog.before(spec.key)
@@ -123,7 +125,8 @@ class SpecWriter:
 
         `changed` describes the changed fields for the log, so it must omit secret values.
         """
-        key, by = document.key, author or document.history[0]
+        key = document.key
+        by = author or document.history[0]
         self.event_log.say(key, change.capitalize(), f"generation {document.generation} {attribution(by.who, by.why)}")
         told = {name: text for name, text in (("why", by.why), ("changed", "; ".join(changed))) if text}
         log.info(SPEC_ACCEPTED, key=str(key), change=change, generation=document.generation, who=by.who, **told)

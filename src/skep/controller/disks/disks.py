@@ -63,7 +63,10 @@ class Disks:
     """Measures every `interval_s`, or never if that is 0. The clusters in `automatic` are cleaned when they need it."""
 
     def __init__(self, parts: DiskParts, interval_s: float, automatic: Collection[str]) -> None:
-        self._parts, self._clock, self._interval_s, self._automatic = parts, parts.clock, interval_s, automatic
+        self._parts = parts
+        self._clock = parts.clock
+        self._interval_s = interval_s
+        self._automatic = automatic
         self._states: defaultdict[str, defaultdict[str, DiskState]] = defaultdict(lambda: defaultdict(DiskState))
         self._problems: Sequence[ProblemView] = ()
         self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
@@ -72,7 +75,8 @@ class Disks:
 
     async def clean(self, cluster: str, caller: Caller, *, dry_run: bool = False) -> CleaningView:
         """Remove all images that may go, however full the disks are. One node's failure does not stop the others."""
-        sites, registries = await self._parts.sweeps.sites(cluster), Registries(self._parts.login_for)
+        sites = await self._parts.sweeps.sites(cluster)
+        registries = Registries(self._parts.login_for)
         await self._parts.sweeps.stored.all()
         if dry_run:
             return CleaningView(cluster, True, await _each(sites, partial(self._plan, registries)))
@@ -90,7 +94,8 @@ class Disks:
 
     async def _clean(self, registries: Registries, caller: Caller, site: Site) -> NodeCleaningView:
         """An automatic cleaning measures whenever it may have removed enough. Sizes overstate what a removal frees."""
-        before, unmeasured = self._state(site).reading, list[int]()
+        before = self._state(site).reading
+        unmeasured: list[int] = []
 
         async def is_enough(removed: ImageView) -> bool:
             unmeasured.append(removed.size_bytes)
@@ -172,7 +177,8 @@ class Disks:
                 await self._check(cluster)
 
     async def _check(self, cluster: str) -> None:
-        sites, now_s = await self._parts.sweeps.sites(cluster), self._clock.monotonic_s()
+        sites = await self._parts.sweeps.sites(cluster)
+        now_s = self._clock.monotonic_s()
         await self._measure(sites)
         if cluster in self._automatic:
             full = [one for one in sites if levels.needs_cleaning(self._state(one), now_s)]
@@ -198,9 +204,12 @@ class Disks:
         self._states[cluster] = defaultdict(DiskState, {site.id: self._state(site) for site in sites})
         disks = {f"{cluster}/{site.id}": disk for site in sites if (disk := levels.summary_of(self._state(site)))}
         self._parts.show(cluster, disks)
-        now_s, is_automatic, found = self._clock.monotonic_s(), cluster in self._automatic, []
+        now_s = self._clock.monotonic_s()
+        is_automatic = cluster in self._automatic
+        found = []
         for site in sites:
-            blank, state = levels.node_problem(cluster, site.id, site.name), self._state(site)
+            blank = levels.node_problem(cluster, site.id, site.name)
+            state = self._state(site)
             found.append(levels.disk_problem(blank, state, before.get(blank.subject), now_s, is_automatic=is_automatic))
         self._set([*(one for one in self._problems if one.cluster != cluster), *filter(None, found)])
 

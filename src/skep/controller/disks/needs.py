@@ -19,7 +19,8 @@ class StoredNeeds:
     """`helpers` are the images of skep's own jobs and machines."""
 
     def __init__(self, catalog: SpecCatalog, observations: Observations, helpers: Sequence[str]) -> None:
-        self._catalog, self._observations = catalog, observations
+        self._catalog = catalog
+        self._observations = observations
         self._helpers = [Need(image, Keep.HELPER, "a helper of skep") for image in helpers if image]
 
     async def all(self) -> list[Need]:

@@ -99,14 +99,17 @@ class Sweeps:
         """Yield each image, oldest first, once it is kept or removed. The caller may stop at any image."""
         engine = await self._engine(site)
         held = images.oldest_first(await engine.images())
-        needs, answers = await self._needs(site, engine), dict[str, str | RegistryError]()
+        needs = await self._needs(site, engine)
+        answers: dict[str, str | RegistryError] = {}
         for image in held:
             is_current = dry_run
             while isinstance(kept := images.decide(image, needs, answers), images.Lookup) or not (kept or is_current):
                 if isinstance(kept, images.Lookup):
-                    answers[kept.reference], is_current = await registries.ask(engine, kept.reference), dry_run
+                    answers[kept.reference] = await registries.ask(engine, kept.reference)
+                    is_current = dry_run
                 else:  # a deploy may have begun meanwhile
-                    needs, is_current = await self._needs(site, engine), True
+                    needs = await self._needs(site, engine)
+                    is_current = True
             yield images.image_view(image, kept if kept or dry_run else await _remove(engine, image))
 
     async def _engine(self, site: Site) -> Engine:

@@ -42,8 +42,12 @@ class JoinTests:
         supervisor: Supervisor,
         publish: Callable[[str, Sequence[ProblemView]], None],
     ) -> None:
-        self._hosts, self._facts, self._supervisor, self._publish = hosts, facts, supervisor, publish
-        self._clock, self._alarm = hosts.clock, Alarm(hosts.clock)
+        self._hosts = hosts
+        self._facts = facts
+        self._supervisor = supervisor
+        self._publish = publish
+        self._clock = hosts.clock
+        self._alarm = Alarm(hosts.clock)
         self._due_s: dict[str, float] = {}
         """The monotonic time of each node's next test."""
         self._attempts = Counter[str]()
@@ -54,7 +58,8 @@ class JoinTests:
 
     async def report(self) -> dict[str, list[HostRecord]]:
         """Publish the stored faults. Returns the untested hosts by cluster."""
-        untested, problems = {}, []
+        untested = {}
+        problems = []
         for cluster in sorted(await self._hosts.clusters.names()):
             if hosts := [host for host in (await self._hosts.roster.of(cluster)).values() if host.is_untested]:
                 untested[cluster] = hosts
@@ -65,7 +70,8 @@ class JoinTests:
 
     async def _step(self) -> float:
         """An unreachable cluster does not keep the others from their tests."""
-        untested, now_s = await self.report(), self._clock.monotonic_s()
+        untested = await self.report()
+        now_s = self._clock.monotonic_s()
         ids = (host.node_id for hosts in untested.values() for host in hosts)
         self._due_s = {id: self._due_s.get(id, now_s + TOGETHER_S) for id in ids}
         for cluster in {*filter(None, self._supervisor.failing(TITLE))} - untested.keys():

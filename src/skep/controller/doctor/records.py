@@ -16,7 +16,8 @@ class CheckupRecords:
     def __init__(
         self, store: LeaderStore, schedules: Mapping[str, str], publish: Callable[[str, Sequence[ProblemView]], None]
     ) -> None:
-        self.schedules, self._publish = schedules, publish
+        self.schedules = schedules
+        self._publish = publish
         self._documents = Documents(store, CHECKUPS_PATH, CheckupRecord, is_disposable=True)
         self._documents.listeners.append(self._report)
 

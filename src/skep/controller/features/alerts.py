@@ -13,11 +13,18 @@ class AlertFeature(Feature):
     """Alerts come from the overview, so they need it."""
 
     def __init__(self, core: Core) -> None:
-        store, clock, supervisor, monitor = core.store, core.clock, core.supervisor, core.status.monitor
-        self._core, self._is_on, name = core, core.options.overview, core.options.controller
-        self._health = health = ServerHealth(store, supervisor, clock, name, core.publish)
+        store = core.store
+        clock = core.clock
+        supervisor = core.supervisor
+        monitor = core.status.monitor
+        self._core = core
+        self._is_on = core.options.overview
+        name = core.options.controller
+        health = ServerHealth(store, supervisor, clock, name, core.publish)
+        self._health = health
         supervisor.has_outage = lambda: health.is_store_failing or monitor.has_outage()
-        results, senders = Results(core.catalog, core.observations), core.world.senders
+        results = Results(core.catalog, core.observations)
+        senders = core.world.senders
         parts = CourierParts(
             store, clock, senders, monitor, core.event_log, results, name, supervisor, health, core.pause, self._is_new
         )

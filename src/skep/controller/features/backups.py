@@ -29,9 +29,13 @@ class BackupFeature(Feature):
     """`node_id` finds a node by its name and cluster."""
 
     def __init__(self, core: Core, node_id: Callable[[str, str], Awaitable[str]]) -> None:
-        world, options, clock, events = core.world, core.options, core.clock, core.event_log
-        self._is_shared, records = options.host is not None, core.pins.transfers
-        self.places = places = Places(
+        world = core.world
+        options = core.options
+        clock = core.clock
+        events = core.event_log
+        self._is_shared = options.host is not None
+        records = core.pins.transfers
+        places = Places(
             core.catalog,
             core.observations,
             world.clusters,
@@ -43,13 +47,17 @@ class BackupFeature(Feature):
             core.marks,
             Stops(core.mounts, core.previous_logs.save),
         )
-        self.jobs = jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock, world.rng)
+        self.places = places
+        jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock, world.rng)
+        self.jobs = jobs
         self._driver = Driver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)
         self.stack_cargo = StackCargo(places, jobs, clock)
         self.transfers = Transfers(places, jobs, events, clock)
-        self.policies = policies = Policies(core.catalog, core.topology, core.pins)
+        policies = Policies(core.catalog, core.topology, core.pins)
+        self.policies = policies
         holds = core.maintenance_holds
-        self._repositories = repositories = Documents(core.store, UPKEEP_PATH, UpkeepRecord)
+        repositories = Documents(core.store, UPKEEP_PATH, UpkeepRecord)
+        self._repositories = repositories
         jobs.listeners.append(Findings(repositories, records, core.stack_records, places.is_plain, clock).note)
         self.restored_keeps = RestoredKeeps(repositories, core.catalog, policies, records, core.stack_records, clock)
         jobs.listeners.append(self.restored_keeps.note)

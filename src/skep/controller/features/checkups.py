@@ -18,7 +18,9 @@ class CheckupFeature(Feature):
     """Both work on request, and by themselves if the settings say so."""
 
     def __init__(self, core: Core, backups: BackupFeature) -> None:
-        world, options, clock = core.world, core.options, core.clock
+        world = core.world
+        options = core.options
+        clock = core.clock
         self._watches_disks = bool(options.disk_check_s)
         records = CheckupRecords(core.store, options.doctor, core.publish)
         forming = Forming(core.catalog, core.topology, core.observations, clock)
@@ -26,8 +28,10 @@ class CheckupFeature(Feature):
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
         self._join_tests = JoinTests(core.hosts.parts, core.node_facts, core.supervisor, core.publish)
         needs = StoredNeeds(core.catalog, core.observations, (options.backup_image, *options.helper_images))
-        sweeps, gauge = Sweeps(world.clusters, world.static, core.node_engines, needs), Gauge(core.node_facts)
-        login_for, show = core.client_logins.for_image, core.status.monitor.set_disks
+        sweeps = Sweeps(world.clusters, world.static, core.node_engines, needs)
+        gauge = Gauge(core.node_facts)
+        login_for = core.client_logins.for_image
+        show = core.status.monitor.set_disks
         parts = DiskParts(
             sweeps, gauge, core.store, core.event_log, clock, core.publish, login_for, core.supervisor, show
         )

@@ -68,10 +68,14 @@ class Core(Feature):
     """Use `store`, and not that of `world`. `publish` replaces the problems of a source in the overview."""
 
     def __init__(self, world: Dependencies, options: Options) -> None:
-        self.world, self.options, self.store, self.clock = world, options, LeaderStore(world.store), world.clock
+        self.world = world
+        self.options = options
+        self.store = LeaderStore(world.store)
+        self.clock = world.clock
         self.supervisor = Supervisor(world.clock, options.controller)
         self.kinds: dict[Kind, KindHandler] = {}
-        self.pause, self.schedulers = SitePause(self.store, world.clock), list[Scheduler]()
+        self.pause = SitePause(self.store, world.clock)
+        self.schedulers: list[Scheduler] = []
         self._build_state(world, options)
         self._build_jobs(world, options)
         self._build_status(world, options)
@@ -81,16 +85,23 @@ class Core(Feature):
         )
 
     def _build_state(self, world: Dependencies, options: Options) -> None:
-        store, clock, clusters = self.store, world.clock, world.clusters
-        self.catalog = catalog = SpecCatalog(store, options.history)
+        store = self.store
+        clock = world.clock
+        clusters = world.clusters
+        catalog = SpecCatalog(store, options.history)
+        self.catalog = catalog
         self.stack_records = StackTransferRecords(store)
         self.event_log = EventLog(store, clock, options.events_kept)
-        self.observations = observations = Observations(catalog, world.wakeups, clock, world.fence)
-        self.topology = topology = Topology(world.plugins, clusters.standing, observations.made_in)
+        observations = Observations(catalog, world.wakeups, clock, world.fence)
+        self.observations = observations
+        topology = Topology(world.plugins, clusters.standing, observations.made_in)
+        self.topology = topology
         clusters.attach(self._formed_clusters, lambda group: observations.made_in(Key(Kind.GROUP, group)))
         self.homes = GroupHomes(store, world.plugins, options.host, catalog, topology)
-        clusters.elsewhere, clusters.manager_group = self.homes.of_cluster, self._manager_group
-        roster, endpoints = Roster(store, catalog, clusters), world.node_endpoints
+        clusters.elsewhere = self.homes.of_cluster
+        clusters.manager_group = self._manager_group
+        roster = Roster(store, catalog, clusters)
+        endpoints = world.node_endpoints
         parts = HostParts(roster, clusters, world.engines, self.event_log, clock, world.rng, world.wakeups.wake)
         self.hosts = HostGroups(catalog, topology, parts)
         self.group_images = GroupImages(catalog, topology, world.plugins, observations)
@@ -98,16 +109,21 @@ class Core(Feature):
         self.reach = (
             MachineReach(world.plugins, world.engines, world.logins, endpoints, clock) if world.logins else None
         )
-        self.node_engines = engines = NodeEngines(
+        engines = NodeEngines(
             catalog, world.plugins, world.static, world.engines, endpoints, roster, observations, self.reach
         )
+        self.node_engines = engines
         self.pins = Pins(
             store, catalog, clusters, self.event_log, engines.if_known, engines.machine_of, world.shared_volumes
         )
 
     def _build_jobs(self, world: Dependencies, options: Options) -> None:
-        catalog, clusters, static, clock = self.catalog, world.clusters, world.static, world.clock
-        self.run_records, name = RunRecords(self.store), options.controller
+        catalog = self.catalog
+        clusters = world.clusters
+        static = world.static
+        clock = world.clock
+        self.run_records = RunRecords(self.store)
+        name = options.controller
         copies = Copies(catalog, self.observations, clusters, static, self.pins, self.client_logins, clock, name)
         self.helper_image = HelperImage(self.store, options.backup_image)
         self.repositories = ResticRepositories(self.store, options.repositories, is_installed=bool(options.installed))
@@ -120,7 +136,10 @@ class Core(Feature):
         self.mounts = RealMounts(self.node_facts, self.pins, self.node_engines.if_known)
 
     def _build_status(self, world: Dependencies, options: Options) -> None:
-        catalog, clusters, clock, engines = self.catalog, world.clusters, world.clock, self.node_engines
+        catalog = self.catalog
+        clusters = world.clusters
+        clock = world.clock
+        engines = self.node_engines
         self.schedules = ScheduleViews(catalog, self.runs, self.pause, clock)
         self.status = Status(
             self.store,
@@ -136,7 +155,8 @@ class Core(Feature):
         )
         self.publish = self.status.monitor.set_problems
         self.maintenance_records = MaintenanceRecords(self.store, self.event_log)
-        self.maintenance_holds = holds = Holds(self.maintenance_records, clock)
+        holds = Holds(self.maintenance_records, clock)
+        self.maintenance_holds = holds
         self._scheduler = self.scheduler(RunSchedules(catalog, self.runs, self.status, holds, clock))
         self.replicas = Replicas(catalog, clusters, self.observations)
         connections = LogConnections(engines.of_replica, clusters.manager)

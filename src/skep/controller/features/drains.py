@@ -13,8 +13,12 @@ class DrainFeature(Feature):
     """A drain may first move the node's volumes."""
 
     def __init__(self, core: Core, backups: BackupFeature) -> None:
-        world, clusters, clock, events = core.world, core.world.clusters, core.clock, core.event_log
-        pins, observations = core.pins, core.observations
+        world = core.world
+        clusters = core.world.clusters
+        clock = core.clock
+        events = core.event_log
+        pins = core.pins
+        observations = core.observations
         self.queue = DrainQueue(
             core.store,
             clusters,

@@ -19,9 +19,13 @@ class InstallationFeature(Feature):
     """`own` is this server."""
 
     def __init__(self, core: Core, backups: BackupFeature, sets: SetFeature, own: Installed) -> None:
-        world, monitor, clock = core.world, core.status.monitor, core.clock
-        self._core, self._own = core, own
-        self._access, monitor.advise = core.repositories.access, in_installation
+        world = core.world
+        monitor = core.status.monitor
+        clock = core.clock
+        self._core = core
+        self._own = own
+        self._access = core.repositories.access
+        monitor.advise = in_installation
         self.servers = InstalledServers(own, core.store, world.ask_server, monitor, core.maintenance_records, clock)
         self.repositories = RepositoryDeliveries(
             own.name,
@@ -53,7 +57,8 @@ class InstallationFeature(Feature):
 
     async def record_install(self, expected: ExpectedServers) -> ExpectedServers:
         """An install without a source takes the stacks back. A later source then begins with a handover of its own."""
-        store, own = self._core.store, self._own
+        store = self._core.store
+        own = self._own
         is_dropped = self._core.options.source is None and expected.settings.get(own.address) == own.digest
         if is_dropped and (stored := await store.get(SOURCES_PATH + own.name)):
             await store.delete(stored.key, version=stored.version, term=store.term)

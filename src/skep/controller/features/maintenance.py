@@ -15,7 +15,8 @@ class MaintenanceFeature(Feature):
     """Rounds start on request, or by a group's schedule."""
 
     def __init__(self, core: Core, drains: DrainFeature, urls: Urls) -> None:
-        world, clock = core.world, core.clock
+        world = core.world
+        clock = core.clock
         parts = MaintenanceParts(
             core.catalog,
             core.observations,

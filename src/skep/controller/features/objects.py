@@ -50,11 +50,16 @@ class Objects:
     """Fills the core's `kinds`. Their work is the reconcile loop, which `control_plane.py` starts."""
 
     def __init__(self, core: Core, drains: DrainFeature) -> None:
-        self._core, world = core, core.world
+        self._core = core
+        world = core.world
         self.late_calls = LateCalls(core.store, world.clock)
         self.owner_probes = OwnerProbes(world.clock, core.options.controller, self._managed_uids)
-        catalog, observations, event_log, clock = core.catalog, core.observations, core.event_log, world.clock
-        checks, predictor = self._checks(core, world), EffectPredictor(core.topology, observations, core.hosts)
+        catalog = core.catalog
+        observations = core.observations
+        event_log = core.event_log
+        clock = world.clock
+        checks = self._checks(core, world)
+        predictor = EffectPredictor(core.topology, observations, core.hosts)
         preview = Preview(catalog, observations, predictor)
         parts = KindParts(
             catalog,
@@ -70,8 +75,10 @@ class Objects:
         )
         core.kinds[Kind.GROUP] = GroupKind(parts, self._group_backend, core.homes, core.hosts)
         core.kinds[Kind.WORKLOAD] = WorkloadKind(parts, self._workload_backend)
-        core.kinds[Kind.STACK] = stacks = self._stack_kind(core, world, parts)
-        self.stacks, self.service_changes = stacks.requests, ServiceChanges(catalog)
+        stacks = self._stack_kind(core, world, parts)
+        core.kinds[Kind.STACK] = stacks
+        self.stacks = stacks.requests
+        self.service_changes = ServiceChanges(catalog)
         self.stack_gates = stacks.gates
         intake = Intake(core.kinds, checks, core.hosts, core.status.second_names)
         writer = SpecWriter(catalog, event_log, observations, predictor, clock, world.rng, core.status.spec_changed)
@@ -94,8 +101,12 @@ class Objects:
         )
 
     def _checks(self, core: Core, world: Dependencies) -> Checks:
-        catalog, topology, elsewhere = core.catalog, core.topology, core.homes.elsewhere
-        plugins, clusters, static = world.plugins, world.clusters, world.static
+        catalog = core.catalog
+        topology = core.topology
+        elsewhere = core.homes.elsewhere
+        plugins = world.plugins
+        clusters = world.clusters
+        static = world.static
         return Checks(
             catalog,
             Validator(plugins, ClusterKinds(catalog, topology, static), elsewhere),
@@ -107,7 +118,9 @@ class Objects:
         )
 
     def _stack_kind(self, core: Core, world: Dependencies, parts: KindParts) -> StackKind:
-        catalog, clusters, static = core.catalog, world.clusters, world.static
+        catalog = core.catalog
+        clusters = world.clusters
+        static = world.static
         drivers = ObjectDrivers(clusters, static, core.node_engines.if_known)
         objects = StackObjects(catalog, drivers, world.secrets, core.event_log)
         surveyor = Surveyor(catalog, core.topology, clusters, static, objects, core.options.controller)
@@ -116,7 +129,9 @@ class Objects:
         return StackKind(parts, surveyor, images, core.status, core.logs, core.pause, core.stack_records)
 
     def _group_backend(self, term: int) -> Backend:
-        core, world, options = self._core, self._core.world, self._core.options
+        core = self._core
+        world = self._core.world
+        options = self._core.options
         machines = GroupBackend(
             core.topology,
             world.plugins,
@@ -136,8 +151,11 @@ class Objects:
         return DataGuard(groups, core.pins, world.clusters, world.clock, adviser)
 
     def _workload_backend(self, term: int) -> Backend:
-        core, world, options = self._core, self._core.world, self._core.options
-        name, limits = options.controller, options.limits
+        core = self._core
+        world = self._core.world
+        options = self._core.options
+        name = options.controller
+        limits = options.limits
         groups = GroupReadiness(core.topology, core.observations, world.clock, core.group_images, world.wakeups.wake)
         timers = Timers()
         stack_services = StackServices(

@@ -12,7 +12,8 @@ class PauseFeature(Feature):
     """Every server has it, since the state of an installation can move to any other."""
 
     def __init__(self, core: Core) -> None:
-        self._core, self._pause = core, core.pause
+        self._core = core
+        self._pause = core.pause
 
     def start(self, supervisor: Supervisor) -> None:
         self._pause.listeners.append(self._report)

@@ -16,7 +16,9 @@ class SetFeature(Feature):
     """It leaves live volumes and their services to the transfers of `backups`."""
 
     def __init__(self, core: Core, backups: BackupFeature) -> None:
-        records, clock, supervisor = core.stack_records, core.clock, core.supervisor
+        records = core.stack_records
+        clock = core.clock
+        supervisor = core.supervisor
         self._is_shared = core.options.host is not None
         plans = StackPlans(records, backups.places, backups.policies, backups.stack_cargo, backups.jobs)
         apps = AppJobs(

@@ -24,10 +24,14 @@ class SourceFeature(Feature):
     """Only an installed server with `[source]` has it."""
 
     def __init__(self, core: Core, objects: Objects, servers: InstalledServers, observer: StackObserver) -> None:
-        own, options, git = core.options.installed, core.options.source, core.world.source
+        own = core.options.installed
+        options = core.options.source
+        git = core.world.source
         assert own and options and git
-        self._core, self._servers = core, servers
-        self._records = records = SourceRecords(own.name, core.store, core.event_log)
+        self._core = core
+        self._servers = servers
+        records = SourceRecords(own.name, core.store, core.event_log)
+        self._records = records
         changes = StackChanges(
             objects.commands, objects.dry_runs, objects.stacks, core.mounts, core.repositories, options.prune
         )

@@ -9,7 +9,8 @@ class UrlFeature(Feature):
     """A follower shows the URLs, but probes none."""
 
     def __init__(self, core: Core) -> None:
-        probes, status = core.world.url_probes, core.status
+        probes = core.world.url_probes
+        status = core.status
         self.urls = Urls(
             probes, core.store, core.catalog, core.observations, status, core.supervisor, core.clock, core.pause
         )

@@ -97,7 +97,9 @@ class GroupCache:
 
     def __init__(self, key: Key, clock: Clock, poll_s: float) -> None:
         """Health is cached for at most the polling interval `poll_s`, unless the machines take turns."""
-        self._key, self._clock, self._poll_s = key, clock, poll_s
+        self._key = key
+        self._clock = clock
+        self._poll_s = poll_s
         self.patience_s = PATIENCE_S
         self.stopped: frozenset[str] = frozenset()
         """The machines that were stopped at the last observation."""
@@ -106,8 +108,10 @@ class GroupCache:
         self._nodes: dict[str, MachineNode] = {}
         self._properties = NULL
         self._healths: dict[str, tuple[float, MemberHealth]] = {}
-        self._one_by_one, self._checked_s = False, -math.inf
-        self._not_ready, self._refused_s = "", 0.0
+        self._one_by_one = False
+        self._checked_s = -math.inf
+        self._not_ready = ""
+        self._refused_s = 0.0
         self._queue: dict[str, float] = {}  # waiting slots in order, each with the time of its last attempt
         self._first: asyncio.Event | None = None
 
@@ -139,7 +143,9 @@ class GroupCache:
             known |= await self._check(flavor, properties, due[:count], now_s)
             due = [] if _are_healthy(known) else due[count:]
         known |= await self._check(flavor, properties, due, now_s)
-        self._healths, self._properties, self._checked_s = {d.id: known[d.id] for d in listed}, properties, now_s
+        self._healths = {d.id: known[d.id] for d in listed}
+        self._properties = properties
+        self._checked_s = now_s
         return [known[d.id][1] for d in listed]
 
     async def _check(
@@ -274,17 +280,28 @@ class GroupBackend:
         needed_images: NeededImages | None = None,
         reach: MachineReach | None = None,
     ) -> None:
-        self._topology, self._plugins, self._clusters, self._clock = topology, plugins, clusters, clock
-        self._limits, self._drain_wait_s, self._poll_s, self._burst = limits, drain_wait_s, poll_s, burst
+        self._topology = topology
+        self._plugins = plugins
+        self._clusters = clusters
+        self._clock = clock
+        self._limits = limits
+        self._drain_wait_s = drain_wait_s
+        self._poll_s = poll_s
+        self._burst = burst
         self._memories: dict[Key, GroupCache] = {}
         self._lapsing: dict[Key, tuple[str, float]] = {}
-        self._own, self._needed_images, self._reach = own, needed_images, reach
-        self._homes, self._tokens = homes, TokenRotation(clusters, clock)
+        self._own = own
+        self._needed_images = needed_images
+        self._reach = reach
+        self._homes = homes
+        self._tokens = TokenRotation(clusters, clock)
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
-        asked, document = document, as_settled(document)
+        asked = document
+        document = as_settled(document)
         places = self._topology.places([document if d.key == document.key else d for d in world])
-        spec, place = spec_of(document.spec), next(p for p in places if p.key == document.key)
+        spec = spec_of(document.spec)
+        place = next(p for p in places if p.key == document.key)
         if not isinstance(spec, GroupSpec):
             raise BugError(f"{document.key} holds no group")
         if hold := await self._homes.hold(spec):
@@ -445,7 +462,8 @@ def _held(desired: Desired, record: Record, place: Place, hold: Hold) -> Resolve
 
 async def _managers(group: Group, listed: Sequence[InstanceDescription]) -> tuple[ClusterManager, ...]:
     """Return the machines with their endpoints, "" unless running. Empty if skep knows no way to them."""
-    instance, reach = group.instance, group.reach
+    instance = group.instance
+    reach = group.reach
     if not (reach or can(instance, Reachable)):
         return ()
 
@@ -479,7 +497,10 @@ class GroupActuator:
         memory: GroupCache | None = None,
     ) -> None:
         """`memory` carries cached responses between reconciles."""
-        self._group, self._clusters, self._clock, self._drain_wait_s = group, clusters, clock, drain_wait_s
+        self._group = group
+        self._clusters = clusters
+        self._clock = clock
+        self._drain_wait_s = drain_wait_s
         self._tokens = tokens
         self._memory = memory or GroupCache(group.spec.key, clock, 0.0)
         self._seen: dict[str, InstanceDescription] = {}
@@ -662,7 +683,8 @@ class GroupActuator:
         if group.place.role is not None:
             # Each phase costs a write, so machines outside a Swarm skip this one.
             await advance(Phase.PREPARE)
-        role, cluster = group.place.role, group.place.cluster
+        role = group.place.role
+        cluster = group.place.cluster
         async with self._tokens.in_use(cluster):
             prepared = await self._prepared(group, spec)
             if group.reach:
@@ -730,7 +752,8 @@ class GroupActuator:
             await group.instance.load_images(member.id, outdated)
 
     async def _relabel(self, node: str) -> None:
-        flavor, cluster = self._group.flavor, self._group.place.cluster
+        flavor = self._group.flavor
+        cluster = self._group.place.cluster
         membership = flavor.membership(self._group.spec.flavor.properties) if can(flavor, Joins) else None
         nodes = NodeDrain(self._clusters, cluster, self._clock, Random(node))
         for found in await (await nodes.manager()).nodes({"id": [node]}):

@@ -45,7 +45,8 @@ class DataGuard:
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
         resolved = await self.groups.resolve(document, record, world)
-        cluster, actuator = resolved.cluster, resolved.actuator
+        cluster = resolved.cluster
+        actuator = resolved.actuator
         if resolved.desired.role is None or cluster in self.pins.shared or isinstance(actuator, NowhereActuator):
             return resolved
         known_since_s = min((one.when_s for one in document.history if one.generation == 1), default=0.0)
@@ -80,10 +81,17 @@ class _Guarded:
         known_since_s: float,
         advise: Callable[[Desired, Observed], Awaitable[Observed]],
     ) -> None:
-        self._inner, self._guard, self._cluster, self._known_since_s = inner, guard, cluster, known_since_s
-        self._advise, self._is_silent = advise, False
-        self.create, self.start, self.stop = inner.create, inner.start, inner.stop
-        self.update, self.adopt = inner.update, inner.adopt
+        self._inner = inner
+        self._guard = guard
+        self._cluster = cluster
+        self._known_since_s = known_since_s
+        self._advise = advise
+        self._is_silent = False
+        self.create = inner.create
+        self.start = inner.start
+        self.stop = inner.stop
+        self.update = inner.update
+        self.adopt = inner.adopt
 
     async def observe(self, desired: Desired) -> Observed:
         observed = await self._inner.observe(desired)
@@ -98,7 +106,9 @@ class _Guarded:
 
     async def _end_trials(self, volumes: set[str]) -> None:
         """Release the fallbacks of those volumes whose services run well. The next observation shows that."""
-        pins, clusters, cluster = self._guard.pins, self._guard.clusters, self._cluster
+        pins = self._guard.pins
+        clusters = self._guard.clusters
+        cluster = self._cluster
         if not pins.transfers.is_leading:
             return
         manager = await clusters.manager(cluster)
@@ -143,9 +153,14 @@ class _Removal:
     def __init__(
         self, guard: DataGuard, cluster: str, member: Member, entry: Entry, advance: Advance, may_have_joined: bool
     ) -> None:
-        self._pins, self._cluster, self._member, self._entry = guard.pins, cluster, member, entry
+        self._pins = guard.pins
+        self._cluster = cluster
+        self._member = member
+        self._entry = entry
         self._swarm = NodeDrain(guard.clusters, cluster, guard.clock, Random(entry.request))
-        self._advance, self._may_have_joined, self._has_looked = advance, may_have_joined, False
+        self._advance = advance
+        self._may_have_joined = may_have_joined
+        self._has_looked = False
         self.found: set[str] = set()
 
     async def advance(self, phase: Phase) -> None:
@@ -161,7 +176,8 @@ class _Removal:
 
     async def _ask_swarm(self, phase: Phase) -> Sequence[str]:
         """Return the volumes whose label the node has now. The first step also completes the records."""
-        is_outside, node = phase in _OUTSIDE_THE_SWARM, self._member.node
+        is_outside = phase in _OUTSIDE_THE_SWARM
+        node = self._member.node
         if is_outside and (self._has_looked or self._entry.phase is not Phase.BEGUN):
             return ()
         try:
@@ -180,7 +196,8 @@ class _Removal:
         """Record the volumes of skep's services that the store lacks, as after an upgrade or a lost state."""
         data = await self._pins.read(self._cluster, manager)
         for site in await self._pins.sites(self._cluster, data):
-            pin, volume = site.pin, site.volume
+            pin = site.pin
+            volume = site.volume
             if pin is None and site.state is VolumeState.LOST and self._is_unaccounted():
                 raise RejectedError(
                     f"it has no node, and may hold volume {volume}, whose node has left the Swarm. Name the node that "

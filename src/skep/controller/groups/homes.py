@@ -32,8 +32,11 @@ class GroupHomes:
     def __init__(
         self, store: Store, plugins: Plugins, host: Host | None, catalog: SpecCatalog, topology: Topology
     ) -> None:
-        self._store, self._plugins, self._host = store, plugins, host
-        self._catalog, self._topology = catalog, topology
+        self._store = store
+        self._plugins = plugins
+        self._host = host
+        self._catalog = catalog
+        self._topology = topology
 
     async def begin(self) -> None:
         """A single server that is the home of all groups of a copied store needs no homes."""
@@ -48,7 +51,8 @@ class GroupHomes:
         with suppress(NotFoundError, UnavailableError):
             if home.is_presumed and not await self._stays(spec):
                 return ""
-        name, is_namesake = home.host.name, home.host.name == self._host.name
+        name = home.host.name
+        is_namesake = home.host.name == self._host.name
         where = f"{name}, in another state directory than the leader's" if is_namesake else name
         return (
             f"{LIVES_ELSEWHERE(group=spec.id, where=where)}. Run `skep leader take` on that server. It may have a "

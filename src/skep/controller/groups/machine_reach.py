@@ -66,7 +66,10 @@ class MachineReach:
         self, plugins: Plugins, engines: Engines, logins: MachineLogins, templates: Mapping[str, str], clock: Clock
     ) -> None:
         """`templates` are the `node_endpoint` of each cluster."""
-        self._plugins, self._engines, self._logins, self._clock = plugins, engines, logins, clock
+        self._plugins = plugins
+        self._engines = engines
+        self._logins = logins
+        self._clock = clock
         self._templates = templates
         self._memories: dict[str, _Memory] = {}
 
@@ -87,7 +90,8 @@ class MachineReach:
         return fault and f"skep would have no way to reach the managers of group {spec.id}: {fault}"
 
     async def _fault(self, spec: GroupSpec, instance: InstancePlugin, template: str) -> str:
-        plugin, names = spec.instance.plugin, [id for id in spec.allocation.logical_ids if not is_address(id)]
+        plugin = spec.instance.plugin
+        names = [id for id in spec.allocation.logical_ids if not is_address(id)]
         if not template and can(instance, RunsNoMachines):
             return f"{plugin} runs no machines. Use another instance plugin"
         if not template and (fault := self._logins.fault()):
@@ -127,7 +131,8 @@ class MachineReach:
 
     def _endpoint(self, group: str, cluster: str, machine: InstanceDescription) -> str:
         """Raises UnavailableError with the reason why there is none."""
-        node, template = self._memory(group).nodes.get(machine.id), self._templates.get(cluster)
+        node = self._memory(group).nodes.get(machine.id)
+        template = self._templates.get(cluster)
         known = (machine.logical_id or "", node.address if node else "")
         address = machine.tags.get(ADDRESS_TAG) or next(filter(is_address, known), "")
         if not address and "{address}" in (template or "{address}"):
@@ -165,7 +170,8 @@ class MachineReach:
         memory = self._memory(spec.id)
         memory.listed = {machine.id: machine for machine in listed}
         memory.nodes = {member.id: member.node for member in observed.members if member.node}
-        is_silent, are_managers = HEALTH in observed.silent, place.role is Role.MANAGER
+        is_silent = HEALTH in observed.silent
+        are_managers = place.role is Role.MANAGER
         if place.removed or (is_silent and not are_managers):
             return observed
         due = [

@@ -90,7 +90,8 @@ class Rebuilds:
             others = (fill for fill in before.fills if fill.stack in later)
             await self.documents.put(self.cluster, Rebuild((*others, *fills), {**before.images, **images.pinned}))
         addresses = [name for node in findings.nodes for name in (node.addr, node.hostname)]
-        repositories, covered = [*self.restic.repositories.values()], {cover.volume for cover in covers}
+        repositories = [*self.restic.repositories.values()]
+        covered = {cover.volume for cover in covers}
         warnings = (f"Warning: {text}" for fill in fills for text in plans.fill_warnings(fill, findings))
         return RebuildView(
             tuple(line for fill in fills for line in plans.fill_lines(fill, findings, self.clock.wall_s())),
@@ -115,7 +116,8 @@ class Rebuilds:
 
     async def _restored_by_hand(self, findings: Findings, stacks: Collection[str]) -> list[BackupSet]:
         """The sets that a user has restored in place of the chosen ones."""
-        sets, succeeded = [], TransferState.SUCCEEDED
+        sets = []
+        succeeded = TransferState.SUCCEEDED
         for fill in (fill for fill in findings.begun if fill.backup and fill.stack in stacks):
             good = (transfer for transfer in self.records.of(fill.stack).transfers if transfer.state is succeeded)
             last = next((transfer for transfer in good if transfer.kind is StackTransferKind.RESTORE), None)
@@ -133,9 +135,11 @@ class Rebuilds:
 
     async def _pin_found(self, findings: Findings) -> None:
         """A new volume of the same service could otherwise be pinned first, to another node."""
-        cluster, pins = self.cluster, self.pins
+        cluster = self.cluster
+        pins = self.pins
         async with pins.lock(cluster):
-            manager, pinned = await self.clusters.manager(cluster), await pins.stored(cluster)
+            manager = await self.clusters.manager(cluster)
+            pinned = await pins.stored(cluster)
             for volume, node in plans.found_nodes(findings):
                 if volume not in pinned and not (await pins.look_for(cluster, volume, [node])).remote:
                     await pins.change(cluster, manager, volume, pin_to(volume, node, labelled=True))
@@ -207,7 +211,8 @@ class Rebuilds:
         answers = await self._look_up({recorded.get(workload.name, workload.image) for workload in workloads})
         images = _Images({backup.stack: () for backup in sets})
         for workload in workloads:
-            origin, image = origin_of(workload), recorded.get(workload.name, "")
+            origin = origin_of(workload)
+            image = recorded.get(workload.name, "")
             answer = answers[image or workload.image]
             if image and answer is None:
                 lost = f"the registry has lost {image}, which {workload.name} ran at the backup"

@@ -51,7 +51,8 @@ class RebuildGate:
     async def __call__(self, document: SpecDocument, cluster: str) -> Gated:
         if (rebuild := await self.documents.get(cluster)) is None:
             return Gated()
-        stack, document = document.key.name, await self._with_images(document, cluster, rebuild)
+        stack = document.key.name
+        document = await self._with_images(document, cluster, rebuild)
         chosen = {volume for fill in rebuild.fills for volume in fill.nodes}
         awaited = await self._unfilled(cluster, chosen & awaited_volumes(stack, await self.pins.declared(cluster)))
         fills = [
@@ -67,7 +68,8 @@ class RebuildGate:
         return states[0] if states else await self._after_needs(stack)
 
     async def _with_images(self, document: SpecDocument, cluster: str, rebuild: Rebuild) -> SpecDocument:
-        deploy, wanted = current_deploy(document), wanted_workloads(document.spec, cluster)
+        deploy = current_deploy(document)
+        wanted = wanted_workloads(document.spec, cluster)
         recorded = (image for image in rebuild.images.get(document.key.name, ()) if image.service in wanted)
         images = tuple(image for image in recorded if same_image(image.image_spec, wanted[image.service].image))
         has_run = any(revision.deploy and revision.deploy.succeeded for revision in since_deletion(document))
@@ -80,7 +82,8 @@ class RebuildGate:
 
     async def _is_filled(self, cluster: str, volume: str) -> bool:
         """A user's own restore counts too. A pin alone only names the node."""
-        pin, record = (await self.pins.stored(cluster)).get(volume), self.pins.transfers.of(cluster, volume)
+        pin = (await self.pins.stored(cluster)).get(volume)
+        record = self.pins.transfers.of(cluster, volume)
         if pin is None or record.active or record.damage:
             return False
         nodes = await (await self.clusters.manager(cluster)).nodes({"id": [pin.node_id]})
@@ -121,14 +124,16 @@ class RebuildGate:
 
     async def _restore_volume(self, document: SpecDocument, cluster: str, fill: Fill, id: str) -> Transfer:
         [(volume, node)] = fill.nodes.items()
-        record, who = self.pins.transfers.of(cluster, volume), document.history[0].who
+        record = self.pins.transfers.of(cluster, volume)
+        who = document.history[0].who
         is_partial = any(copy.node_id == node and not copy.is_whole for copy in record.old_copies)
         request = TransferRequest(TransferKind.RESTORE, volume, who, WHY, cluster, fill.repository, node)
         request = replace(request, snapshot=fill.id, force=is_partial or bool(record.damage), no_save=True, id=id)
         return record.active or await self.transfers.start(request)
 
     async def _of_owner(self, document: SpecDocument, fill: Fill) -> Gated:
-        owner, volumes = await self.catalog.get(Key(Kind.STACK, fill.stack)), ", ".join(fill.nodes)
+        owner = await self.catalog.get(Key(Kind.STACK, fill.stack))
+        volumes = ", ".join(fill.nodes)
         if (owner and _is_deploying(owner)) or self._is_young(document):
             return Gated(hold=f"waits for stack {fill.stack} to restore {volumes}")
         return Gated(failure=f"stack {fill.stack} has not restored {volumes}")

@@ -66,7 +66,8 @@ class RepositoryDeliveries:
 
     async def plan(self, offers: Mapping[str, RepositoryOffer]) -> list[RepositoryDelivery]:
         """Runs no job. The server's settings may still be older than the offers."""
-        known, existing = self.repositories.access.known, await self._secrets() if offers else {}
+        known = self.repositories.access.known
+        existing = await self._secrets() if offers else {}
         changes = {name: change_of(known.get(name), self._access(name, offers[name]), existing) for name in offers}
         changes |= dict.fromkeys(known.keys() - offers, RepositoryChange.REMOVE)
         return [RepositoryDelivery(name, change) for name, change in sorted(changes.items()) if change]
@@ -93,7 +94,8 @@ class RepositoryDeliveries:
 
         Only a success removes older ones, since a restored store may not know the secrets that open the repository.
         """
-        access, before = self._access(name, offer), self.repositories[name]
+        access = self._access(name, offer)
+        before = self.repositories[name]
         existing = await self._secrets()
         try:
             await self._create_secrets(name, offer, access)

@@ -22,7 +22,8 @@ AskServer = Callable[[str], Awaitable[ServerReply]]
 SERVERS = "the installed servers"
 """The name of this work."""
 
-LOOK_S, TROUBLED_LOOK_S = 30.0, 3.0
+LOOK_S = 30.0
+TROUBLED_LOOK_S = 3.0
 
 
 class InstalledServers:
@@ -37,7 +38,11 @@ class InstalledServers:
         rounds: MaintenanceRecords,
         clock: Clock,
     ) -> None:
-        self._own, self._ask, self._monitor, self._rounds, self._clock = own, ask, monitor, rounds, clock
+        self._own = own
+        self._ask = ask
+        self._monitor = monitor
+        self._rounds = rounds
+        self._clock = clock
         self._documents = Documents(store, EXPECTED_SERVERS_PATH, ExpectedServers, is_disposable=True)
         self._first_install = ExpectedServers(installing_since_s=clock.wall_s())
         self.alarm = Alarm(clock)
@@ -58,7 +63,8 @@ class InstalledServers:
     async def step(self) -> float:
         """Returns the wall time of the next look."""
         managers = [node for node in self._monitor.nodes if node.group == self._own.name]
-        asked, expected = list(filter(self._must_serve, managers)), await self.expected()
+        asked = list(filter(self._must_serve, managers))
+        expected = await self.expected()
         replies = await asyncio.gather(*(self._reply(node.machine) for node in asked))
         found = (server_problem(node, reply, expected) for node, reply in zip(asked, replies, strict=True))
         is_excused = is_installing(expected, self._clock.wall_s())

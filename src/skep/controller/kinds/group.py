@@ -23,7 +23,8 @@ class GroupKind(MemberKind):
         self, parts: KindParts, backend: Callable[[int], Backend], homes: GroupHomes, hosts: HostGroups
     ) -> None:
         super().__init__(parts, backend)
-        self._homes, self._hosts = homes, hosts
+        self._homes = homes
+        self._hosts = hosts
 
     def with_count(self, spec: Spec, count: int) -> Spec:
         assert isinstance(spec, GroupSpec)
@@ -39,7 +40,8 @@ class GroupKind(MemberKind):
         return replace(spec, instance=present.instance) if has_other_hosts else spec
 
     async def free(self, key: Key, forget: Callable[[], Awaitable[SpecDocument]]) -> ChangeView:
-        abandoned, hosts = await self._homes.formed_elsewhere(key), await self._hosts.place_of(key)
+        abandoned = await self._homes.formed_elsewhere(key)
+        hosts = await self._hosts.place_of(key)
 
         async def release() -> SpecDocument:
             document = await forget()

@@ -84,10 +84,13 @@ class MemberKind(KindHandler):
     kind: Kind
 
     def __init__(self, parts: KindParts, backend: Callable[[int], Backend]) -> None:
-        self._parts, self._backend, self._observations = parts, backend, parts.observations
+        self._parts = parts
+        self._backend = backend
+        self._observations = parts.observations
 
     def reconciler(self, records: RecordRepository, actions: Actions) -> Reconciler:
-        parts, backend = self._parts, self._backend(records.term)
+        parts = self._parts
+        backend = self._backend(records.term)
         reconciler = Reconciler(
             backend, parts.catalog, records, parts.event_log, actions, parts.clock, parts.rng, parts.late_calls.hold
         )
@@ -115,7 +118,8 @@ class MemberKind(KindHandler):
 
     async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:
         """The revision with the present count and backup policies, if it passes the checks of an apply (W48)."""
-        checks, record = self._parts.checks, await self._observations.record(document.key)
+        checks = self._parts.checks
+        record = await self._observations.record(document.key)
         await checks.refuse_owned("roll back", [document.key])
         revision = revision_to(document, to, complete_generations(record))
         target = self._restored(spec_of(revision.spec), spec_of(document.spec))
@@ -144,15 +148,19 @@ class MemberKind(KindHandler):
         return await self._parts.preview.of_update(document, spec_of(document.spec), again=True)
 
     async def plan_deletion(self, document: SpecDocument, *, leave: bool) -> PlanView:
-        predictor, key, leave = self._parts.predictor, document.key, leave or document.leave
+        predictor = self._parts.predictor
+        key = document.key
+        leave = leave or document.leave
         effects = await predictor.of_removal(document, leave=leave)
         return PlanView(str(key), "removed", effects=effects, notes=predictor.lost_data(key, leave=leave))
 
     # --- Status
 
     async def summary(self, document: SpecDocument) -> tuple[KeyView, float | None]:
-        reconciler, key = self._observations.reconciler(self.kind), document.key
-        before, record = reconciler.seen(key), await self._observations.record(key)
+        reconciler = self._observations.reconciler(self.kind)
+        key = document.key
+        before = reconciler.seen(key)
+        record = await self._observations.record(key)
         view = key_view(document, record, reconciler.seen(key), self._now(), reconciler.trouble(key))
         if self._observations.is_standing_by and not document.fault:
             view = with_error(view, UNOBSERVED, self._now())

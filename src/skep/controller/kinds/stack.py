@@ -86,7 +86,10 @@ class StackKind(KindHandler):
         pause: SitePause,
         transfers: StackTransferRecords,
     ) -> None:
-        self._parts, self._catalog, self._status, self._logs = parts, parts.catalog, status, logs
+        self._parts = parts
+        self._catalog = parts.catalog
+        self._status = status
+        self._logs = logs
         services = ServicePreview(parts.catalog, parts.predictor, parts.observations, images, parts.clock)
         self.requests = StackRequests(
             parts.catalog, surveyor, surveyor.objects, services, parts.checks.volumes, self._redeploy_reasons, pause
@@ -96,7 +99,9 @@ class StackKind(KindHandler):
         self._reconciler: StackReconciler | None = None
 
     def reconciler(self, records: RecordRepository, actions: Actions) -> StackReconciler:
-        parts, status, one = self._parts, self._status, self.requests.surveyor
+        parts = self._parts
+        status = self._status
+        one = self.requests.surveyor
         clusters = StackClusters(one.catalog, one.topology, one.clusters, one.static, one.objects, one.controller)
         check_rollback = self.requests.check_rollback
         workloads = WorkloadAccess(

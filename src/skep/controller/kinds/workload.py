@@ -47,7 +47,8 @@ class WorkloadKind(MemberKind):
         return replace(workload, count=count)
 
     async def scaled(self, document: SpecDocument, count: int) -> Update:
-        key, checks = document.key, self._parts.checks
+        key = document.key
+        checks = self._parts.checks
         if document.owner and is_taken_over(document, await self._observations.record(key)):
             raise RefusedError(
                 f"cannot scale {key}: another tool has deployed it, and scaling would undo that deploy. Run "

@@ -51,14 +51,20 @@ class Election:
     """
 
     def __init__(self, store: SharedStore, clock: Clock, me: Candidate, lease_s: float) -> None:
-        self._store, self._clock, self.me, self._lease_s = store, clock, me, lease_s
-        self.lease, self._renewed_s = Lease(), clock.monotonic_s()
+        self._store = store
+        self._clock = clock
+        self.me = me
+        self._lease_s = lease_s
+        self.lease = Lease()
+        self._renewed_s = clock.monotonic_s()
         self.term: Term | None = None
         self.responded_s: float | None = None
-        self.error, self.went_back = "", False
+        self.error = ""
+        self.went_back = False
         self._cannot_write = False
         """A full store still responds to reads, so its outage lasts until a server has written."""
-        self._highest_term, self._not_before_s = 0, -math.inf
+        self._highest_term = 0
+        self._not_before_s = -math.inf
 
     def is_leading(self) -> bool:
         return self.term is not None and self.term.left_s() > 0
@@ -100,7 +106,8 @@ class Election:
             with suppress(SkepError):
                 await self.refresh()
                 if self._is_open():
-                    sent_s, number = self._clock.monotonic_s(), self._highest_term + 1
+                    sent_s = self._clock.monotonic_s()
+                    number = self._highest_term + 1
                     await self._replace(Lease(number, self.me, self._lease_s))
                     return Term(number, self._clock, self._acting_until(sent_s))
             await self._clock.sleep(POLL_S)
@@ -235,7 +242,8 @@ class Election:
     def _clear_error(self) -> None:
         if self.error:
             log.info("the store is available again")
-        self.error, self._cannot_write = "", False
+        self.error = ""
+        self._cannot_write = False
 
 
 async def _wait(event: asyncio.Event) -> None:

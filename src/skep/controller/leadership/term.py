@@ -12,7 +12,9 @@ class Term:
     """Lasts until `until_s`, which each renewal of the lease moves. A term that has ended never resumes."""
 
     def __init__(self, number: int, clock: Clock, until_s: float) -> None:
-        self.number, self._clock, self._until_s = number, clock, until_s
+        self.number = number
+        self._clock = clock
+        self._until_s = until_s
         self.ended = asyncio.Event()
         self.why_ended = ""
 
@@ -41,7 +43,8 @@ class TermStore:
     """Implements ports.Store for one control plane. Every write is fenced by the term, and reads outlast it."""
 
     def __init__(self, store: Store, term: Term) -> None:
-        self._store, self._term = store, term
+        self._store = store
+        self._term = term
 
     async def acquire(self, holder: str) -> int:
         """The election has started the term already."""

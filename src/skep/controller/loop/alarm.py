@@ -14,7 +14,8 @@ class Alarm:
     """A ring is kept until the next `wait`."""
 
     def __init__(self, clock: Clock) -> None:
-        self._clock, self._rung = clock, asyncio.Event()
+        self._clock = clock
+        self._rung = asyncio.Event()
 
     def ring(self, *_: object) -> None:
         """End the wait. Takes any arguments, so that it can serve as a listener."""

@@ -27,7 +27,10 @@ class KeyedTasks(Generic[Work]):
         step: Callable[[Work], Awaitable[float | None]],
         recover: Callable[[Work, str], Awaitable[float]] = _retry,
     ) -> None:
-        self._supervisor, self._name, self._step, self._recover = supervisor, name, step, recover
+        self._supervisor = supervisor
+        self._name = name
+        self._step = step
+        self._recover = recover
         self._running: dict[str, tuple[Work, asyncio.Event]] = {}
 
     def get(self, key: str) -> Work | None:

@@ -30,7 +30,8 @@ class LateCalls:
     """The objects that had creations in flight when this term began."""
 
     def __init__(self, store: Store, clock: Clock) -> None:
-        self._store, self._clock = store, clock
+        self._store = store
+        self._clock = clock
         self._paths: set[str] = set()
 
     async def begin(self, documents: Sequence[SpecDocument], records: RecordRepository) -> None:
@@ -49,7 +50,8 @@ class LateCalls:
     async def run(self) -> None:
         """Remove the marks after LATE_S."""
         await self._clock.sleep(LATE_S)
-        paths, self._paths = self._paths, set()
+        paths = self._paths
+        self._paths = set()
         with suppress(UnavailableError):  # the next term removes the rest
             await asyncio.gather(*map(self._store.delete, sorted(paths)))
 

@@ -40,10 +40,14 @@ class Observations:
     """
 
     def __init__(self, catalog: SpecCatalog, wakeups: Wakeups, clock: Clock, fence: Fence = no_fence) -> None:
-        self._owned, self._wakeups, self._clock, self._fence = OwnedWorkloads(catalog), wakeups, clock, fence
+        self._owned = OwnedWorkloads(catalog)
+        self._wakeups = wakeups
+        self._clock = clock
+        self._fence = fence
         self._records: RecordRepository | None = None
         self._reconcilers: dict[Kind, Reconciler] = {}
-        self.ready, self.is_standing_by = asyncio.Event(), False
+        self.ready = asyncio.Event()
+        self.is_standing_by = False
 
     def begin(self, records: RecordRepository) -> None:
         self._records = records

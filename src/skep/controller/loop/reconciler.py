@@ -80,7 +80,10 @@ class Actions:
     def __init__(
         self, group: asyncio.TaskGroup, clock: Clock, wake: Callable[[Key], None], fence: Fence = no_fence
     ) -> None:
-        self._group, self._clock, self._wake, self._fence = group, clock, wake, fence
+        self._group = group
+        self._clock = clock
+        self._wake = wake
+        self._fence = fence
         self._running: dict[Key, set[str]] = {}
         self._made: dict[Key, set[str]] = {}
         self._outcomes: dict[Key, dict[str, Outcome]] = {}
@@ -158,14 +161,18 @@ class FailedRollouts:
     """
 
     def __init__(self, catalog: SpecCatalog, records: RecordRepository, event_log: EventLog, clock: Clock) -> None:
-        self._catalog, self._records, self._event_log, self._clock = catalog, records, event_log, clock
+        self._catalog = catalog
+        self._records = records
+        self._event_log = event_log
+        self._clock = clock
 
     async def answer(self, document: SpecDocument, record: Record, desired: Desired, why: str) -> bool:
         """Handle the failure. Returns True if the spec changed, so that the key needs another reconcile."""
         response = failure_response(document, record, desired)
         if not response:
             return False
-        spec, failed = settled_spec(document, record), UNDONE(generation=document.generation, why=why)
+        spec = settled_spec(document, record)
+        failed = UNDONE(generation=document.generation, why=why)
         try:
             if response == "rollback" and spec is not None:
                 await self._roll_back(document, spec, failed)
@@ -278,8 +285,14 @@ class Reconciler:
         lingers: Callable[[Key], str] = lambda key: "",
     ) -> None:
         """`lingers` says why a deleted object must stay although it has no members, or returns ""."""
-        self._backend, self._catalog, self._records, self._lingers = backend, catalog, records, lingers
-        self._event_log, self._actions, self._clock, self._rng = event_log, actions, clock, rng
+        self._backend = backend
+        self._catalog = catalog
+        self._records = records
+        self._lingers = lingers
+        self._event_log = event_log
+        self._actions = actions
+        self._clock = clock
+        self._rng = rng
         self._failed_rollouts = FailedRollouts(catalog, records, event_log, clock)
         self._health_timers = HealthTimers()
         self._seen: dict[Key, LastReconcile] = {}
@@ -347,7 +360,8 @@ class Reconciler:
             rounds.leave()
         with (hidden := self._catalog.hidden_values(key)).removed_from_errors():
             resolved = await self._backend.resolve(document, record, world)
-            desired, record = resolved.desired, resolved.record
+            desired = resolved.desired
+            record = resolved.record
             if resolved.before_acting:
                 await resolved.before_acting()
             before = _ActionSnapshot(self._clock.monotonic_s(), self._actions.running(key), self._actions.outcomes(key))
@@ -388,7 +402,10 @@ class Reconciler:
         self, resolved: Resolved, state: _PlanInput, settled: ledgers.Settled, outcomes: set[str]
     ) -> ReconcileResult:
         """Plan, store the actions in the ledger, and start them."""
-        desired, observed, record, key = state.desired, state.observed, resolved.record, resolved.desired.key
+        desired = state.desired
+        observed = state.observed
+        record = resolved.record
+        key = resolved.desired.key
         plan = self._checked_plan(desired, observed, settled.ledger)
         if state.differs_from_backup:
             kept = tuple(a for a in plan.actions if _keeps_members(a, desired))
@@ -439,7 +456,8 @@ class Reconciler:
     def _is_idle(self, resolved: Resolved, before: _ActionSnapshot, listed: Observed) -> bool:
         """Whether planning can be skipped: nothing is pending, and the inputs of the last plan are unchanged."""
         key = resolved.desired.key
-        seen, last = self._seen.get(key), self._last_inputs.get(key)
+        seen = self._seen.get(key)
+        last = self._last_inputs.get(key)
         if seen is None or last is None or seen.plan.actions or seen.plan.recheck_after_s is not None:
             return False
         if before.running or before.outcomes or resolved.desired.removed or resolved.record.crashes.is_frequent:
@@ -449,7 +467,8 @@ class Reconciler:
         return not tracked.entries and not tracked.failures and known == (resolved.desired, resolved.record, listed)
 
     def _note_unchanged(self, resolved: Resolved) -> None:
-        key, now_s = resolved.desired.key, self._clock.monotonic_s()
+        key = resolved.desired.key
+        now_s = self._clock.monotonic_s()
         self._health_timers.unchanged(key, now_s)
         seen = self._seen[key]
         rested_s = seen.rested_s + now_s - seen.at_s
@@ -546,7 +565,8 @@ class Reconciler:
         self, record: Record, desired: Desired, observed: Observed, plan: Plan, ledger: Ledger
     ) -> Record:
         """Return the record with new conditions and ledger. A rolled-out generation becomes the settled one."""
-        wall_s, now_s = self._clock.wall_s(), self._clock.monotonic_s()
+        wall_s = self._clock.wall_s()
+        now_s = self._clock.monotonic_s()
         done = is_rolled_out(desired, observed, ledger) and not plan.actions
         stated = conditions(desired, observed, ledger, plan, record.conditions, wall_s, now_s, record.settled)
         waits = desired.withheld or desired.stopped or any(m.canary for m in observed.members)
@@ -596,7 +616,8 @@ class Reconciler:
 
     async def look_up(self, spec: WorkloadSpec) -> Record:
         """The record that resolving the tag of `spec` again would give. Stores nothing."""
-        before, world = await self._catalog.get(spec.key), await self._catalog.list(Kind.GROUP)
+        before = await self._catalog.get(spec.key)
+        world = await self._catalog.list(Kind.GROUP)
         asked = next_document(
             spec.key, to_json(spec), before, uid="", adopt=bool(before and before.adopt), resolve=True
         )
@@ -668,7 +689,8 @@ def backup_hold(key: Key) -> str:
 
 
 async def _perform(resolved: Resolved, member: Member, entry: Entry, advance: Advance) -> None:
-    actuator, desired = resolved.actuator, resolved.desired
+    actuator = resolved.actuator
+    desired = resolved.desired
     match entry.kind:
         case ActionKind.CREATE:
             await actuator.create(desired, entry, advance)
@@ -702,7 +724,9 @@ class Drains:
     """Serialises planning among the groups of a Swarm, so that no two start a drain at once."""
 
     def __init__(self, records: RecordRepository, look: Look, clock: Clock) -> None:
-        self._records, self._look, self._clock = records, look, clock
+        self._records = records
+        self._look = look
+        self._clock = clock
         self._turns: dict[str, asyncio.Lock] = {}
         self.requested: set[str] = set()
         """The clusters with an unfinished `skep drain`, which takes priority over the groups' drains."""
@@ -731,7 +755,8 @@ class Drains:
         )
 
     async def _is_away(self, key: Key, drain_wait_s: float) -> bool:
-        ledger, seen = (await self._records.read(key)).ledger, self._look(key)
+        ledger = (await self._records.read(key)).ledger
+        seen = self._look(key)
         wall_s = self._clock.wall_s()
         if _is_under_way(ledger, ActionKind.DRAIN, wall_s, drain_wait_s + AFTER_DRAIN_S):
             return True

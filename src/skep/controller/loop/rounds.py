@@ -25,7 +25,8 @@ class Round:
     """The shared reads of `keys`. `cluster_of` returns the cluster that holds a key's members."""
 
     def __init__(self, keys: Sequence[Key], cluster_of: Callable[[Key], str]) -> None:
-        self._keys, self._cluster_of = keys, cluster_of
+        self._keys = keys
+        self._cluster_of = cluster_of
         self._reads: dict[Hashable, asyncio.Task[Any]] = {}
         self._turnstile = Turnstile()
 
@@ -50,7 +51,8 @@ class Round:
 
             context = copy_context()
             context.run(leave)
-            task = self._reads[what] = asyncio.create_task(run(), name="shared read", context=context)
+            task = asyncio.create_task(run(), name="shared read", context=context)
+            self._reads[what] = task
             task.add_done_callback(lambda done: done.cancelled() or done.exception())  # all waiters may be gone
         reading: asyncio.Task[T] = self._reads[what]
         if not reading.done():

@@ -20,7 +20,8 @@ from skep.system.logs import log
 
 RETRY_S = 5.0
 
-STABLE_MIN_S, STABLE_MAX_S = 60.0, 3600.0
+STABLE_MIN_S = 60.0
+STABLE_MAX_S = 3600.0
 """A restarted task has recovered once it has run twice as long as before its crash, within these limits."""
 
 MESSAGE_MAX = 1000
@@ -55,7 +56,8 @@ class Supervisor:
     """
 
     def __init__(self, clock: Clock, controller: str) -> None:
-        self._clock, self._controller = clock, controller
+        self._clock = clock
+        self._controller = controller
         self._group: asyncio.TaskGroup | None = None
         self._failures: dict[str, dict[str | None, TaskFailure]] = {}
         self.problems: dict[str, ProblemView] = {}
@@ -125,10 +127,12 @@ class Supervisor:
 
     def _note(self, task: str, subject: str | None, error: BaseException) -> str:
         """Log the first error in a row. The text of an unexpected one may hold secrets, so only its type is shown."""
-        is_bug, failures = not isinstance(error, SkepError | TimeoutError), self._failures.setdefault(task, {})
+        is_bug = not isinstance(error, SkepError | TimeoutError)
+        failures = self._failures.setdefault(task, {})
         text = f"internal error ({type(error).__name__}); the log has the details" if is_bug else str(error)
         text = shortened(text or "no response", MESSAGE_MAX)
-        before, now_s = failures.get(subject), self._clock.monotonic_s()
+        before = failures.get(subject)
+        now_s = self._clock.monotonic_s()
         if is_bug and not (before and before.is_bug):
             log.error(UNEXPECTED, task=task, subject=subject or "", exc_info=error)
         elif before is None and not isinstance(error, NotReadyError):

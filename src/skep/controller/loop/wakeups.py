@@ -26,7 +26,9 @@ class Wakeups:
         keys_on: Callable[[str], tuple[Key, ...]],
         wake_together: Callable[[Sequence[Key]], None] | None = None,
     ) -> None:
-        self._wake, self._keys_on, self._wake_together = wake, keys_on, wake_together
+        self._wake = wake
+        self._keys_on = keys_on
+        self._wake_together = wake_together
 
     def detach(self) -> None:
         self.attach(_ignore_wake, _no_keys)

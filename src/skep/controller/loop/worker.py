@@ -22,20 +22,23 @@ from skep.model.spec import Key, Kind
 from skep.ports import Clock
 from skep.system.logs import log
 
-PAUSE_MIN_S, PAUSE_MAX_S = 0.001, 0.02
+PAUSE_MIN_S = 0.001
+PAUSE_MAX_S = 0.02
 """Bounds of the pause after a reconcile, which merges a burst of events into one wake-up.
 
 Within them, the pause is as long as the reconcile took, so a busy key leaves half of the time to others.
 """
 
-ERROR_BASE_S, ERROR_CAP_S = 0.005, 1000.0
+ERROR_BASE_S = 0.005
+ERROR_CAP_S = 1000.0
 """The back-off after a failed reconcile doubles from base to cap. A resync may retry sooner (W3)."""
 
 RESYNC_JITTER = 0.1
 """The resync interval varies by ±10 % (W6)."""
 
 
-RETRIES_PER_S, RETRY_BURST = 10.0, 100
+RETRIES_PER_S = 10.0
+RETRY_BURST = 100
 """Retry limit shared by all keys of a kind, so that an outage causes no retry storm (W3)."""
 
 
@@ -93,9 +96,15 @@ class WorkerPool:
     ) -> None:
         """`cluster_of` returns the cluster that holds a key's members."""
         self._cluster_of = cluster_of
-        self._kind, self._reconciler, self._catalog = kind, reconciler, catalog
-        self._clock, self._rng, self._resync_s = clock, rng, resync_s
-        self._retries, self._turnstile, self._view_cache = RetryLimiter(clock), Turnstile(), view_cache
+        self._kind = kind
+        self._reconciler = reconciler
+        self._catalog = catalog
+        self._clock = clock
+        self._rng = rng
+        self._resync_s = resync_s
+        self._retries = RetryLimiter(clock)
+        self._turnstile = Turnstile()
+        self._view_cache = view_cache
         self._workers: dict[Key, _Worker] = {}
         self._group: asyncio.TaskGroup | None = None
 
@@ -114,7 +123,8 @@ class WorkerPool:
             return
         worker = self._workers.get(key)
         if worker is None:
-            worker = self._workers[key] = _Worker(asyncio.Event())
+            worker = _Worker(asyncio.Event())
+            self._workers[key] = worker
             start_task(self._group, self._work(key, worker), f"worker {key}")
         # The round's reads may be older than those of a reconcile that runs alone.
         worker.round = None if worker.is_alone else round
@@ -144,7 +154,8 @@ class WorkerPool:
 
     async def _work(self, key: Key, worker: _Worker) -> None:
         """Reconcile one key whenever it is woken or due, until its object is gone."""
-        errors, woken = 0, worker.woken
+        errors = 0
+        woken = worker.woken
         while True:
             await self._turnstile.enter()
             woken.clear()

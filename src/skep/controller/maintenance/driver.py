@@ -18,7 +18,8 @@ from skep.planner.maintenance.checks import is_paused
 from skep.planner.maintenance.steps import Act, Facts, Next, Patience, Wait
 from skep.system.logs import log
 
-POLL_MIN_S, POLL_MAX_S = 0.5, 5.0
+POLL_MIN_S = 0.5
+POLL_MAX_S = 5.0
 """A state is observed after a twentieth of its age, within these limits."""
 
 RESTORED = "skep's state was restored from a backup that was taken during this round, so it may have gone on since"
@@ -40,7 +41,9 @@ class Driver:
     """A leader task. Each act follows a write of the round, which fails once another server leads."""
 
     def __init__(self, records: MaintenanceRecords, parts: MaintenanceParts) -> None:
-        self._records, self._parts, self._clock = records, parts, parts.clock
+        self._records = records
+        self._parts = parts
+        self._clock = parts.clock
         self._stages: dict[str, _Stage] = {}
         self._tasks = KeyedTasks(parts.supervisor, "maintenance", self._step, self._after_error)
         self.restored_s = -math.inf
@@ -62,7 +65,8 @@ class Driver:
 
     def shown(self, stored: StoredRound) -> Round:
         """The round with its progress, which is not stored."""
-        round, stage = stored.round, self._stages.get(stored.round.cluster)
+        round = stored.round
+        stage = self._stages.get(stored.round.cluster)
         if stage is None or stage.stored != stored:
             return round
         return replace(round, message=stage.message, output=stage.output or round.output)
@@ -75,7 +79,8 @@ class Driver:
         """Publish the round's claim on its cluster, and give it a task. During a shutdown, it is left alone."""
         if not self._parts.supervisor.is_running:
             return
-        stored, turns = self._running(cluster), self._parts.observations.drains().maintained
+        stored = self._running(cluster)
+        turns = self._parts.observations.drains().maintained
         if turn := stored and steps.turn_of(stored.round):
             turns[cluster] = turn
         elif turns.pop(cluster, None):
@@ -110,7 +115,8 @@ class Driver:
         return min(POLL_MAX_S, max(POLL_MIN_S, (self._clock.monotonic_s() - self._stages[cluster].since_s) / 20))
 
     async def _turn(self, stage: _Stage) -> None:
-        stored, parts = stage.stored, self._parts
+        stored = stage.stored
+        parts = self._parts
         facts = await observe(parts, stored)
         if stored.round.step in (Step.CHECK, Step.SPREAD):
             scope = await parts.scope(stored.round.cluster)
@@ -160,7 +166,9 @@ class Driver:
             stage.error = ""
 
     async def _act(self, stored: StoredRound, act: Act, node: Node | None) -> None:
-        round, visit, parts = stored.round, stored.visit, self._parts
+        round = stored.round
+        visit = stored.visit
+        parts = self._parts
         why = f"maintenance{f' ({round.why})' if round.why else ''}"
         match act:
             case Act.DRAIN if node:
@@ -190,7 +198,8 @@ class Driver:
 
     async def _forget_commands(self, stored: StoredRound) -> None:
         """Remove the command and its output from a host that the round has left. Only root can read what stays."""
-        round, visit = stored.round, stored.visit
+        round = stored.round
+        visit = stored.visit
         for attempt in range(visit.attempt + 1) if round.work.run and visit.endpoint else ():
             await self._records.change(round.cluster, lambda document: document)
             try:

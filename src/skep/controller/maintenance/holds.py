@@ -13,7 +13,9 @@ class Holds:
     """This reads only the stored rounds, so it is right from the start of a term."""
 
     def __init__(self, records: MaintenanceRecords, clock: Clock) -> None:
-        self._records, self._clock, self._starting = records, clock, Counter[str]()
+        self._records = records
+        self._clock = clock
+        self._starting = Counter[str]()
 
     def of_job(self, workload: str) -> str:
         """Why the workload's due time waits, or "". Its cluster is unknown until its first reconcile."""

@@ -24,7 +24,10 @@ class MaintenanceProblems:
         clock: Clock,
         publish: Callable[[str, Sequence[ProblemView]], None],
     ) -> None:
-        self._records, self._clusters, self._clock, self._publish = records, clusters, clock, publish
+        self._records = records
+        self._clusters = clusters
+        self._clock = clock
+        self._publish = publish
         self.alarm = Alarm(clock)
         records.listeners.append(self.alarm.ring)
 

@@ -14,8 +14,10 @@ class MaintenanceRecords:
     """`listeners` are called with the cluster after each change, before any other task can run."""
 
     def __init__(self, store: LeaderStore, event_log: EventLog) -> None:
-        self._documents, self._event_log = Documents(store, MAINTENANCE_PATH, Maintenance), event_log
-        self.load, self.listeners = self._documents.load, self._documents.listeners
+        self._documents = Documents(store, MAINTENANCE_PATH, Maintenance)
+        self._event_log = event_log
+        self.load = self._documents.load
+        self.listeners = self._documents.listeners
 
     def all(self) -> Mapping[str, Maintenance]:
         return self._documents.known

@@ -43,8 +43,12 @@ class Rounds:
     def __init__(
         self, records: MaintenanceRecords, parts: MaintenanceParts, nodes: Nodes, hosts: HostGroups, events: EventLog
     ) -> None:
-        self.records, self.driver = records, Driver(records, parts)
-        self._parts, self._nodes, self._hosts, self._event_log = parts, nodes, hosts, events
+        self.records = records
+        self.driver = Driver(records, parts)
+        self._parts = parts
+        self._nodes = nodes
+        self._hosts = hosts
+        self._event_log = events
 
     async def get(self, cluster: str) -> Round:
         """The cluster's present round, or else its last one."""
@@ -92,12 +96,14 @@ class Rounds:
         return round
 
     async def _survey(self, request: RoundRequest) -> Survey:
-        cluster, parts = request.cluster, self._parts
+        cluster = request.cluster
+        parts = self._parts
         await self._nodes.names(cluster)
         if why := self._nodes.why_no_swarm(cluster, "hosts to maintain"):
             raise RefusedError(why)
         mounts = await parts.queue.mounts.for_request(cluster)
-        chosen, swarm = await self._ids(cluster, request.nodes), await parts.swarm(cluster)
+        chosen = await self._ids(cluster, request.nodes)
+        swarm = await parts.swarm(cluster)
         ignored = await self._ignored_ids(cluster, request.ignored, swarm.nodes, {})
         if request.group:
             records = (await self._hosts.parts.roster.of(cluster)).values()
@@ -124,7 +130,7 @@ class Rounds:
         self, cluster: str, names: Sequence[str], nodes: Sequence[Node], known: Mapping[str, str]
     ) -> Collection[str]:
         """A name stands for those of the `nodes` that are down: a host that has joined again has left a stale one."""
-        ids = set[str]()
+        ids: set[str] = set()
         for name in names:
             down = [one.id for one in nodes if one.name == name and one.state == "down"]
             ids.update(down or ([known[name]] if name in known else await self._ids(cluster, [name])))
@@ -143,7 +149,8 @@ class Rounds:
         try:
             async with turns, asyncio.timeout(LOGIN_S):
                 endpoint = await self._parts.node_engines.login_of(request.cluster, node)
-                boot, engine = await self._parts.hosts.boot(endpoint), await self._parts.engines.engine(endpoint).info()
+                boot = await self._parts.hosts.boot(endpoint)
+                engine = await self._parts.engines.engine(endpoint).info()
                 versions = await self._parts.hosts.engine_versions(endpoint) if request.work.run else EngineVersions()
                 return HostSurvey(boot, versions, engine.autolock)
         except (SkepError, TimeoutError) as error:

@@ -77,7 +77,8 @@ class MaintenanceParts:
                 manager = await self.clusters.manager(cluster)
                 if only_nodes:
                     return SwarmData(await manager.nodes(), (), (), {})
-                services, tasks = await manager.services(), await manager.tasks({"desired-state": sorted(LIVE)})
+                services = await manager.services()
+                tasks = await manager.tasks({"desired-state": sorted(LIVE)})
                 return SwarmData(await manager.nodes(), services, tasks, {})
         except TimeoutError:
             self.clusters.doubt(cluster)
@@ -107,7 +108,8 @@ async def observe(parts: MaintenanceParts, stored: StoredRound) -> Facts:
 
 
 async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -> Facts:
-    round, visit = stored.round, stored.visit
+    round = stored.round
+    visit = stored.visit
     match round.step:
         case Step.DRAIN if not visit.endpoint:
             node = (await parts.swarm(round.cluster, only_nodes=True)).node(round.node_id)
@@ -128,14 +130,16 @@ async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -
 
 
 def _needs_command(stored: StoredRound) -> bool:
-    round, visit = stored.round, stored.visit
+    round = stored.round
+    visit = stored.visit
     if round.step is Step.RUN:
         return bool(round.work.run) and not visit.has_run
     return visit.awaits_command and not round.cancelled_by
 
 
 async def _of_swarm(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -> Facts:
-    round, cluster = stored.round, stored.round.cluster
+    round = stored.round
+    cluster = stored.round.cluster
     only_nodes = round.step in (Step.RUN, Step.REBOOT, Step.RETURN, Step.ACTIVATE, Step.TEST)
     swarm = await parts.swarm(cluster, only_nodes=only_nodes)
     node = swarm.node(stored.move.source_id if stored.move else round.node_id)
@@ -157,7 +161,8 @@ async def _of_swarm(parts: MaintenanceParts, stored: StoredRound, facts: Facts) 
 async def _of_ports(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -> Facts:
     if facts.swarm is None:
         return facts
-    wanted, tried = ports_to_try(stored, facts.swarm), []
+    wanted = ports_to_try(stored, facts.swarm)
+    tried = []
     up = sorted(filter(serves, facts.swarm.nodes), key=lambda node: node.name)
     for node in up:
         if ports := [port for port in wanted if port.node_id == node.id]:
@@ -189,7 +194,8 @@ async def _try_ports(
 
 async def with_rivals(parts: MaintenanceParts, scope: DrainScope, facts: Facts) -> Facts:
     """Add what else has its turn in the Swarm. The caller keeps the groups from planning until it has decided."""
-    observations, groups = parts.observations, await parts.catalog.list(Kind.GROUP)
+    observations = parts.observations
+    groups = await parts.catalog.list(Kind.GROUP)
     busy = await parts.groups.moves(scope.cluster, groups) or await observations.drains().held_by_groups(scope)
     names = {service.name for service in (facts.swarm.services if facts.swarm else ()) if is_updating(service)}
     for key in (one for one in observations.keys_on(scope.cluster) if one.kind is Kind.WORKLOAD):

@@ -23,7 +23,8 @@ from skep.ports import Engine
 
 NODE_LABEL = "com.docker.swarm.node.id"
 
-LIST_S, REQUEST_S = 5.0, 15.0
+LIST_S = 5.0
+REQUEST_S = 15.0
 """The time for a listing, and for the rest of a look that a request waits for. A client waits for 30 s."""
 
 Wanted = Callable[[LiveContainer, Sequence[AnonymousMount] | None], bool]
@@ -46,7 +47,9 @@ class RealMounts:
     def __init__(
         self, facts: NodeFacts, pins: Pins, engine_of: Callable[[str, Node], Awaitable[Engine | None]]
     ) -> None:
-        self.facts, self._pins, self._engine_of = facts, pins, engine_of
+        self.facts = facts
+        self._pins = pins
+        self._engine_of = engine_of
         self._known: dict[str, Sequence[AnonymousMount]] = {}
         """By container ID."""
         self._running: dict[str, set[str]] = {}
@@ -132,7 +135,8 @@ class RealMounts:
 
     async def _run_job(self, cluster: str, containers: Sequence[LiveContainer]) -> dict[str, NoReport]:
         """Returns why containers were not read, by their ID."""
-        nodes, unseen = {container.id: container.node.id for container in containers}, {}
+        nodes = {container.id: container.node.id for container in containers}
+        unseen = {}
         found = await self.facts.read(
             cluster, {*nodes.values()}, "mounts", partial(mounts_job, nodes), anonymous_mounts
         )

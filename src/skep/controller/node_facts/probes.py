@@ -29,7 +29,8 @@ LATE_S = 120.0
 SWEEP_S = 15.0
 """The pause between two attempts to remove what a session has left."""
 
-STOP_S, POLL_S = 20.0, 0.5
+STOP_S = 20.0
+POLL_S = 0.5
 """The wait for containers to stop, and for their network to be free."""
 
 
@@ -37,7 +38,10 @@ class Probes:
     """A leader task that calls no engine unless probes may be left."""
 
     def __init__(self, store: LeaderStore, jobs: Jobs, supervisor: Supervisor, clock: Clock) -> None:
-        self._store, self._jobs, self._supervisor, self._clock = store, jobs, supervisor, clock
+        self._store = store
+        self._jobs = jobs
+        self._supervisor = supervisor
+        self._clock = clock
         self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._left: dict[str, float] = {}
         """The clusters that may have probes, each with the monotonic time until which more may appear."""

@@ -30,7 +30,8 @@ START_S = 120.0
 LIMIT_S = 240.0
 """The time for a whole job. It is below the lifetime of its containers."""
 
-POLL_MIN_S, POLL_MAX_S = 0.5, 3.0
+POLL_MIN_S = 0.5
+POLL_MAX_S = 3.0
 
 GONE_S = 15.0
 """A node has left once it is unlisted for this long. During an election, a listing can lack a healthy node."""
@@ -54,9 +55,13 @@ class Reading:
     """One job. `missing` says why nodes will not report. Only `start` raises an error of the Swarm."""
 
     def __init__(self, jobs: Jobs, cluster: str, target: Target, clock: Clock) -> None:
-        self._jobs, self._cluster, self._target, self._clock = jobs, cluster, target, clock
+        self._jobs = jobs
+        self._cluster = cluster
+        self._target = target
+        self._clock = clock
         self._driver = jobs.named(cluster, target.name)
-        self._created_s, self._began_s = clock.wall_s(), clock.monotonic_s()
+        self._created_s = clock.wall_s()
+        self._began_s = clock.monotonic_s()
         self._started: dict[str, JobPart] = {}
         self._delays: dict[str, str] = {}
         self._listed_s: dict[str, float] = {}
@@ -97,7 +102,8 @@ class Reading:
 
     async def links(self, patience_s: float) -> Links:
         """The results of `probe_job`. A fault must last for `patience_s` after the last probe has started."""
-        peers, until_s = peers_of(self._target.nodes), math.inf
+        peers = peers_of(self._target.nodes)
+        until_s = math.inf
         first: dict[str, Mapping[str, Reach]] = {}
         last: dict[str, Mapping[str, Reach]] = {}
         whole: set[str] = set()
@@ -105,7 +111,8 @@ class Reading:
             read = {id: output.reaches(log.lines) for id, log in logs.items()}
             last |= read
             if all(id in self._started for id in self._expected()):
-                first, until_s = read | first, min(until_s, self._clock.monotonic_s() + patience_s)
+                first = read | first
+                until_s = min(until_s, self._clock.monotonic_s() + patience_s)
             seen = links(peers, set(self._expected()), last | first, last)
             whole |= last.keys() - {id for (id, _), reach in seen.items() if not (reach and reach.is_whole)}
             if all(seen.values()) and self._clock.monotonic_s() >= until_s:

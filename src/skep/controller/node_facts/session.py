@@ -50,7 +50,8 @@ class ProbeSession:
     async def overlays(self, nodes: Sequence[Node], patience_s: float) -> list[Finding]:
         """Test names and packets between these nodes, on each kind of network that is in use."""
         async with self.jobs.manager(self.cluster) as manager:
-            networks, services = await manager.cluster_objects("network"), await manager.services()
+            networks = await manager.cluster_objects("network")
+            services = await manager.services()
         free = subnets.probe_subnets(networks, len(nodes))
         return await at_once(
             self._overlay(f"overlay-{number}", nodes, kind, next(free, ""), patience_s)
@@ -76,7 +77,8 @@ class ProbeSession:
 
     def _job(self, name: str, nodes: Sequence[Node]) -> tuple[Target, Reading]:
         """The job runs on those of the nodes that can take it."""
-        name, able = f"{self.prefix}-{name}", {node.id: node for node in nodes if not absence(node)}
+        name = f"{self.prefix}-{name}"
+        able = {node.id: node for node in nodes if not absence(node)}
         others = [node for node in self.nodes if node.id not in able]
         target = Target(name, self.image, self.probes.labels(name), [*able.values()], others)
         return target, Reading(self.jobs, self.cluster, target, self.clock)

@@ -56,9 +56,15 @@ class DataDrains:
         publish: Callable[[str, Sequence[ProblemView]], None],
         supervisor: Supervisor,
     ) -> None:
-        self._clusters, self._pins, self._transfers = clusters, pins, transfers
-        self._queue, self._groups_on, self._observations = queue, groups_on, observations
-        self._event_log, self._clock, self._publish = event_log, clock, publish
+        self._clusters = clusters
+        self._pins = pins
+        self._transfers = transfers
+        self._queue = queue
+        self._groups_on = groups_on
+        self._observations = observations
+        self._event_log = event_log
+        self._clock = clock
+        self._publish = publish
         self._tasks = KeyedTasks(supervisor, "data drains", self._work, self._after_error)
         self._documents = Documents(store, DATA_DRAINS_PATH, DataDrain, is_disposable=True)
         self._documents.listeners.append(self._attend)
@@ -87,7 +93,8 @@ class DataDrains:
             return wait
         if not drain.pending:
             return "its data has moved"
-        move, transfer = drain.pending[0], self._transfer(drain)
+        move = drain.pending[0]
+        transfer = self._transfer(drain)
         count = f" ({drain.done + 1} of {len(drain.moves)})" if drain.moves[1:] else ""
         step = f": {transfer.message}" if transfer and transfer.message else ""
         share = (
@@ -196,7 +203,8 @@ class DataDrains:
         return ""
 
     async def _move(self, drain: DataDrain) -> str:
-        move, transfer = drain.pending[0], self._transfer(drain)
+        move = drain.pending[0]
+        transfer = self._transfer(drain)
         if transfer is None and not await self._has_left(drain, move):
             return await self._start_move(drain, move)
         if transfer is None or transfer.state is TransferState.SUCCEEDED:
@@ -214,7 +222,8 @@ class DataDrains:
 
     async def _start_move(self, drain: DataDrain, move: DrainMove) -> str:
         """A scheduled backup may be in the way."""
-        by, volume = drain.drain, move.volumes[0]
+        by = drain.drain
+        volume = move.volumes[0]
         why = f"drain of node {drain.node}{f': {by.why}' if by.why else ''}"
         request = TransferRequest(
             TransferKind.MOVE, volume, by.who, why, drain.cluster, move.repository, move.target_id, id=_id_of(drain)

@@ -98,8 +98,13 @@ class DrainQueue:
         supervisor: Supervisor,
     ) -> None:
         self._observations = observations
-        self._store, self._clusters, self._event_log = store, clusters, event_log
-        self._clock, self._rng, self._scope, self._pins = clock, rng, scope, pins
+        self._store = store
+        self._clusters = clusters
+        self._event_log = event_log
+        self._clock = clock
+        self._rng = rng
+        self._scope = scope
+        self._pins = pins
         self.mounts = mounts
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._current: dict[str, _Attempt] = {}
@@ -150,7 +155,8 @@ class DrainQueue:
         manager = await self._clusters.manager(cluster)
         tasks = await manager.tasks({"desired-state": ["running", "ready"]})
         predict = await self.predictor(cluster, report)
-        data, first = SwarmData(await manager.nodes(), await manager.services(), tasks, {}), []
+        data = SwarmData(await manager.nodes(), await manager.services(), tasks, {})
+        first = []
         for move in moves:
             first += move_effects(move, data.services, tasks)
             data = after_move(data, move.volumes, node.id, move.target_id)
@@ -228,7 +234,8 @@ class DrainQueue:
 
     async def _undo(self, cluster: str, node: Node) -> None:
         """Remove the constraints first: when a node becomes active, Swarm stops every task there that violates one."""
-        attempt, steps = self._current.get(cluster), self._steps(cluster)
+        attempt = self._current.get(cluster)
+        steps = self._steps(cluster)
         if attempt is not None and attempt.node.id == node.id:
             attempt.cancelled = True
         await steps.moves.end(node)
@@ -367,9 +374,13 @@ class _Attempt:
 
     def __init__(self, node: Node, drain: Drain, steps: NodeDrain, clock: Clock, lock: asyncio.Lock) -> None:
         """`lock` excludes the requests for this cluster."""
-        self.node, self.drain, self.progress = node, drain, ""
+        self.node = node
+        self.drain = drain
+        self.progress = ""
         self.cancelled = False
-        self._steps, self._clock, self._lock = steps, clock, lock
+        self._steps = steps
+        self._clock = clock
+        self._lock = lock
         self._slots: frozenset[Slot] = frozenset()
         self._stopping: dict[str, str] = {}
         """The names of the services that the drain is permitted and expected to stop, by ID."""
@@ -402,7 +413,9 @@ class _Attempt:
         return await self._move_services(held, predict, timeout_s)
 
     async def _move_services(self, held: Callable[[], Awaitable[str]], predict: Predict, timeout_s: float) -> str:
-        node, moves, force = self.node, self._steps.moves, self.drain.force
+        node = self.node
+        moves = self._steps.moves
+        force = self.drain.force
 
         async def has_turn() -> bool:
             reason = await held()
@@ -439,8 +452,10 @@ class _Attempt:
 
     async def _await_moves(self, timeout_s: float) -> list[str]:
         """Name the replicas that did not move. Without `force`, each replica that moves restarts the timeout."""
-        node, moves = self.node, self._steps.moves
-        remaining, since_s = await moves.remaining(node), self._clock.monotonic_s()
+        node = self.node
+        moves = self._steps.moves
+        remaining = await moves.remaining(node)
+        since_s = self._clock.monotonic_s()
         fewest = len(remaining)
         while remaining and self._clock.monotonic_s() - since_s < timeout_s:
             self.progress = self._describe_moves(remaining)
@@ -453,7 +468,8 @@ class _Attempt:
             if stopping and await moves.only_unplaceable_left(node, stopping):
                 break
             if len(remaining) < fewest and not self.drain.force:
-                fewest, since_s = len(remaining), self._clock.monotonic_s()
+                fewest = len(remaining)
+                since_s = self._clock.monotonic_s()
         return remaining
 
     def _describe_moves(self, remaining: list[str]) -> str:
@@ -477,7 +493,8 @@ class _Attempt:
 
     async def empty(self, timeout_s: float) -> str:
         """Let the Swarm stop the remaining tasks, and wait for their replacements. Describe a timeout, or return ""."""
-        node, steps = self.node, self._steps
+        node = self.node
+        steps = self._steps
         await steps.update(node, lambda now: self._unchanged(now).availability == "drain", availability="drain")
         self.progress = "waiting for the remaining containers to stop"
         if not await self._wait(lambda: steps.is_empty(node), timeout_s):
@@ -492,7 +509,8 @@ class _Attempt:
         return f"{missing} had not started elsewhere when the drain ended" if missing else ""
 
     async def record_done(self) -> None:
-        node, steps = self.node, self._steps
+        node = self.node
+        steps = self._steps
         await steps.moves.end(node)
         done = replace(self.drain, done=True)
         await steps.update(node, lambda now: False, labels=lambda now: labels_with(self._unchanged(now), done))

@@ -14,7 +14,8 @@ from skep.model.phrases import EXEC_TITLE, exec_session, exec_started, title_of_
 from skep.model.spec import Key
 from skep.ports import Attach, Clock, Process, RunsCommands, can
 
-STARTED, ENDED = "ExecStarted", "ExecEnded"
+STARTED = "ExecStarted"
+ENDED = "ExecEnded"
 
 LEFT_RUNNING = "; the command may still be running"
 
@@ -28,7 +29,11 @@ class ExecSessions:
     def __init__(
         self, replicas: Replicas, engines: NodeEngines, events: EventLog, clock: Clock, rng: random.Random
     ) -> None:
-        self._replicas, self._engines, self._events, self._clock, self._rng = replicas, engines, events, clock, rng
+        self._replicas = replicas
+        self._engines = engines
+        self._events = events
+        self._clock = clock
+        self._rng = rng
         self._open = 0
 
     def end_interrupted(self) -> None:
@@ -48,7 +53,8 @@ class ExecSessions:
             raise UnavailableError(f"{SESSIONS_MAX} exec sessions are open, which is the limit: close one first")
         session = f"{self._rng.getrandbits(32):08x}"
         title = EXEC_TITLE(session=session, replica=replica.name, node=replica.node_name, who=who)
-        started_s, outcome = self._clock.monotonic_s(), "the session was interrupted"
+        started_s = self._clock.monotonic_s()
+        outcome = "the session was interrupted"
         unfinished: Process | None = None
         self._open += 1
         try:
@@ -57,7 +63,8 @@ class ExecSessions:
             async with engine.exec(replica.container, request) as process:
                 unfinished = process
                 await attach(ExecTarget(replica.name, replica.node_name, replica.container), process)
-                result, unfinished = await process.result(), None
+                result = await process.result()
+                unfinished = None
             outcome = f"exit code {result.code}" + (f", {result.error}" if result.error else "")
         except UnavailableError as error:
             outcome = f"the connection to node {replica.node_name} failed"

@@ -79,7 +79,9 @@ class Replicas:
     """Looks up replicas. `observe` returns a recent reconcile of a workload, or None before the first."""
 
     def __init__(self, catalog: SpecCatalog, clusters: ClusterRegistry, observations: Observations) -> None:
-        self._catalog, self._clusters, self._observations = catalog, clusters, observations
+        self._catalog = catalog
+        self._clusters = clusters
+        self._observations = observations
 
     async def split(self, name: str) -> tuple[Key, str]:
         """Split `web.3` into the workload and the selector `3`. Raises NotFoundError if there is no such workload.
@@ -217,8 +219,13 @@ class NodeEngines:
         reach: MachineReach | None,
     ) -> None:
         self._reach = reach
-        self._catalog, self._plugins, self._static, self._engines = catalog, plugins, static, engines
-        self._templates, self._hosts, self._observations = templates, hosts, observations
+        self._catalog = catalog
+        self._plugins = plugins
+        self._static = static
+        self._engines = engines
+        self._templates = templates
+        self._hosts = hosts
+        self._observations = observations
 
     async def of_replica(self, replica: Replica) -> Engine:
         """Return the engine that has the replica's container. Raises the errors of `of_node`."""

@@ -53,7 +53,8 @@ class _Found:
 
     @property
     def names(self) -> set[str]:
-        node, machine = self.node, self.machine
+        node = self.node
+        machine = self.machine
         return {node.id, node.hostname, address_of(node), machine.id, machine.logical_id} - {""}
 
 
@@ -70,8 +71,13 @@ class Nodes:
         observations: Observations,
         clock: Clock,
     ) -> None:
-        self._clusters, self._static, self._queue, self._data = clusters, static, queue, data
-        self._groups_on, self._observations, self._clock = groups_on, observations, clock
+        self._clusters = clusters
+        self._static = static
+        self._queue = queue
+        self._data = data
+        self._groups_on = groups_on
+        self._observations = observations
+        self._clock = clock
 
     async def list(self, cluster: str = "") -> NodeListView:
         found, errors = await self._search(cluster)
@@ -232,7 +238,9 @@ class Nodes:
         return self._view(replace(found, node=nodes[0]) if nodes else found)
 
     def _view(self, found: _Found) -> NodeView:
-        node, machine, moving = found.node, found.machine, self._data.of(found.node.id)
+        node = found.node
+        machine = found.machine
+        moving = self._data.of(found.node.id)
         drain = moving.drain if moving else drain_of(node)
         detail = self._data.detail(moving) if moving else self._queue.detail(found.cluster, node)
         return NodeView(

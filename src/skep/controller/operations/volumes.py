@@ -71,10 +71,18 @@ class Volumes:
         stacks: StackTransferRecords,
         gaps: Gaps,
     ) -> None:
-        self._stacks, self._gaps = stacks, gaps
-        self._places, self._transfers, self._searches = places, pins.transfers, searches
-        self._pins, self._nodes, self._clusters, self._engine_of = pins, nodes, clusters, engine_of
-        self._event_log, self._clock, self._observations = event_log, clock, observations
+        self._stacks = stacks
+        self._gaps = gaps
+        self._places = places
+        self._transfers = pins.transfers
+        self._searches = searches
+        self._pins = pins
+        self._nodes = nodes
+        self._clusters = clusters
+        self._engine_of = engine_of
+        self._event_log = event_log
+        self._clock = clock
+        self._observations = observations
 
     # --- Reading
 
@@ -142,7 +150,8 @@ class Volumes:
         policies = backup_policies(await self._places.specs(cluster)) if views else {}
 
         def completed(view: VolumeView) -> VolumeView:
-            record, policy = self._transfers.of(cluster, view.name), policies.get(view.name)
+            record = self._transfers.of(cluster, view.name)
+            policy = policies.get(view.name)
             target = self._transfers.target_id(cluster, view.name)
             copies = self._old_copies(cluster, view.name, nodes) if nodes else {c.node_id: c for c in record.old_copies}
             return replace(
@@ -245,7 +254,8 @@ class Volumes:
 
     async def _cluster_of(self, request: VolumeRequest) -> str:
         """The one Swarm that has the volume. Raises NotFoundError if none does."""
-        volume, found = request.volume, await self._on_swarms(request.cluster)
+        volume = request.volume
+        found = await self._on_swarms(request.cluster)
         clusters = [one.cluster for one in found.volumes if one.name == volume]
         if found.errors:
             advice = "" if request.cluster else ". If the volume is in another cluster, add --cluster"
@@ -395,7 +405,8 @@ class Volumes:
 
     async def _note_pin(self, cluster: str, survey: Survey, site: VolumeSite, node: Node) -> None:
         """A return to an old copy makes the present one old. So does a pin away from a half-restored one."""
-        document, pin = self._transfers.document(cluster, site.volume), site.pin
+        document = self._transfers.document(cluster, site.volume)
+        pin = site.pin
         old = self._old_copies(cluster, site.volume, survey.data.nodes).get(node.id)
         is_same = site.volume in marked(node, CopyState.PARTIAL)
         if old or (document.damage and changes.moves(site, node) and not is_same):
@@ -417,14 +428,16 @@ class Volumes:
         With `node`, delete only the old copy on that node.
         """
         self._observations.require_started()
-        cluster, volume = await self._cluster_of(request), request.volume
+        cluster = await self._cluster_of(request)
+        volume = request.volume
         async with self._pins.lock(cluster):
             manager = await self._clusters.manager(cluster)
             survey = await self._survey(cluster, manager)
             self._require_idle(cluster, [volume])
             if node:
                 return await self._remove_copy(request, cluster, survey, node)
-            site, seen = survey.site(volume), await self._pins.look_for(cluster, volume, survey.data.nodes)
+            site = survey.site(volume)
+            seen = await self._pins.look_for(cluster, volume, survey.data.nodes)
             seen = replace(
                 seen, has=seen.has | self._old_copies(cluster, volume, survey.data.nodes).keys() - seen.lacks
             )
@@ -453,8 +466,10 @@ class Volumes:
             return replace(plan, error=f"volume {volume} is given up, but not deleted: {error}" if error else "")
 
     async def _remove_copy(self, request: VolumeRequest, cluster: str, survey: Survey, name: str) -> VolumeChangeView:
-        volume, data = request.volume, survey.data
-        site, node = survey.site(volume), data.node((await self._nodes.find_alive(name, cluster)).id)
+        volume = request.volume
+        data = survey.data
+        site = survey.site(volume)
+        node = data.node((await self._nodes.find_alive(name, cluster)).id)
         if node is None:
             raise NotFoundError(f"node {name} has just left the Swarm")
         seen = await self._pins.look_for(cluster, volume, [node])
@@ -569,7 +584,8 @@ def _removal_plan(
 
 def _kept(survey: Survey, site: VolumeSite, seen: Sightings, holder: Node | None) -> Iterator[str]:
     """The copies that a removal does not delete."""
-    volume, pin = site.volume, site.pin
+    volume = site.volume
+    pin = site.pin
     if pin and pin.node_id not in seen.has | seen.lacks:
         why = f" ({seen.errors[pin.node_id]})" if pin.node_id in seen.errors else ""
         yield f"skep cannot reach node {pin.node_name}{why}, so the data stays. {_by_hand(volume, pin.node_name)}"

@@ -23,7 +23,10 @@ class Documents(Generic[T]):
     """
 
     def __init__(self, store: LeaderStore, prefix: str, kind: type[T], *, is_disposable: bool = False) -> None:
-        self._store, self._prefix, self._kind, self._is_disposable = store, prefix, kind, is_disposable
+        self._store = store
+        self._prefix = prefix
+        self._kind = kind
+        self._is_disposable = is_disposable
         self._known: dict[str, T] = {}
         self._versions: dict[str, int] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()

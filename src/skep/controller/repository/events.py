@@ -41,10 +41,13 @@ class EventLog:
     """The last `kept` events. Every reconcile, even a failed one, ends by storing them with `flush`."""
 
     def __init__(self, store: Store, clock: Clock, kept: int) -> None:
-        self._store, self._clock, self._kept = store, clock, kept
+        self._store = store
+        self._clock = clock
+        self._kept = kept
         self._events: deque[Event] = deque(maxlen=kept)
         self._unwritten: deque[Event] = deque(maxlen=kept)
-        self._next, self._loaded_path = 1, ""
+        self._next = 1
+        self._loaded_path = ""
         self._writing = False
 
     async def load(self) -> None:
@@ -54,7 +57,8 @@ class EventLog:
         for stored in listed[loaded:][-self._kept :]:
             with suppress(RefusedError):
                 self._events.append(decode(Event, stored.value))
-            self._next, self._loaded_path = int(stored.key.removeprefix("event/")) + 1, stored.key
+            self._next = int(stored.key.removeprefix("event/")) + 1
+            self._loaded_path = stored.key
 
     def say(self, key: Key | str, reason: str, message: str) -> Event:
         event = Event(self._next, self._clock.wall_s(), str(key), reason, shortened(message, MESSAGE_MAX))

@@ -52,7 +52,8 @@ async def answer_of(lookup: Awaitable[T]) -> T | RegistryError:
 
 def unresolved(image: str, error: RegistryError | None, running: str, held: Sequence[Image]) -> Unresolved | None:
     """Describe a lookup that gave no digest. Without `error`, the tag is missing. None if the image is a local one."""
-    provided, is_built = was_provided(running, image), any(one.is_built for one in held)
+    provided = was_provided(running, image)
+    is_built = any(one.is_built for one in held)
     if is_id(image) or "@" in image or (not provided and (is_built or (held and error is None))):
         return None
     if error is None:

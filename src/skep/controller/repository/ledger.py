@@ -104,7 +104,8 @@ class Listing:
         self.made = {m.request: m for m in reversed(observed.members) if m.request and m.life is not Life.GONE}
         """Members by the request that created them. A machine may exist before its Init has finished."""
         staying = [m for m in observed.members if m.life not in ENDED and m.id not in leaving]
-        self.active, self.coming = len(staying), frozenset(m.request for m in staying)
+        self.active = len(staying)
+        self.coming = frozenset(m.request for m in staying)
         """The number of members that stay, and their requests. `settle` adds pending creations to the number."""
 
 
@@ -116,11 +117,14 @@ class FailureCounter:
     """Counts failures and successes while a ledger is being settled."""
 
     def __init__(self, sight: Observation, ledger: Ledger, now_s: float, unit: float) -> None:
-        self._sight, self._ledger, self._unit = sight, ledger, unit
+        self._sight = sight
+        self._ledger = ledger
+        self._unit = unit
         self.now_s = now_s
         self.listing = Listing(sight.observed, ledger)
         self.failures = {(f.subject, f.kind): f for f in ledger.failures}
-        self.streak, self._applied = ledger.streak, ledger.applied
+        self.streak = ledger.streak
+        self._applied = ledger.applied
         self._refusing: list[str] = []
         """The source of each creation that was refused."""
 
@@ -172,7 +176,8 @@ class FailureCounter:
         A rejection backs off the whole key and lowers the engine's priority (W10, W33). A missing response backs off
         only the engine, and `counted` names the unanswered request (W26).
         """
-        on_key, on_source = ("", ActionKind.CREATE), (entry.source, ActionKind.CREATE)
+        on_key = ("", ActionKind.CREATE)
+        on_source = (entry.source, ActionKind.CREATE)
         is_old = is_settled(self._sight.desired, entry)
         if error is None:
             self._made(on_key, on_source, is_old)
@@ -203,7 +208,8 @@ class FailureCounter:
         """Back off only this engine after a failed pull: 10, 20, … 300 s. Concurrent failures count once (W32)."""
         known = self.failures.pop(on_source, _NONE)
         if not known.pull:
-            self.streak, known = 0, _NONE
+            self.streak = 0
+            known = _NONE
         is_old = is_old or known.settled
         if known.retry_s > self.now_s:
             self.failures[on_source] = replace(known, settled=is_old)
@@ -229,7 +235,8 @@ class FailureCounter:
 
         If the engine creates the container late, the container is not started and shows in a later listing.
         """
-        desired, silent = self._sight.desired, self._sight.observed.silent
+        desired = self._sight.desired
+        silent = self._sight.observed.silent
         if not desired.numbered or entry.kind is not ActionKind.CREATE or entry.request in self.listing.made:
             return False
         failure = self.failures.get((entry.source, ActionKind.CREATE))
@@ -238,7 +245,8 @@ class FailureCounter:
 
     def _is_good(self, source: str) -> bool:
         """Whether the engine is reachable, has no failures, and has room."""
-        desired, observed = self._sight.desired, self._sight.observed
+        desired = self._sight.desired
+        observed = self._sight.observed
         bad = observed.silent | observed.lost | placement.failing(self._ledger, self.now_s)
         if source in bad or (source, ActionKind.CREATE) in self.failures:
             return False
@@ -248,7 +256,8 @@ class FailureCounter:
 
     def closed(self, entries: tuple[Entry, ...]) -> Ledger:
         """Return the updated ledger, with only these entries."""
-        desired, observed = self._sight.desired, self._sight.observed
+        desired = self._sight.desired
+        observed = self._sight.observed
         ledger = replace(self._ledger, entries=entries, applied=self._applied_fingerprint())
         if not is_blind(self._sight):
             ledger = record_completions(desired, observed, replace(ledger, entries=self._ledger.entries))
@@ -267,7 +276,8 @@ class FailureCounter:
 
     def _setbacks(self, failures: tuple[Failure, ...]) -> tuple[Setbacks, ...]:
         """Update the failure history used for placement. A deleted key needs none (W34)."""
-        desired, before = self._sight.desired, self._ledger
+        desired = self._sight.desired
+        before = self._ledger
         if not desired.numbered or desired.removed:
             return ()
         ended_on = placement.ended_on(before.failures, failures, self.listing.by_id)
@@ -291,7 +301,8 @@ class FailureCounter:
         return is_exit_count(failure) or (runs and failure.kind is not ActionKind.UPDATE)
 
     def _still_matters(self, failure: Failure) -> bool:
-        desired, observed = self._sight.desired, self._sight.observed
+        desired = self._sight.desired
+        observed = self._sight.observed
         if failure.kind is ActionKind.CREATE:
             return not desired.removed and (not desired.numbered or self._is_of_a_source(failure))
         if desired.numbered and is_exit_count(failure):
@@ -441,7 +452,8 @@ def _has_a_place(entry: Entry, sight: Observation) -> bool:
 
 
 def _is_due(entry: Entry, counter: FailureCounter, sight: Observation) -> bool:
-    desired, is_creation = sight.desired, entry.kind is ActionKind.CREATE
+    desired = sight.desired
+    is_creation = entry.kind is ActionKind.CREATE
     if is_blind(sight) or (is_creation and desired.hold):
         return False
     if is_creation and desired.role is Role.MANAGER and desired.formed and HEALTH in sight.observed.silent:

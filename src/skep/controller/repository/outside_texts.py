@@ -40,7 +40,8 @@ async def observe(actuator: Actuator, desired: Desired, hidden: HiddenValues) ->
         observed = await actuator.observe(desired)
     if can(actuator, KeepsTasks):
         actuator.tasks = _cleaned(actuator.tasks, "error", hidden)
-    members, why = _cleaned(observed.members, "detail", hidden), hidden.removed_from(observed.why)
+    members = _cleaned(observed.members, "detail", hidden)
+    why = hidden.removed_from(observed.why)
     is_same = members is observed.members and why == observed.why
     return observed if is_same else replace(observed, members=members, why=why)
 

@@ -46,7 +46,10 @@ class RecordRepository:
         self, store: Store, clock: Clock, term: int, changed: Callable[[Key], None] = lambda key: None
     ) -> None:
         """`changed` is called with the key of each written record."""
-        self._store, self._clock, self.term, self._changed = store, clock, term, changed
+        self._store = store
+        self._clock = clock
+        self.term = term
+        self._changed = changed
         self._cache: dict[Key, tuple[Record, int]] = {}
         self._made_in: dict[Key, str] = {}
         self._locks: dict[Key, asyncio.Lock] = {}
@@ -83,14 +86,16 @@ class RecordRepository:
 
     async def _salvaged(self, key: Key) -> Record:
         stored = await self._store.get(record_path(key))
-        mono_s, wall_s = self._clock.monotonic_s(), self._clock.wall_s()
+        mono_s = self._clock.monotonic_s()
+        wall_s = self._clock.wall_s()
         return salvaged_record(key, stored.value if stored else b"", mono_s, wall_s, RESTART_CAP_S)
 
     async def _stored(self, key: Key) -> tuple[Record, int]:
         stored = await self._store.get(record_path(key))
         if stored is None:
             return Record(key), 0
-        mono_s, wall_s = self._clock.monotonic_s(), self._clock.wall_s()
+        mono_s = self._clock.monotonic_s()
+        wall_s = self._clock.wall_s()
         return decode_record(stored.value, mono_s, wall_s, RESTART_CAP_S), stored.version
 
     async def mend(self, key: Key) -> None:
@@ -189,7 +194,8 @@ class RecordRepository:
 
     async def _write_batch(self, key: Key, request: str, phase: Phase) -> None:
         """Yield so that other actions can join the batch, then write it."""
-        batch = self._batches[key] = _PhaseBatch({request: phase})
+        batch = _PhaseBatch({request: phase})
+        self._batches[key] = batch
         try:
             await asyncio.sleep(0)
             async with self._locks.setdefault(key, asyncio.Lock()):

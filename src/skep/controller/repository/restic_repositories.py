@@ -17,7 +17,8 @@ class ResticRepositories(Mapping[str, Repository]):
     """
 
     def __init__(self, store: LeaderStore, declared: Mapping[str, Repository], *, is_installed: bool) -> None:
-        self.declared, self._is_installed = declared, is_installed
+        self.declared = declared
+        self._is_installed = is_installed
         self.access = Documents(store, REPOSITORY_ACCESS_PATH, RepositoryAccess, is_disposable=True)
 
     def __getitem__(self, name: str) -> Repository:

@@ -171,13 +171,16 @@ def kept(history: Sequence[Revision], most: int, needed: Collection[int]) -> tup
     if len(history) <= most:
         return tuple(history)
     goes_back_to = {found.generation for g in needed if (found := revision_at(history, g))}
-    templates, counts, stays = most, most, []
+    templates = most
+    counts = most
+    stays = []
     for revision, before in zip(history, (*history[1:], None), strict=True):
         is_template = _is_template(revision, before)
         has_place = templates > 0 and (is_template or counts > 0)
         if has_place or revision.generation in goes_back_to:
             stays.append(revision)
-        templates, counts = templates - is_template, counts - (not is_template)
+        templates = templates - is_template
+        counts = counts - (not is_template)
     return tuple(stays)
 
 
@@ -234,7 +237,8 @@ def stopped_by(document: SpecDocument) -> str:
 
 def stop_notes(document: SpecDocument) -> tuple[str, ...]:
     """The note for any change of a stopped workload."""
-    by, command = stopped_by(document), f"skep workload start {document.key.name}"
+    by = stopped_by(document)
+    command = f"skep workload start {document.key.name}"
     return (f"stays stopped until `{command}` (stopped {by})",) if by and document.key.kind is Kind.WORKLOAD else ()
 
 
@@ -295,7 +299,8 @@ def apply_pause(desired: Desired, document: SpecDocument, followed: SpecDocument
 
     `waits`: a request to resolve the image again is pending.
     """
-    pause, desired = document.paused, with_rollback_reason(desired, document)
+    pause = document.paused
+    desired = with_rollback_reason(desired, document)
     if pause is None or document.removed:
         return desired
     withheld = waits or followed.spec != document.spec
@@ -330,7 +335,8 @@ def fields(
     specs.
     """
     try:
-        one, other = spec_of(before), spec_of(after)
+        one = spec_of(before)
+        other = spec_of(after)
     except InvalidError:  # an unreadable stored spec
         return ()
     values = hidden_in(before, after) | others
@@ -377,7 +383,8 @@ def _differences(before: Any, after: Any, path: str, hides: Callable[..., bool])
             yield from _differences(old.get(name, _NOTHING), new.get(name, _NOTHING), inner, hides)
         return
     change = "added" if before is _NOTHING else "removed" if after is _NOTHING else "changed"
-    old, new = _text(before), _text(after)
+    old = _text(before)
+    new = _text(after)
     if old == new and change == "changed":  # only the type changed, such as 1 to "1"
         old, new = (json.dumps(value) for value in (before, after))
     if hides(path, old, new):
@@ -430,11 +437,14 @@ def shown_spec(spec: bytes, hide: Callable[[str], str] | None, others: HiddenVal
 
 def image_change(service: str, old: str, new: str) -> str:
     """Describe a service's new image by the part that differs: the name, the tag, or the start of the digest."""
-    (old, _, old_digest), (new, _, new_digest) = old.partition("@"), new.partition("@")
+    old, _, old_digest = old.partition("@")
+    new, _, new_digest = new.partition("@")
     if old == new:
-        old, new = old_digest[:19] or old, new_digest[:19] or new
+        old = old_digest[:19] or old
+        new = new_digest[:19] or new
     elif old.rpartition("/")[0] == new.rpartition("/")[0]:
-        old, new = old.rpartition("/")[2], new.rpartition("/")[2]
+        old = old.rpartition("/")[2]
+        new = new.rpartition("/")[2]
     return f"{service}.Image {old} -> {new}"
 
 

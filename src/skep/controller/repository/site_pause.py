@@ -30,7 +30,8 @@ class SitePause:
     """A leader calls `load` before any work. `listeners` are called when the pause begins or ends."""
 
     def __init__(self, store: LeaderStore, clock: Clock) -> None:
-        self._store, self._clock = store, clock
+        self._store = store
+        self._clock = clock
         self._documents = Documents(store, PAUSES_PATH, PauseRecord, is_disposable=True)
         self._unreadable: PauseRecord | None = None
         self.listeners = self._documents.listeners

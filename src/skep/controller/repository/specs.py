@@ -68,12 +68,14 @@ class SpecCatalog:
     """The stored specs. Each keeps `history` revisions of its template (W48)."""
 
     def __init__(self, store: Store, history: int) -> None:
-        self._store, self._history = store, history
+        self._store = store
+        self._history = history
         self._decoded: dict[str, tuple[int, SpecDocument]] = {}
         self._kept: dict[str, Sequence[Results]] = {}
         self._listings: dict[str, tuple[Sequence[Versioned], tuple[SpecDocument, ...]]] = {}
         self._locks: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
-        self._index, self._is_only_writer = WorkloadIndex(), False
+        self._index = WorkloadIndex()
+        self._is_only_writer = False
         self._seen_ms = 0
         self.listeners: list[Callable[[Key, SpecDocument | None], None]] = []
         """Called with each version of a spec when it is first read or written, and with None when it is gone."""
@@ -110,7 +112,8 @@ class SpecCatalog:
         listed = await self._store.list(prefix)
         known = self._listings.get(prefix)
         if known is None or known[0] is not listed:
-            known = self._listings[prefix] = (listed, tuple(map(self._document, listed)))
+            known = (listed, tuple(map(self._document, listed)))
+            self._listings[prefix] = known
         return known[1]
 
     async def load(self) -> tuple[SpecDocument, ...]:
@@ -153,7 +156,8 @@ class SpecCatalog:
         known = self._decoded.get(stored.key)
         if known is None or known[0] != stored.version:
             key = Key.parse(stored.key.removeprefix("spec/"))
-            known = self._decoded[stored.key] = (stored.version, decode_spec(key, stored.value))
+            known = (stored.version, decode_spec(key, stored.value))
+            self._decoded[stored.key] = known
             self._kept[stored.key] = tuple(map(keep, _texts_of(known[1])))
             self._index.put(known[1])
             self._tell(key, known[1])

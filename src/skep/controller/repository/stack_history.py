@@ -50,7 +50,8 @@ def adopts(document: SpecDocument) -> bool:
 
 def retried(document: SpecDocument) -> tuple[StackSpec, Deploy | None]:
     """The spec and deploy that repeat the newest generation. --prune ends with the deploy that succeeded."""
-    spec, last = stack_of(document.spec), current_deploy(document)
+    spec = stack_of(document.spec)
+    last = current_deploy(document)
     rollback = replace(last, succeeded=False, failed=False, failed_later=(), held="") if last.restores else None
     return replace(spec, prune=spec.prune and not last.succeeded), rollback
 
@@ -78,7 +79,8 @@ def differs(revision: Revision, document: SpecDocument, images: Sequence[Service
     """
     pinned = revision.deploy.images if revision.deploy else ()
     has_same_images = {one.service: one.identity for one in pinned} == {one.service: one.identity for one in images}
-    old, new = stack_of(revision.spec).contents, stack_of(document.spec).contents
+    old = stack_of(revision.spec).contents
+    new = stack_of(document.spec).contents
     outside = {one.spec for one in document.history if one.why == DEPLOYED_OUTSIDE}
     is_outside = revision.spec in outside or document.spec in outside
     return not has_same_images or (_services_differ(old, new) if is_outside else old != new)

@@ -19,7 +19,8 @@ class StackTransferRecords:
         self._documents = Documents(store, STACK_TRANSFERS_PATH, StoredStackTransfers)
         self._lock = asyncio.Lock()
         self._progress: dict[str, StackTransfer] = {}
-        self.listeners, self.load = self._documents.listeners, self._documents.load
+        self.listeners = self._documents.listeners
+        self.load = self._documents.load
 
     async def change(
         self, stack: str, change: Callable[[StoredStackTransfers], StoredStackTransfers]

@@ -25,7 +25,8 @@ class TransferRecords:
     """`listeners` are called with the cluster and the volume after each change, also of a transfer's progress."""
 
     def __init__(self, store: LeaderStore) -> None:
-        self._store, self._lock = store, asyncio.Lock()
+        self._store = store
+        self._lock = asyncio.Lock()
         self._documents = Documents(store, TRANSFERS_PATH, StoredTransfers)
         self._open: dict[str, StoredTransfers] = {}
         self._progress: dict[tuple[str, str, str], Progress] = {}
@@ -156,7 +157,8 @@ class TransferRecords:
 
     def holder(self, cluster: str, volumes: Iterable[str], but_stack: str = "") -> Reservation | None:
         """The transfer or reservation that has any of these volumes."""
-        names, uses = set(volumes), (use for use in self.in_use(but_stack) if use.cluster == cluster)
+        names = set(volumes)
+        uses = (use for use in self.in_use(but_stack) if use.cluster == cluster)
         return next((use for use in uses if names.intersection((use.volume, *use.volumes))), None)
 
     def busy_nodes(self, cluster: str) -> dict[str, Reservation]:

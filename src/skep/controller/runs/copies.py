@@ -74,7 +74,8 @@ class Copies:
         if self.clock.wall_s() < stored.run.created_s + DEPLOY_S and await self._is_changing(stored.run.workload):
             raise NotReadyError(f"waiting for a change of {stored.run.workload}")
         original = await self._original(stored.run.workload)
-        spec, cluster = original.spec, original.cluster
+        spec = original.spec
+        cluster = original.cluster
         engines = await self._engines(original, stored)
         if refusal := sharing_refusal(stored, await self._writers(original, stored, engines)):
             raise RefusedError(refusal)
@@ -95,12 +96,15 @@ class Copies:
     async def plan(self, stored: StoredRun) -> RunPlanView:
         """Changes nothing."""
         original = await self._original(stored.run.workload)
-        spec, cluster = original.spec, original.cluster
+        spec = original.spec
+        cluster = original.cluster
         if original.containers:
-            image, engines = str(original.containers.rendered["Image"]), await self._engines(original, stored)
+            image = str(original.containers.rendered["Image"])
+            engines = await self._engines(original, stored)
             nodes = [one.hostname or one.source for one in self.static.known(cluster).engines if one.source in engines]
         else:
-            image, manager = image_of(await self._service(original)), await self.clusters.manager(cluster)
+            image = image_of(await self._service(original))
+            manager = await self.clusters.manager(cluster)
             nodes = [one.name for one in await manager.nodes() if {*volumes_on(one)} & {*kept_volumes(spec)}]
         notes = {
             "the command is passed to the entrypoint in the stack file": stored.command and kept_entrypoint(spec),
@@ -161,7 +165,8 @@ class Copies:
 
     async def _service(self, original: _Original) -> JsonObject:
         """A stack's service has no label of skep if it was adopted unchanged, or another tool has deployed it."""
-        spec, cluster = original.spec, original.cluster
+        spec = original.spec
+        cluster = original.cluster
         try:
             live = await service_named(await self.clusters.manager(cluster), spec.name)
         except UnavailableError:
@@ -183,10 +188,12 @@ class Copies:
 
     async def _pinned(self, original: _Original, body: JsonObject) -> JsonObject:
         """Add the pins that the service lacks. A run counts as a deploy of one replica."""
-        spec, cluster = original.spec, original.cluster
+        spec = original.spec
+        cluster = original.cluster
         if {*kept_volumes(spec)} <= {*pins_of(body)}:
             return body
-        manager, running = await self.clusters.manager(cluster), replace(spec, count=max(1, spec.count))
+        manager = await self.clusters.manager(cluster)
+        running = replace(spec, count=max(1, spec.count))
         user = VolumeUser(running, cluster, manager, body, fingerprint="", is_asked_anew=True, was_deployed=())
         plan = await self.pins.plan(user)
         await self.pins.carry_out(user, plan)
@@ -200,7 +207,8 @@ class Copies:
         """The engine of each container. A run goes where its volumes are, and stays where it was first sent."""
         if original.containers is None or stored.engines:
             return stored.engines
-        cluster, sources = original.cluster, original.containers.sources
+        cluster = original.cluster
+        sources = original.containers.sources
         reachable = [source for source in sources if self.static.answers(cluster, source)]
         if not reachable:
             raise NotReadyError(f"no engine of cluster {cluster} that suits {original.spec.name} is reachable")

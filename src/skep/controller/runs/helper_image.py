@@ -36,7 +36,8 @@ class HelperImage:
                 return known
             with suppress(RegistryError):
                 known = await manager.resolve_digest(self.name) or known
-            known = self._looked_up[cluster] = known or self.name
+            known = known or self.name
+            self._looked_up[cluster] = known
         if "@" in known:
             await self._store(cluster, known)
         return known

@@ -60,7 +60,8 @@ class Jobs:
 
     async def of(self, stored: StoredRun) -> JobDriver:
         """A run without a place, or whose cluster no longer exists, has no job."""
-        run, static = stored.run, self.static
+        run = stored.run
+        static = self.static
         owner = self.labels(run.name)
         if stored.on_swarm and run.cluster in await self.clusters.names():
             return _SwarmJob(self, run.cluster, run.name, owner)
@@ -192,7 +193,8 @@ class _EngineJob:
         return found if found and self.owner.items() <= found.labels.items() else None
 
     async def _part(self, name: str, container: Container) -> JobPart:
-        source, has_succeeded = self.places[name], container.state == "exited" and not container.exit_code
+        source = self.places[name]
+        has_succeeded = container.state == "exited" and not container.exit_code
         hostname = next((one.hostname for one in self.static.known(self.cluster).engines if one.source == source), "")
         started_s = await self._engine(name).started_s() if has_succeeded else 0.0
         return container_part(container, source, hostname or source, started_s)
@@ -212,7 +214,8 @@ class _EngineJob:
 
     async def _unstarted(self, name: str, number: int, job: Job) -> str:
         """Create the container. Returns its ID, or "" if an earlier attempt has started it."""
-        engine, values = self._engine(name), {placeholders.WORKLOAD: self.workload, placeholders.NUMBER: str(number)}
+        engine = self._engine(name)
+        values = {placeholders.WORKLOAD: self.workload, placeholders.NUMBER: str(number)}
         if container_spec.asks_for_node(job.body):
             info = await engine.info()
             values |= {placeholders.NODE_NAME: info.name, placeholders.NODE_ID: info.id}

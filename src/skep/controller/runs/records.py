@@ -16,7 +16,8 @@ class RunRecords:
     def __init__(self, store: LeaderStore) -> None:
         self._documents = Documents(store, runs_path(""), StoredRuns)
         self._claiming: set[str] = set()
-        self.load, self.listeners = self._documents.load, self._documents.listeners
+        self.load = self._documents.load
+        self.listeners = self._documents.listeners
         self.listeners.append(self._note_claims)
 
     def _note_claims(self, workload: str) -> None:

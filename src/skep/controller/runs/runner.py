@@ -32,7 +32,8 @@ from skep.planner.runs.reports import end_event
 from skep.ports import Clock
 from skep.specs.hidden_values import HiddenValues, SpecValues
 
-POLL_MIN_S, POLL_MAX_S = 0.05, 2.0
+POLL_MIN_S = 0.05
+POLL_MAX_S = 2.0
 """A run is observed after a tenth of its age, within these limits. No event reports the end of a Swarm's task."""
 
 CLEANUP_MAX_S = 30.0
@@ -93,9 +94,15 @@ class Runner:
         clock: Clock,
         supervisor: Supervisor,
     ) -> None:
-        self._records, self._jobs, self._make_job, self._hold = records, jobs, make_job, hold
-        self._catalog, self._event_log, self._clock = catalog, event_log, clock
-        self._supervisor, self._tasks = supervisor, KeyedTasks(supervisor, RUNS, self._advance, self._after_error)
+        self._records = records
+        self._jobs = jobs
+        self._make_job = make_job
+        self._hold = hold
+        self._catalog = catalog
+        self._event_log = event_log
+        self._clock = clock
+        self._supervisor = supervisor
+        self._tasks = KeyedTasks(supervisor, RUNS, self._advance, self._after_error)
 
     async def run(self) -> None:
         while True:
@@ -107,7 +114,8 @@ class Runner:
     async def review(self, workload: str) -> None:
         """Start the work that the workload's runs need."""
         runs = await self._records.get(workload)
-        fate, extra = await self._fate(runs), surplus(runs)
+        fate = await self._fate(runs)
+        extra = surplus(runs)
         for one in runs.runs:
             if fate is not _Fate.EXISTS or one.stage is not Stage.CLOSED or one.run.name in extra:
                 self.attend(one.run)
@@ -134,7 +142,8 @@ class Runner:
         It waits neither for a run that a deploy leaves running, nor for a cluster that stays unreachable.
         """
         await self.review(workload)
-        runs, now_s = await self._records.get(workload), self._clock.monotonic_s()
+        runs = await self._records.get(workload)
+        now_s = self._clock.monotonic_s()
         is_deleted = await self._fate(runs) is _Fate.DELETED
         awaited = []
         for run in (one.run for one in runs.runs if is_deleted or not one.run.state.is_active):
@@ -184,7 +193,8 @@ class Runner:
         return pause_s
 
     async def _after_error(self, work: _Work, error: str) -> float:
-        now_s, wall_s = self._clock.monotonic_s(), self._clock.wall_s()
+        now_s = self._clock.monotonic_s()
+        wall_s = self._clock.wall_s()
         work.failing_s = min(work.failing_s, now_s)
         silent_s = now_s - work.failing_s
 
@@ -200,7 +210,8 @@ class Runner:
         return _pause_s(silent_s, POLL_MAX_S if stored and stored.run.state.is_active else CLEANUP_MAX_S)
 
     async def _step(self, stored: StoredRun, runs: StoredRuns, work: _Work) -> float | None:
-        name, fate = stored.run.name, await self._fate(runs)
+        name = stored.run.name
+        fate = await self._fate(runs)
         if stored.verdict is None and stored.run.state.is_active:
             if fate is _Fate.DELETED:
                 return await self._decide(stored, Verdict(RunState.CANCELLED, message="its workload was deleted"))
@@ -240,14 +251,16 @@ class Runner:
 
     async def _create(self, stored: StoredRun, work: _Work) -> bool:
         """Return False if the run was woken first, as by its cancellation."""
-        job, run = await self._make_job(stored), stored.run
+        job = await self._make_job(stored)
+        run = stored.run
 
         def placed(now: StoredRun) -> StoredRun:
             run = replace(now.run, cluster=job.cluster)
             return replace(now, run=run, on_swarm=not job.engines, engines=job.engines)
 
         stored = await self._change(run.workload, run.name, placed) or stored
-        driver, is_prepared = await self._jobs.of(stored), False
+        driver = await self._jobs.of(stored)
+        is_prepared = False
         async with self._interruptible(work, 0 if work.is_woken else stored.timeout_s):
             await driver.prepare(job)
             is_prepared = True
@@ -260,8 +273,10 @@ class Runner:
         return True
 
     async def _watch(self, stored: StoredRun, work: _Work) -> float:
-        parts = work.parts = await (await self._jobs.of(stored)).observe()
-        run, now_s = stored.run, self._clock.wall_s()
+        parts = await (await self._jobs.of(stored)).observe()
+        work.parts = parts
+        run = stored.run
+        now_s = self._clock.wall_s()
         after = await self._change(run.workload, run.name, lambda now: progress.observed(now, parts, now_s))
         return 0.0 if after and after.verdict else _pause_s(self._clock.monotonic_s() - work.since_s, POLL_MAX_S)
 
@@ -274,7 +289,8 @@ class Runner:
         """Stop the job. A container on a node that is down keeps its claim on the volumes that are still there."""
         work.stopping_s = min(work.stopping_s, self._clock.monotonic_s())
         left = [part for part in await (await self._jobs.of(stored)).stop() if part.may_run]
-        run, waited_s = stored.run, self._clock.monotonic_s() - work.stopping_s
+        run = stored.run
+        waited_s = self._clock.monotonic_s() - work.stopping_s
 
         def closed(now: StoredRun) -> StoredRun:
             if progress.is_stopping(left):

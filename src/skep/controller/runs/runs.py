@@ -32,8 +32,11 @@ class Runs:
         event_log: EventLog,
         supervisor: Supervisor,
     ) -> None:
-        self._records, self._copies, self._event_log = records, copies, event_log
-        self._catalog, self._clock = copies.catalog, copies.clock
+        self._records = records
+        self._copies = copies
+        self._event_log = event_log
+        self._catalog = copies.catalog
+        self._clock = copies.clock
         self.runner = Runner(records, jobs, copies.job, hold, self._catalog, event_log, self._clock, supervisor)
         self.listeners = records.listeners
         self._changed = asyncio.Event()
@@ -51,7 +54,8 @@ class Runs:
         A due time gets no second run: the result is then its first one, or None if that is no longer kept.
         """
         _, spec = await self._copies.workload(request.workload)
-        now_s, cluster = self._clock.wall_s(), self._copies.cluster_of(spec.name)
+        now_s = self._clock.wall_s()
+        cluster = self._copies.cluster_of(spec.name)
         if not request.due_s:
             runs = await self._records.get(spec.name)
             new = history.new_run(request, spec, runs, now_s)
@@ -59,7 +63,8 @@ class Runs:
                 raise RefusedError(refusal)
 
         def make(runs: StoredRuns) -> StoredRun:
-            new, crowding = history.new_run(request, spec, runs, now_s), history.crowding(runs)
+            new = history.new_run(request, spec, runs, now_s)
+            crowding = history.crowding(runs)
             if not request.due_s and (refusal := crowding or history.overlap_refusal(new, spec, runs)):
                 raise RefusedError(refusal)
             if crowding:
@@ -97,7 +102,8 @@ class Runs:
             with suppress(SkepError):  # a write without a response may have succeeded
                 await self.runner.review(spec.name)
             raise
-        stored, is_new = after.named(names[0]), before.named(names[0]) is None
+        stored = after.named(names[0])
+        is_new = before.named(names[0]) is None
         if stored and stored.run.state.is_active:
             self.runner.attend(stored.run, is_fresh=is_new)
             if is_new and not stored.run.due_s:
@@ -151,7 +157,8 @@ class Runs:
         with suppress(TimeoutError):
             async with asyncio.timeout(wait_s):
                 while wait_s:
-                    changed, run = self._changed, (await self._require(workload, name)).run
+                    changed = self._changed
+                    run = (await self._require(workload, name)).run
                     if not run.state.is_active:
                         return run
                     await changed.wait()

@@ -59,7 +59,11 @@ class AppJobs:
         clock: Clock,
         engine_of: EngineOf,
     ) -> None:
-        self._jobs, self._catalog, self._logins, self._image, self._clock = jobs, catalog, logins, image, clock
+        self._jobs = jobs
+        self._catalog = catalog
+        self._logins = logins
+        self._image = image
+        self._clock = clock
         self._engine_of = engine_of
         self._watches: dict[str, _Watch] = {}
 
@@ -189,7 +193,8 @@ class AppJobs:
 
     async def _waiting(self, order: AppOrder, part: JobPart | None) -> JobState:
         if part and part.has_started:
-            watch, now_s = self._watch(order), self._clock.monotonic_s()
+            watch = self._watch(order)
+            now_s = self._clock.monotonic_s()
             done = watch.state.done_bytes
             if now_s - watch.read_s >= PROGRESS_S:
                 watch.read_s, done = now_s, max(done, app_outcomes.done_bytes(await self._log(order, part)))
@@ -204,16 +209,19 @@ class AppJobs:
         return self._watches.setdefault(order.name, _Watch(JobState(), now_s, now_s))
 
     def _stall(self, order: AppOrder, state: JobState) -> Failure | None:
-        watch, now_s = self._watch(order), self._clock.monotonic_s()
+        watch = self._watch(order)
+        now_s = self._clock.monotonic_s()
         if (progress := replace(state, detail="")) != watch.state:
-            watch.state, watch.since_s = progress, now_s
+            watch.state = progress
+            watch.since_s = now_s
         return app_outcomes.stall(order, state, now_s - watch.since_s)
 
     async def _failure(self, order: AppOrder, part: JobPart, end: Verdict) -> Failure:
         """Without the stack, its hidden values are unknown, and so the log stays out."""
         with suppress(RejectedError):
             if end.exit_code is not None:
-                original, log = await self._original(order), await self._log(order, part)
+                original = await self._original(order)
+                log = await self._log(order, part)
                 lines = [line.text.strip() for line in log if line.stderr and line.text.strip()][-ERROR_LINES:]
                 errors = [*map(self._hidden(order, original).removed_from, lines)]
                 if order.role is AppRole.COPY and (mounts := app_requests.left_out(order, original)):

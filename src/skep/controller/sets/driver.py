@@ -47,13 +47,15 @@ class StackDriver:
         clock: Clock,
         supervisor: Supervisor,
     ) -> None:
-        self._plans, self._apps, self._scratch, self._event_log, self._clock = planning, apps, scratch, event_log, clock
-        self._records, self._cargo, self._jobs, self._places = (
-            planning.records,
-            planning.cargo,
-            planning.jobs,
-            planning.places,
-        )
+        self._plans = planning
+        self._apps = apps
+        self._scratch = scratch
+        self._event_log = event_log
+        self._clock = clock
+        self._records = planning.records
+        self._cargo = planning.cargo
+        self._jobs = planning.jobs
+        self._places = planning.places
         self._tasks = KeyedTasks(supervisor, "stack transfers", self._step, self._after_error)
         self._is_shared = False
         self._records.listeners.append(lambda stack: self._attend())
@@ -61,7 +63,8 @@ class StackDriver:
 
     async def begin(self, *, is_restored: bool, is_shared: bool) -> None:
         """As for the transfers of volumes, a restored store resumes nothing."""
-        self._is_shared, why = is_shared, "skep's state was restored from a backup that was taken during this transfer"
+        self._is_shared = is_shared
+        why = "skep's state was restored from a backup that was taken during this transfer"
         for stored in self._records.unfinished() if is_restored else ():
             if stored.transfer.is_active:
                 await self._abandon(stored.transfer, why)
@@ -158,7 +161,7 @@ class StackDriver:
 
     async def _decide(self, stored: StoredStackTransfer, work: _Work, facts: Facts) -> Wait | None:
         """Store the next state. If there is none yet, the present one is to be carried out."""
-        waits = list[Wait]()
+        waits: list[Wait] = []
 
         def advanced(now: StoredStackTransfer) -> StoredStackTransfer:
             completed = self._completed(now, work, facts)
@@ -251,5 +254,6 @@ def _progress(stored: StoredStackTransfer, wait: Wait, facts: Facts) -> StackTra
     counts = [(job.done_bytes, job.total_bytes) for job in facts.jobs.values() if job]
     counts += [(facts.inner.transfer.bytes_done, facts.inner.transfer.bytes_total)] if facts.inner else []
     is_known = all(total or not done for done, total in counts)
-    done, total = sum(done for done, _ in counts), sum(total for _, total in counts) if is_known else 0
+    done = sum(done for done, _ in counts)
+    total = sum(total for _, total in counts) if is_known else 0
     return replace(stored.transfer, message=wait.why or stored.transfer.message, bytes_done=done, bytes_total=total)

@@ -47,7 +47,9 @@ class Gaps:
     async def _declared(self, cluster: str) -> Holdings:
         documents = [document for document in await self.catalog.list() if not document.fault]
         here = {place.key for place in self.topology.places(documents) if place.cluster == cluster}
-        stacks, workloads, foreign = [], list[WorkloadSpec](), []
+        stacks = []
+        workloads: list[WorkloadSpec] = []
+        foreign = []
         for document in (document for document in documents if document.key in here and not document.removed):
             spec = spec_of(document.spec)
             if isinstance(spec, StackSpec):

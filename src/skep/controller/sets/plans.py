@@ -109,7 +109,8 @@ class StackPlans:
         self, request: StackTransferRequest, repository: str, sight: StackSight
     ) -> tuple[BackupSet, list[str]]:
         """The set to read, and warnings about those that it passes over."""
-        stack, last = sight.stack, self.records.document(request.stack).last_good
+        stack = sight.stack
+        last = self.records.document(request.stack).last_good
         if isinstance(found := await self.listing(sight, repository), Failure):
             kinds = {
                 Cause.UNREACHABLE: UnavailableError,
@@ -159,13 +160,13 @@ class StackPlans:
     async def _drill(
         self, request: StackTransferRequest, stored: StoredStackTransfer, sight: StackSight, backup: BackupSet
     ) -> Planned:
-        stack, free, refusals = sight.stack, dict[str, int | Failure](), list[str]()
+        stack = sight.stack
+        free: dict[str, int | Failure] = {}
+        refusals: list[str] = []
         node_id = await self.places.find_node(request.node, stack.cluster) if request.node else ""
         for cargo in plans.drill_places(sight, plans.read_cargo(request, stack, backup), node_id):
-            nodes, absent = (
-                sorted({item.target_id for item in cargo}.difference(free)),
-                scratch_name(stored.owner, "disk"),
-            )
+            nodes = sorted({item.target_id for item in cargo}.difference(free))
+            absent = scratch_name(stored.owner, "disk")
             spaces = await asyncio.gather(*(self.jobs.measure(stack.cluster, node, absent) for node in nodes))
             free |= zip(nodes, map(plans.free_bytes, spaces), strict=True)
             placed = plans.with_cargo(plans.with_set(stored, backup, ()), stack, cargo, backup)

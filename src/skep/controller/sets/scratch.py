@@ -38,7 +38,10 @@ class Scratch:
     """UnavailableError and NotReadyError mean that the cluster cannot be seen now: repeat the step."""
 
     def __init__(self, jobs: Jobs, engine_of: EngineOf, image: HelperImage, clock: Clock) -> None:
-        self._jobs, self._engine_of, self._image, self._clock = jobs, engine_of, image, clock
+        self._jobs = jobs
+        self._engine_of = engine_of
+        self._image = image
+        self._clock = clock
         self._since_s: dict[str, float] = {}
 
     def labels(self, owner: str) -> Mapping[str, str]:
@@ -76,7 +79,8 @@ class Scratch:
     async def _remove(self, cluster: str, owner: str, volumes: Collection[tuple[str, str]]) -> str | None:
         if not await self._remove_jobs(cluster, owner.__eq__):
             return None
-        nodes, warnings = await self._nodes(cluster), []
+        nodes = await self._nodes(cluster)
+        warnings = []
         for node in nodes:
             if names := [name for id, name in volumes if id == node.id and name.startswith(SCRATCH_PREFIX)]:
                 warnings.append(await self._clear_node(cluster, owner, node, names))
@@ -160,7 +164,8 @@ class Scratch:
         return None if end is None else end == SUCCESS or is_missing_volume(end.message)
 
     async def _remove_emptiers(self, cluster: str, chosen: _Chosen, nodes: Collection[Node]) -> bool:
-        are_gone, places = True, {f"node.id=={node.id}" for node in nodes}
+        are_gone = True
+        places = {f"node.id=={node.id}" for node in nodes}
         for service in await self._services(cluster, chosen, emptiers=True):
             driver = self._jobs.named(cluster, service.name)
             has_left = places.isdisjoint(list_at(service.spec, "TaskTemplate", "Placement", "Constraints"))

@@ -14,7 +14,8 @@ from skep.controller.sets.scratch import Scratch
 from skep.model.errors import NotReadyError, UnavailableError
 from skep.ports import Clock
 
-PAUSE_MIN_S, PAUSE_MAX_S = 30.0, 600.0
+PAUSE_MIN_S = 30.0
+PAUSE_MAX_S = 600.0
 """The pause grows while a node stays down."""
 
 
@@ -30,8 +31,11 @@ class Sweeps:
     """A Swarm with sets is swept at the start of a term and after each transfer, until it is seen clean."""
 
     def __init__(self, planning: StackPlans, scratch: Scratch, clock: Clock, supervisor: Supervisor) -> None:
-        self._records, self._places, self._policies = planning.records, planning.places, planning.policies
-        self._scratch, self._clock = scratch, clock
+        self._records = planning.records
+        self._places = planning.places
+        self._policies = planning.policies
+        self._scratch = scratch
+        self._clock = clock
         self._tasks = KeyedTasks(supervisor, "scratch volumes", self._step)
         self._records.listeners.append(self._after_change)
 

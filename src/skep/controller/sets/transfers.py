@@ -43,8 +43,12 @@ class StackTransfers:
     """A stack has one active transfer at a time."""
 
     def __init__(self, planning: StackPlans, event_log: EventLog, clock: Clock) -> None:
-        self._plans, self._event_log, self._clock = planning, event_log, clock
-        self.records, self._cargo, self._observations = planning.records, planning.cargo, planning.places.observations
+        self._plans = planning
+        self._event_log = event_log
+        self._clock = clock
+        self.records = planning.records
+        self._cargo = planning.cargo
+        self._observations = planning.places.observations
         self._changed = asyncio.Event()
         self.records.listeners.append(self._note_change)
 
@@ -102,7 +106,8 @@ class StackTransfers:
 
     def _excuse(self, request: StackTransferRequest, sight: StackSight, error: Exception) -> str:
         """Why the refusal of a due time is no failure, or "". If that goes on, the schedule becomes overdue."""
-        stack, of_volumes = sight.stack, self._cargo.records
+        stack = sight.stack
+        of_volumes = self._cargo.records
         if active := self.records.of(stack.name).active:
             return f"{subject_of(active)} was running"
         if request.kind is DRILL:
@@ -132,7 +137,8 @@ class StackTransfers:
 
     async def _record(self, request: StackTransferRequest, state: TransferState, why: str) -> StackTransfer:
         """Store a due time that gets no steps."""
-        stack, now_s = await self._plans.stack(request.stack), self._clock.wall_s()
+        stack = await self._plans.stack(request.stack)
+        now_s = self._clock.wall_s()
         bare = plans.bare_transfer(request, stack.cluster, stack.policy.to, now_s).transfer
         ended = replace(bare, state=state, step=StackStep.DONE, ended_s=now_s)
         is_failed = state is TransferState.FAILED
@@ -140,7 +146,7 @@ class StackTransfers:
         return await self._add(request, StoredStackTransfer(ended))
 
     async def _add(self, request: StackTransferRequest, stored: StoredStackTransfer) -> StackTransfer:
-        known = list[StackTransfer]()
+        known: list[StackTransfer] = []
 
         def added(document: StoredStackTransfers) -> StoredStackTransfers:
             if first := records.repeated(request, document):
@@ -180,7 +186,8 @@ class StackTransfers:
 
     async def gate(self, document: SpecDocument, cluster: str) -> Gated:
         """Hold a deploy that would disturb the stack's transfer."""
-        stack, is_rollback = document.key.name, bool(current_deploy(document).restores)
+        stack = document.key.name
+        is_rollback = bool(current_deploy(document).restores)
         for stored in (stored for stored in self.records.document(stack).transfers if stored.transfer.is_active):
             if steps.holds_deploys(stored, self._inner(stored), is_rollback=is_rollback):
                 return Gated(
@@ -212,11 +219,9 @@ class StackTransfers:
 
     async def backups(self, stack: str, repository: str = "", *, stored: bool = False) -> StackBackupsView:
         """The transfers from the store, and the sets from the repositories. With `stored`, no job runs."""
-        record, covered, every = (
-            await self._record_of(stack),
-            await self._plans.stack(stack),
-            self._plans.jobs.repositories,
-        )
+        record = await self._record_of(stack)
+        covered = await self._plans.stack(stack)
+        every = self._plans.jobs.repositories
         if repository:
             repository_for(StackTransferRequest(DRILL, stack, "", repository=repository), None, every)
         good = (transfer for transfer in record.transfers if transfer.state is TransferState.SUCCEEDED)
@@ -234,14 +239,13 @@ class StackTransfers:
         self, sight: StackSight, names: list[str], known: list[SetView]
     ) -> tuple[list[SetView], list[str]]:
         """The whole sets of these repositories, and the errors. A repository exists only after its first backup."""
-        sets, errors = list[SetView](), list[str]()
+        sets: list[SetView] = []
+        errors: list[str] = []
         listings = await asyncio.gather(*(self._plans.listing(sight, name) for name in names))
         for name, found in zip(names, listings, strict=True):
             if isinstance(found, Failure):
-                expected, is_absent = (
-                    [view for view in known if view.repository == name],
-                    found.cause is Cause.NO_REPOSITORY,
-                )
+                expected = [view for view in known if view.repository == name]
+                is_absent = found.cause is Cause.NO_REPOSITORY
                 errors += [f"cannot read repository {name}: {found.message}"] if expected or not is_absent else []
                 sets += [] if is_absent else expected
                 continue

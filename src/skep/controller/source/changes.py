@@ -92,7 +92,8 @@ class StackChanges:
 
     async def check(self, stacks: Sequence[CommitStack]) -> list[Checked]:
         """Check the stacks of one request."""
-        specs, opened = [stack.spec for stack in stacks], self.repositories.access.known
+        specs = [stack.spec for stack in stacks]
+        opened = self.repositories.access.known
         unopened = {name: repository.network for name, repository in self.repositories.items() if name not in opened}
         if held_back(specs, unopened):
             raise RefusedError(

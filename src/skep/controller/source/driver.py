@@ -63,9 +63,14 @@ class SourceDriver:
     """A commit has the contents of secrets, so it stays in memory, and each leader reads it anew."""
 
     def __init__(self, parts: SourceParts, supervisor: Supervisor) -> None:
-        self._parts, self._records, self._clock, self._supervisor = parts, parts.records, parts.clock, supervisor
+        self._parts = parts
+        self._records = parts.records
+        self._clock = parts.clock
+        self._supervisor = supervisor
         self._newest: Commit | CommitRefusedError | None = None
-        self._outage, self._poll_s, self._retry_s = "", -math.inf, -math.inf
+        self._outage = ""
+        self._poll_s = -math.inf
+        self._retry_s = -math.inf
         self._served = -1
         self.polled_at_s = 0.0
 
@@ -91,10 +96,13 @@ class SourceDriver:
     # --- Observing
 
     async def _poll(self, record: SourceRecord) -> None:
-        git, options = self._parts.git, self._parts.options
-        wait_s, outage = options.interval_s, ""
+        git = self._parts.git
+        options = self._parts.options
+        wait_s = options.interval_s
+        outage = ""
         if record.requests != self._served:
-            self._newest, self._retry_s = None, -math.inf
+            self._newest = None
+            self._retry_s = -math.inf
         try:
             if self._newest is None or await git.head(options.branch) != self._newest.info.id:
                 self._newest = None  # an outdated commit starts nothing more
@@ -139,7 +147,8 @@ class SourceDriver:
 
     async def _start_due(self, record: SourceRecord, commit: Commit, standings: Standings) -> None:
         """Even a bug in the work for one stack holds back no other."""
-        syncs, now_s = record.stacks, self._clock.monotonic_s()
+        syncs = record.stacks
+        now_s = self._clock.monotonic_s()
         requests = progress.next_requests(syncs, standings, [stack.spec for stack in commit.stacks.values()])
         work = {request: partial(self._deploy, request, commit, standings) for request in requests}
         work |= {(name,): partial(self._remove, name, standings) for name in progress.next_removals(syncs, standings)}
@@ -154,7 +163,8 @@ class SourceDriver:
                     await start(_caller(syncs[names[0]].commit))
 
     async def _deploy(self, names: tuple[str, ...], commit: Commit, standings: Standings, by: Caller) -> None:
-        changes, stacks = self._parts.changes, [commit.stacks[name] for name in names]
+        changes = self._parts.changes
+        stacks = [commit.stacks[name] for name in names]
         try:
             checked = await changes.check(stacks)
             if not await self._records.may_act():

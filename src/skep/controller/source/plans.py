@@ -22,8 +22,11 @@ _WAITS = {
 
 async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
     """Raises the errors of `ports.Source`."""
-    commit, prune, now_s = await parts.git.read(branch), parts.options.prune, parts.clock.wall_s()
-    record, standings = await parts.records.get(), await parts.observer.observe()
+    commit = await parts.git.read(branch)
+    prune = parts.options.prune
+    now_s = parts.clock.wall_s()
+    record = await parts.records.get()
+    standings = await parts.observer.observe()
     before = followed(record.stacks, standings, now_s)
     after = accepted(replace(record, stacks=before), commit, standings, (await parts.installed()).setup, prune=prune)
     syncs = followed(assigned(before, commit, standings, prune=prune, retries=True), standings, now_s)

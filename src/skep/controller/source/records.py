@@ -17,7 +17,8 @@ class SourceRecords:
     """An unreadable record raises RefusedError, and so stops the source: it may have been paused."""
 
     def __init__(self, site: str, store: LeaderStore, event_log: EventLog) -> None:
-        self.site, self._event_log = site, event_log
+        self.site = site
+        self._event_log = event_log
         self._documents = Documents(store, SOURCES_PATH, SourceRecord)
         self.listeners = self._documents.listeners
 

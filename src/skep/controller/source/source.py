@@ -19,10 +19,13 @@ class Source:
     """A follower can answer `view` and `commit_of`."""
 
     def __init__(self, parts: SourceParts, driver: SourceDriver) -> None:
-        self._parts, self._records, self._driver = parts, parts.records, driver
+        self._parts = parts
+        self._records = parts.records
+        self._driver = driver
 
     async def view(self) -> SourceView:
-        options, record = self._parts.options, await self._records.get()
+        options = self._parts.options
+        record = await self._records.get()
         state, detail = state_of(record)
         if state in (SourceState.SYNCING, SourceState.SYNCED) and await self._parts.awaits_install(record):
             detail = "skep reads the branch once `skep install` has succeeded. If none is running, run it again"

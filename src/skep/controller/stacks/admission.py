@@ -77,11 +77,13 @@ def _other_workloads(survey: Survey) -> list[WorkloadSpec]:
 
 
 def _name_faults(survey: Survey, adopt: bool) -> Iterator[Fault]:
-    requested, unmanaged = {one.name for one in _neighbour_workloads(survey)}, []
+    requested = {one.name for one in _neighbour_workloads(survey)}
+    unmanaged = []
     pruned = survey.pruned()
     spellings = {name.casefold(): name for name in sorted({*survey.services, *survey.local}) if name not in pruned}
     for workload in survey.workloads:
-        name, live = workload.name, survey.services.get(workload.name)
+        name = workload.name
+        live = survey.services.get(workload.name)
         twin = spellings.setdefault(name.casefold(), name)
         if name in requested:
             yield Fault(f"another spec in this request also defines {name}. Rename one of them", _path(workload))
@@ -170,8 +172,10 @@ def _object_faults(survey: Survey) -> Iterator[Fault]:
 
 def _swarm_object_faults(survey: Survey) -> Iterator[Fault]:
     for body in survey.spec.contents.networks:
-        name, driver = str(body["Name"]), str(body.get("Driver"))
-        found, path = survey.inventory.objects.get(("network", name)), _object_path(survey, "network", name)
+        name = str(body["Name"])
+        driver = str(body.get("Driver"))
+        found = survey.inventory.objects.get(("network", name))
+        path = _object_path(survey, "network", name)
         if found is None and driver in LOCAL_DRIVERS and body.get("Scope") != "swarm":
             yield Fault(f"services on a Swarm cannot use a local {driver} network. Set `driver: overlay`", path)
         elif found and survey.inventory.owns(found) and found.spec.get("Scope") == "local":
@@ -229,7 +233,8 @@ def _port_faults(survey: Survey) -> Iterator[Fault]:
     leaving = [one.key.name for one in stored if one.removed] + survey.pruned()
     after |= {name: {} for name in (*leaving, *(one.name for one in survey.workloads))}
     for workload in survey.workloads:
-        ports = after[workload.name] = _published(origin_of(workload).body)
+        ports = _published(origin_of(workload).body)
+        after[workload.name] = ports
         for port in (port for port, mode in ports.items() if live.get(workload.name, {}).get(port) != mode):
             for other in (name for name in after if name != workload.name and port in after[name]):
                 if is_port_taken(port, (workload.name, other), after):

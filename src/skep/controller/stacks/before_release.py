@@ -38,7 +38,8 @@ class ReleaseBackups:
     """By stack, the last deploy that needed no set. A later gate may hold it, and registries limit their lookups."""
 
     async def gate(self, document: SpecDocument, cluster: str) -> Gated:
-        deploy, policy = current_deploy(document), policy_of(document)
+        deploy = current_deploy(document)
+        policy = policy_of(document)
         if deploy.set_id or self._passed.get(document.key.name) == release_id(document.history[0]):
             return OPEN
         if deploy.backup_due:
@@ -64,7 +65,8 @@ class ReleaseBackups:
                 await self.transfers.cancel(active.stack, AUTHOR, why, active.id)
 
     async def _back_up(self, document: SpecDocument) -> Gated:
-        record, revision = self.transfers.records.of(document.key.name), document.history[0]
+        record = self.transfers.records.of(document.key.name)
+        revision = document.history[0]
         if (transfer := backup_for(revision, record, self.clock.wall_s())) is None:
             return await self._start(document)
         if transfer.is_active:
@@ -76,10 +78,12 @@ class ReleaseBackups:
         return OPEN
 
     async def _start(self, document: SpecDocument) -> Gated:
-        stack, generation = document.key.name, document.generation
+        stack = document.key.name
+        generation = document.generation
         if rival := await self._rival(stack):
             return Gated(rival)
-        who, why = document.history[0].who, f"before generation {generation}"
+        who = document.history[0].who
+        why = f"before generation {generation}"
         request = StackTransferRequest(StackTransferKind.BACKUP, stack, who, why, release=generation)
         try:
             await self.transfers.start(

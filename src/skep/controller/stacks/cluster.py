@@ -46,8 +46,12 @@ class StackClusters:
         objects: StackObjects,
         controller: str,
     ) -> None:
-        self._catalog, self._topology, self._clusters, self._static = catalog, topology, clusters, static
-        self.objects, self._controller = objects, controller
+        self._catalog = catalog
+        self._topology = topology
+        self._clusters = clusters
+        self._static = static
+        self.objects = objects
+        self._controller = controller
 
     async def locate(self, document: SpecDocument, record: Record) -> str:
         """The stack's cluster, or "" if that is ambiguous. A deployed stack stays where it is."""
@@ -90,7 +94,8 @@ class StackClusters:
         )
 
     async def _changed_volumes(self, document: SpecDocument, cluster: str, record: Record) -> ChangedVolumes:
-        spec, earlier = stack_of(document.spec), {}
+        spec = stack_of(document.spec)
+        earlier = {}
         if not current_deploy(document).succeeded:
             earlier = earlier_settings(document.history[1:], await self._labelled(spec.name, cluster))
         async with self.objects.driver(cluster, spec.name) as driver:
@@ -104,7 +109,8 @@ class StackClusters:
                 return ClusterListing.of(await driver.objects(), await self._services(cluster, {}))
 
         try:
-            listing, stack = await round.once(("stacks", cluster), read), document.key.name
+            listing = await round.once(("stacks", cluster), read)
+            stack = document.key.name
         except (NotReadyError, UnavailableError):
             return False
         unmanaged = await self._unmanaged(document, listing.services.get(stack, ()))
@@ -179,9 +185,11 @@ async def remove_all_objects(store: Store, static: StaticClusters, engines: Engi
     Objects that other services still use stay. Returns a description of each removed object.
     """
     drivers = ObjectDrivers(ClusterRegistry(store, engines, clock, lambda name: None, static), static)
-    records, removed = RecordRepository(store, clock, term=0), []
+    records = RecordRepository(store, clock, term=0)
+    removed = []
     for document in await SpecCatalog(store, history=0).list(Kind.STACK):
-        stack, cluster = document.key.name, (await records.glance(document.key)).made_in
+        stack = document.key.name
+        cluster = (await records.glance(document.key)).made_in
         if static.has(cluster):
             driver = await drivers.of(cluster, stack)
             inventory = await take_inventory(driver, stack)

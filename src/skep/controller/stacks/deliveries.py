@@ -63,7 +63,8 @@ class Deliveries:
 def _view(document: SpecDocument) -> DeliveryView | None:
     if (delivery := document.delivery) is None or document.removed or document.fault:
         return None
-    newest, is_current = document.history[0], contents_hash(document.spec) == delivery.contents
+    newest = document.history[0]
+    is_current = contents_hash(document.spec) == delivery.contents
     replaced = "" if is_current else f"generation {newest.generation} {attribution(newest.who, newest.why)}"
     # A wait ends before a stopped service has started, and before a service that runs once has exited.
     deploy = current_deploy(document)

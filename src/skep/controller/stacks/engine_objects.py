@@ -18,7 +18,9 @@ class EngineObjects:
     """Implements ports.ObjectDriver with local networks, and a data volume for each config and secret."""
 
     def __init__(self, engine: Engine, stack: str) -> None:
-        self._engine, self._volumes, self._stack = engine, engine.data_volumes, stack
+        self._engine = engine
+        self._volumes = engine.data_volumes
+        self._stack = stack
 
     async def objects(self) -> Sequence[ClusterObject]:
         data = [

@@ -76,7 +76,8 @@ class StackImages:
         return tuple(filter(None, await asyncio.gather(*map(self._moved_tag, deployed))))
 
     async def _moved_tag(self, spec: WorkloadSpec) -> str:
-        service, before = origin_of(spec).service, await self.observations.record(spec.key)
+        service = origin_of(spec).service
+        before = await self.observations.record(spec.key)
         try:
             async with asyncio.timeout(RESOLVE_S):
                 after = await self.observations.reconciler(Kind.WORKLOAD).look_up(spec)

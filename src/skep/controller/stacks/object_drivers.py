@@ -37,7 +37,9 @@ class ObjectDrivers:
         engine_of: Callable[[str, Node], Awaitable[Engine | None]] = _no_engine,
     ) -> None:
         """`engine_of` finds the engine of a cluster's node, if it has an endpoint."""
-        self._clusters, self._static, self._engine_of = clusters, static, engine_of
+        self._clusters = clusters
+        self._static = static
+        self._engine_of = engine_of
 
     async def of(self, cluster: str, stack: str) -> ObjectDriver:
         """Raises NotReadyError if the cluster is unreachable or not formed yet."""
@@ -58,7 +60,8 @@ class SwarmObjects:
     """Implements ports.ObjectDriver through a Swarm manager."""
 
     def __init__(self, manager: Engine, engine_of: Callable[[Node], Awaitable[Engine | None]]) -> None:
-        self._manager, self._engine_of = manager, engine_of
+        self._manager = manager
+        self._engine_of = engine_of
 
     async def objects(self) -> Sequence[ClusterObject]:
         """The manager's local networks come first, so that a Swarm network with the same name overrides them."""
@@ -81,7 +84,8 @@ class SwarmObjects:
 
     async def volumes(self, *, all_nodes: bool) -> tuple[Mapping[str, Sequence[Volume]], bool]:
         """A manager lists only its own volumes, so each node's engine is asked."""
-        own, nodes = (await self._manager.info()).node_id, await self._manager.nodes()
+        own = (await self._manager.info()).node_id
+        nodes = await self._manager.nodes()
 
         async def ask(node: Node) -> Sequence[Volume] | None:
             with suppress(SkepError, TimeoutError):

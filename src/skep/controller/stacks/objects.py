@@ -76,7 +76,10 @@ class StackObjects:
     """The objects of all stacks. Methods raise NotReadyError or UnavailableError if the cluster is unreachable."""
 
     def __init__(self, catalog: SpecCatalog, drivers: ObjectDrivers, secrets: Secrets, event_log: EventLog) -> None:
-        self._catalog, self._drivers, self._secrets, self._event_log = catalog, drivers, secrets, event_log
+        self._catalog = catalog
+        self._drivers = drivers
+        self._secrets = secrets
+        self._event_log = event_log
         self._held: dict[Key, dict[ObjectRef, bytes]] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
@@ -239,7 +242,8 @@ class StackObjects:
             document = await self._catalog.get(key)
             if document is None or document.fault:
                 return ()
-            history, inventory = contents_of(document.history), await take_inventory(driver, key.name, users=False)
+            history = contents_of(document.history)
+            inventory = await take_inventory(driver, key.name, users=False)
             newest = spec_of(document.spec)  # a deploy may have replaced the spec that asked to prune
             prune = prune and isinstance(newest, StackSpec) and newest.prune
             if all(one.change != "removed" for one in leftovers(inventory, history, (), prune=prune)):

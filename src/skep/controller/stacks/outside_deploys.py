@@ -35,15 +35,19 @@ def outside_revision(survey: Survey, taken_over: Collection[str]) -> Revision | 
     last = before.history[0] if current_deploy(before).succeeded else next(iter(successful(before)), None)
     if last is None or last.deploy is None:
         return None
-    stack, foreign = stack_of(last.spec), _foreign_services(survey, taken_over)
+    stack = stack_of(last.spec)
+    foreign = _foreign_services(survey, taken_over)
     if not foreign:
         return None
-    networks, images = survey.network_ids, {one.service: one for one in last.deploy.images}
-    services, changes = [], []
+    networks = survey.network_ids
+    images = {one.service: one for one in last.deploy.images}
+    services = []
+    changes = []
     known = {one.name: one for one in workloads_of(stack, survey.cluster.name)}
     added = {one.name: one for one in survey.workloads if one.name in foreign and one.name not in known}
     for _, workload in sorted((known | added).items()):
-        name, body = origin_of(workload).service, origin_of(workload).body
+        name = origin_of(workload).service
+        body = origin_of(workload).body
         if live := foreign.get(workload.name):
             pin = PinnedImage(images[name].image, images[name].platforms) if name in images else None
             if workload.name in added:
@@ -51,7 +55,8 @@ def outside_revision(survey: Survey, taken_over: Collection[str]) -> Revision | 
             elif undone := service_change(live, workload, networks, api_version=OLDEST_API, image=pin).fields:
                 fields = tuple(replace(one, old=one.new, new=one.old) for one in undone)
                 changes.append(ServicePlanView(live.name, "configured", fields))
-            body, image = body_of(live.spec, networks), live_image(live.spec)
+            body = body_of(live.spec, networks)
+            image = live_image(live.spec)
             images[name] = ServiceImage(name, image_of(body), image.reference, platforms=image.platforms)
         services.append(StackService(name, body, options=origin_of(workload).options))
     if not changes or any(foreign[one.name].update_state not in _FINISHED_UPDATES for one in changes):

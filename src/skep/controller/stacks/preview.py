@@ -80,7 +80,8 @@ class ServicePreview:
             plans = (self._on_swarm(survey, swarm, one, resolve, hidden) for one in survey.workloads)
         else:
             plans = (self._from_workload(survey, one, resolve, hidden) for one in survey.workloads)
-        waiting, done = chain(plans, (_orphan(survey, name) for name in survey.orphans())), list[ServicePlanView]()
+        waiting = chain(plans, (_orphan(survey, name) for name in survey.orphans()))
+        done: list[ServicePlanView] = []
         while batch := [*islice(waiting, AT_ONCE)]:
             done += await asyncio.gather(*batch)
         is_stopped = survey.before is not None and survey.before.stopped is not None
@@ -97,7 +98,8 @@ class ServicePreview:
         if live and stored and isinstance(earlier_spec := spec_of(stored.spec), WorkloadSpec):
             live = replace(live, spec=without_stop(live.spec, earlier_spec.count))
         warning = _placement_warning(spec, swarm)
-        own, record = survey.own_workload(spec.name), await self.observations.record(spec.key)
+        own = survey.own_workload(spec.name)
+        record = await self.observations.record(spec.key)
         if live is None and own and record.ledger.completed and _is_same_job(spec_of(own.spec), spec):
             return await self._of_removed_job(survey, spec, record.image, resolve)
         if live is None or (stored and stored.removed):
@@ -118,7 +120,8 @@ class ServicePreview:
                 service, spec, swarm.networks, api_version=swarm.api_version, image=image, nodes=nodes, left=left
             )
 
-        tasks, change = await _live_tasks(swarm.manager, live), compare(live, ())
+        tasks = await _live_tasks(swarm.manager, live)
+        change = compare(live, ())
         replicas = _replicas(live, tasks)
         dirty = await _dirty_tasks(swarm, live, tasks, compare) + max(0, replicas - len(tasks)) * change.restarts
         is_scaled = (
@@ -165,13 +168,15 @@ class ServicePreview:
             record = await self.observations.record(spec.key)
             running = replace(pin, image=record.image, image_id=record.image_id)
             if record.image_spec == pin.image_spec and running.identity != pin.identity:
-                restarts, note = kept, "returns to the earlier image of the tag"
+                restarts = kept
+                note = "returns to the earlier image of the tag"
         elif any(one.field == "Image" for one in changed):
             await self.images.check_new(survey, spec)
         elif resolve and replicas and not survey.unreachable:
             image = await self.images.choose(survey, spec, resolve=True)
             if replicas > restarts and (await self.observations.record(spec.key)).image not in ("", image.reference):
-                restarts, note = kept, _TAG_MOVED
+                restarts = kept
+                note = _TAG_MOVED
         change = "adopted" if stored.owner is None else "configured" if changed or note else "unchanged"
         if restarts and spec.updating.order == "start-first" and are_used(_containers_of(survey, spec)):
             note = "; ".join(filter(None, (note, "stops first, to hand over its anonymous volumes")))
@@ -217,7 +222,8 @@ def _changes_of_runs(earlier: Sequence[WorkloadSpec], spec: WorkloadSpec) -> tup
     def settings(one: WorkloadSpec) -> WorkloadSpec:
         return WorkloadSpec("a", "a", 0, **{name: getattr(one, name) for name in _RUN_SETTINGS})
 
-    old, new = settings(earlier[0]) if earlier else WorkloadSpec("a", "a", 0), settings(spec)
+    old = settings(earlier[0]) if earlier else WorkloadSpec("a", "a", 0)
+    new = settings(spec)
     return () if old == new else fields(to_json(old), to_json(new))
 
 
@@ -311,7 +317,8 @@ def _redacted(one: FieldView, hidden: HiddenValues) -> FieldView:
 
 
 async def _orphan(survey: Survey, name: str) -> ServicePlanView:
-    live, replicas = survey.services.get(name), 0
+    live = survey.services.get(name)
+    replicas = 0
     if survey.manager and live:
         replicas = _replicas(live, await _live_tasks(survey.manager, live))
     elif not survey.manager and isinstance(spec := spec_of(survey.stored[name].spec), WorkloadSpec):
@@ -335,7 +342,8 @@ def object_plans(
     others: Sequence[StackContents],
 ) -> Iterator[ObjectPlanView]:
     """The objects in the files, and then the others. `history` holds the revisions that are kept after the deploy."""
-    contents, inventory = survey.spec.contents, survey.inventory
+    contents = survey.spec.contents
+    inventory = survey.inventory
     last = next(iter(contents_of(survey.before.history)), StackContents()) if survey.before else StackContents()
     if survey.driver is None:
         yield from _compared_with(last, contents)
@@ -361,7 +369,8 @@ def _users_after(survey: Survey, services: Sequence[ServicePlanView]) -> dict[Ob
 
 
 def _compared_with(last: StackContents, contents: StackContents) -> Iterator[ObjectPlanView]:
-    old, new = _deployed_names(last), _deployed_names(contents)
+    old = _deployed_names(last)
+    new = _deployed_names(contents)
     for ref, name in new.items():
         yield ObjectPlanView(
             *ref, "created" if ref not in old else "unchanged" if old[ref] == name else "rotated", name

@@ -60,7 +60,8 @@ from skep.store.documents import SpecDocument, StackOwner
 POLL_S = 1.0
 """Interval of reconciles during a deploy or deletion. No event reports that a service has stayed up long enough."""
 
-SERVICES_PER_S, UNPACED_SERVICES = 500, 10
+SERVICES_PER_S = 500
+UNPACED_SERVICES = 10
 """Each service wakes its stack, whose reconcile reads all services. A pause in proportion keeps a deploy's work from
 growing with their square."""
 
@@ -138,8 +139,14 @@ class StackReconciler:
         gates: Sequence[Gate] = (),
     ) -> None:
         """`lingers` says why a deleted stack must stay although nothing is left of it, or returns ""."""
-        self._catalog, self._records, self._event_log, self._lingers = catalog, records, event_log, lingers
-        self._clusters, self._workloads, self._clock, self._rng = clusters, workloads, clock, rng
+        self._catalog = catalog
+        self._records = records
+        self._event_log = event_log
+        self._lingers = lingers
+        self._clusters = clusters
+        self._workloads = workloads
+        self._clock = clock
+        self._rng = rng
         self.owned = OwnedWorkloads(catalog)
         self._checks: dict[Key, _ClusterCheck] = {}
         self._gates = gates
@@ -231,7 +238,8 @@ class StackReconciler:
     async def _check_cluster(
         self, document: SpecDocument, record: Record, round: rounds.Round | None = None
     ) -> _ClusterCheck:
-        key, last = document.key, self._checks.get(document.key)
+        key = document.key
+        last = self._checks.get(document.key)
         if last and last.generation == document.generation:
             is_urgent = last.facts.hold or last.facts.object_error
             if self._clock.monotonic_s() - last.at_s < (POLL_S if is_urgent else CLUSTER_AGE_S):
@@ -250,7 +258,8 @@ class StackReconciler:
             reached = await self._reached(document)
             has_run = any(one.seen_on or one.vanished == workload.generation for workload, one in reached)
             facts = await self._clusters.prepare(document, cluster, record, has_run=has_run)
-        check = self._checks[key] = _ClusterCheck(document.generation, cluster, facts, self._clock.monotonic_s())
+        check = _ClusterCheck(document.generation, cluster, facts, self._clock.monotonic_s())
+        self._checks[key] = check
         return check
 
     async def _reached(self, document: SpecDocument) -> list[tuple[SpecDocument, Record]]:
@@ -283,7 +292,9 @@ class StackReconciler:
 
     async def _pass_gates(self, document: SpecDocument, record: Record, check: _ClusterCheck) -> SpecDocument:
         """Poll the gates in order, up to the first that is closed. Returns the document as they have left it."""
-        key, deploy, found = document.key, current_deploy(document), check.facts
+        key = document.key
+        deploy = current_deploy(document)
+        found = check.facts
         if self._gated.get(key) == (document.generation, OPEN):
             return document
         is_blocked = document.paused or found.hold or found.object_error or found.refusal
@@ -293,7 +304,8 @@ class StackReconciler:
             return document
         gated = OPEN
         for gate in self._gates:
-            gated, stored = await gate(document, check.cluster), await self._catalog.get(key)
+            gated = await gate(document, check.cluster)
+            stored = await self._catalog.get(key)
             if stored is None or stored.generation != document.generation:
                 raise ConflictError(f"{key} was changed by another request")
             document = stored
@@ -306,7 +318,8 @@ class StackReconciler:
         return await self._catalog.set_deploy(document, deploy, self._records.term)
 
     async def _facts(self, document: SpecDocument, record: Record, cluster: str, found: ClusterFacts) -> StackFacts:
-        owned, deploy = await self.owned.of(document.key.name), current_deploy(document)
+        owned = await self.owned.of(document.key.name)
+        deploy = current_deploy(document)
         views = {view.name: view for view in await self._workloads.views(list(owned.values()))}
         records = {name: await self._records.glance(one.key) for name, one in owned.items()}
         has_vanished = any(one.vanished == workload.generation for workload, one in await self._reached(document))
@@ -401,7 +414,8 @@ class StackReconciler:
 
         This retries a failed release, resets its count, and takes it back from another tool.
         """
-        spec, deploy = wanted_workloads(document.spec, cluster)[service], current_deploy(document)
+        spec = wanted_workloads(document.spec, cluster)[service]
+        deploy = current_deploy(document)
         image = next((one for one in deploy.images if one.service == service), None)
         resolves = stack_of(document.spec).resolve_image == "always" or document.resolve == document.generation
         before = await self._catalog.get(spec.key)
@@ -430,7 +444,8 @@ class StackReconciler:
     async def _mark_failed_services(self, document: SpecDocument, plan: StackPlan) -> None:
         """Record in each workload's history whether it fails this deploy. A stack gives up sooner than a workload."""
         for name, workload in (await self.owned.of(document.key.name)).items():
-            state, is_marked = plan.services[name].state, current_deploy(workload).failed
+            state = plan.services[name].state
+            is_marked = current_deploy(workload).failed
             is_reached = workload.owner is not None and workload.owner.generation == document.generation
             if is_reached and (state in UP if is_marked else state is ServiceState.FAILED):
                 await self._catalog.set_deploy(workload, Deploy(failed=not is_marked), self._records.term)
@@ -451,7 +466,8 @@ class StackReconciler:
 
     async def _roll_back(self, document: SpecDocument, failure: str) -> bool:
         """Return to the last successful deploy, if that is asked for and possible. A rollback is never rolled back."""
-        spec, target = stack_of(document.spec), next(iter(successful(document)), None)
+        spec = stack_of(document.spec)
+        target = next(iter(successful(document)), None)
         if not spec.rollback_on_failure or document.paused or current_deploy(document).restores or target is None:
             return False
         if not differs(target, document, await self._images(document)):
@@ -474,7 +490,8 @@ class StackReconciler:
         `Record.begun` is the last generation whose objects were pruned. A restored stack removes nothing, because it
         does not know the revisions after the backup.
         """
-        key, generation = document.key, document.generation
+        key = document.key
+        generation = document.generation
         if await self._records.is_restored(key, generation):
             check.collected = True
         elif not check.collected:
@@ -518,12 +535,14 @@ class StackReconciler:
 
     async def _last_facts(self, document: SpecDocument, record: Record) -> tuple[str, StackFacts]:
         """The cluster, and the current facts as far as they are known without calling it."""
-        check, cluster = self._checks.get(document.key), await self._clusters.locate(document, record)
+        check = self._checks.get(document.key)
+        cluster = await self._clusters.locate(document, record)
         return cluster, await self._facts(document, record, cluster, check.facts if check else ClusterFacts())
 
     async def view(self, document: SpecDocument) -> KeyView:
         """The stack's status, from the current views of its workloads."""
-        record, now = await self._records.glance(document.key), Now(self._clock.monotonic_s(), self._clock.wall_s())
+        record = await self._records.glance(document.key)
+        now = Now(self._clock.monotonic_s(), self._clock.wall_s())
         cluster, facts = await self._last_facts(document, record)
         view = replace(key_view(document, record, None, now, self._errors.get(document.key, "")), cluster=cluster)
         counts = {name: spec.count for name, spec in wanted_workloads(document.spec, cluster).items()}
@@ -539,7 +558,8 @@ class StackReconciler:
         is_outrun = facts.cluster.is_outrun or await self._records.is_restored(document.key, document.generation)
         if not facts.succeeded and is_outrun:
             reasons.append("the restored backup was made during a deploy")
-        wanted, owned = wanted_workloads(document.spec, cluster), await self.owned.of(document.key.name)
+        wanted = wanted_workloads(document.spec, cluster)
+        owned = await self.owned.of(document.key.name)
         deployed = {name: one for name, one in owned.items() if one.owner and one.owner.generation == facts.generation}
         scaled = (name for name, one in deployed.items() if name in wanted and one.spec != to_json(wanted[name]))
         reasons += [f"service {name} was scaled" for name in scaled]

@@ -66,9 +66,11 @@ class Rollback:
 
 def data_request(survey: Survey) -> DataRequest:
     """What the checks of volumes and subnets need to know about a deploy."""
-    before, contents = survey.before, survey.spec.contents
+    before = survey.before
+    contents = survey.spec.contents
     earlier = stack_of(before.spec).contents if before and not (before.removed or before.fault) else StackContents()
-    pruned, kept = survey.pruned(), survey.kept()
+    pruned = survey.pruned()
+    kept = survey.kept()
     return DataRequest(survey.spec.key, survey.workloads, pruned, kept, contents.networks, contents, earlier)
 
 
@@ -173,7 +175,8 @@ class StackRequests:
 
     async def outside_deploy(self, document: SpecDocument) -> Revision | None:
         """Return another tool's deploy as a revision. Calls the cluster only if a workload reports such a deploy."""
-        spec, taken_over = stack_of(document.spec), await self.taken_over(document.key.name)
+        spec = stack_of(document.spec)
+        taken_over = await self.taken_over(document.key.name)
         return outside_revision(await self.survey(spec, [spec]), taken_over) if taken_over else None
 
     async def taken_over(self, stack: str) -> list[str]:
@@ -233,11 +236,13 @@ class StackRequests:
 
     async def plan(self, survey: Survey, options: ApplyOptions) -> PlanView:
         """Return the effects of deploying an admitted stack."""
-        spec, stored = survey.spec, await self.catalog.get(survey.spec.key)
+        spec = survey.spec
+        stored = await self.catalog.get(survey.spec.key)
         before = None if stored is None or stored.removed else stored
         restores = survey.rollback.restores if survey.rollback else 0
         same = None if restores else _same_deploy(before, spec, options)
-        reasons, images = await self.redeploy_reasons(same) if same else (), self._images(options)
+        reasons = await self.redeploy_reasons(same) if same else ()
+        images = self._images(options)
         if same and not reasons and spec.resolve_image == "always":
             reasons = await images.moved_tags(survey)
         is_new = same is None or bool(reasons)
@@ -271,7 +276,8 @@ class StackRequests:
         self, survey: Survey, services: Sequence[ServicePlanView], images: StackImages, options: ApplyOptions
     ) -> tuple[bool, str]:
         """Whether the deploy takes a set first, and the note about the stack's data."""
-        policy, before = survey.spec.contents.backup, survey.before
+        policy = survey.spec.contents.backup
+        before = survey.before
         changed = await self._at_risk(survey, services, images) if policy else []
         if survey.rollback:
             return False, survey.rollback.data_note or (unsaved_note(survey.spec.name) if changed else "")
@@ -308,7 +314,8 @@ class StackRequests:
 
     async def needs_set(self, document: SpecDocument) -> bool:
         """Whether the stored deploy, which has not begun, changes an image. Raises NotReadyError if that is unknown."""
-        spec, images = stack_of(document.spec), self._images(PLAIN)
+        spec = stack_of(document.spec)
+        images = self._images(PLAIN)
         survey = await self.survey(spec, [spec])
         if survey.unreachable:
             raise NotReadyError(survey.unreachable)
@@ -370,7 +377,8 @@ def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOpt
     """
     if before is None or before.fault or options.resolve:
         return None
-    stored, deploy = stack_of(before.spec), current_deploy(before)
+    stored = stack_of(before.spec)
+    deploy = current_deploy(before)
     if deploy.succeeded:
         spec = replace(spec, prune=stored.prune)
     elif (options.adopt and not before.adopt) or (

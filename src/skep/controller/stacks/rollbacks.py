@@ -38,13 +38,16 @@ def joining(survey: Survey) -> list[WorkloadSpec]:
 
 def displaced(survey: Survey, wanted: WorkloadSpec, record: Record) -> Displaced | None:
     """What runs under the name of a joining service, if anything. `record` belongs to its workload."""
-    own, live, name = survey.own_workload(wanted.name), survey.services.get(wanted.name), origin_of(wanted).service
+    own = survey.own_workload(wanted.name)
+    live = survey.services.get(wanted.name)
+    name = origin_of(wanted).service
     if own and not own.fault and (live is None or is_job(live.spec) or live.labels.get(UID_LABEL) == own.uid):
         pin = ServiceImage(name, record.image_spec, record.image, record.image_id, record.platforms)
         return Displaced(name, own.spec, pin if record.image else None)
     if live is None:
         return None
-    body, image = body_of(without_drains(live).spec, survey.network_ids), live_image(live.spec)
+    body = body_of(without_drains(live).spec, survey.network_ids)
+    image = live_image(live.spec)
     body = {**body, "Labels": {**object_at(body, "Labels"), NAMESPACE_LABEL: survey.spec.name}}
     found = workload_of(StackService(name, body, options=origin_of(wanted).options), survey.spec.name, "")
     return Displaced(name, to_json(found), ServiceImage(name, image_of(body), image.reference, "", image.platforms))
@@ -55,7 +58,8 @@ def restored(document: SpecDocument, target: Revision, owned: Mapping[str, SpecD
 
     `owned` are the stack's workloads, by service.
     """
-    spec, running = stack_of(target.spec), {name: one for name, one in owned.items() if not (one.removed or one.fault)}
+    spec = stack_of(target.spec)
+    running = {name: one for name, one in owned.items() if not (one.removed or one.fault)}
     services = {one.name: one for one in spec.contents.services}
     images = {one.service: one for one in (target.deploy.images if target.deploy else ())}
     for one in _displaced_since(document, target):

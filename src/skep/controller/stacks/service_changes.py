@@ -75,7 +75,8 @@ class ServiceChanges:
         document = await self.catalog.sound(Key(Kind.STACK, stack))
         if document.removed:
             raise RefusedError(f"{document.key} is being deleted")
-        spec, owned = stack_of(document.spec), await OwnedWorkloads(self.catalog).of(stack)
+        spec = stack_of(document.spec)
+        owned = await OwnedWorkloads(self.catalog).of(stack)
         scaled = [_as_scaled(one, owned.get(one.name), document.generation) for one in spec.contents.services]
         return document, _with_services(spec, scaled)
 
@@ -103,7 +104,8 @@ def _count(service: StackService) -> int | None:
 
 
 def _faults(change: ServiceChange, services: Mapping[str, StackService]) -> Iterator[Fault]:
-    path, service = f"services.{change.name}", services.get(change.name)
+    path = f"services.{change.name}"
+    service = services.get(change.name)
     if service is None:
         yield Fault(f"the stack has no such service{did_you_mean(change.name, services)}", path)
         return
@@ -120,7 +122,8 @@ def _changed(service: StackService, change: ServiceChange) -> StackService:
     if change.count is not None:
         body = {**body, "Mode": {"Replicated": {"Replicas": change.count}}}
     if change.tag is not None:
-        image, task = with_tag(image_of(body), change.tag), object_at(body, "TaskTemplate")
+        image = with_tag(image_of(body), change.tag)
+        task = object_at(body, "TaskTemplate")
         body = {
             **body,
             "Labels": {**object_at(body, "Labels"), IMAGE_LABEL: image},

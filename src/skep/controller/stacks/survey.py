@@ -170,7 +170,8 @@ class Surveyor:
 
     async def _with_versions(self, survey: Survey) -> Survey:
         """Among equal versions, one in use is preferred. Only a live spec counts for that: it saves a restart."""
-        history, inventory = contents_of(survey.before.history) if survey.before else [], survey.inventory
+        history = contents_of(survey.before.history) if survey.before else []
+        inventory = survey.inventory
         if survey.manager:
             running = {ref for service in survey.services.values() for ref in references(service.spec)}
             inventory = replace(inventory, users={ref: who for ref, who in inventory.users.items() if ref in running})

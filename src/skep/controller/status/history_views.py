@@ -26,7 +26,8 @@ def history_view(
 
     Texts that contain one of `values` are sensitive too.
     """
-    history, is_stack = document.history, document.key.kind is Kind.STACK
+    history = document.history
+    is_stack = document.key.kind is Kind.STACK
 
     def view(newer: Revision | None, revision: Revision, before: Revision | None) -> RevisionView:
         result = _deploy_result(document, revision) if is_stack else _rollout_result(document, revision, newer, record)
@@ -84,7 +85,8 @@ def _rollout_result(document: SpecDocument, revision: Revision, newer: Revision 
     """A generation that is missing between two kept revisions changed only the count."""
     if revision.deploy and revision.deploy.failed:
         return "failed"
-    complete, end = complete_generations(record), newer.generation if newer else math.inf
+    complete = complete_generations(record)
+    end = newer.generation if newer else math.inf
     if any(revision.generation <= generation < end for generation in complete):
         return "succeeded"
     if (newer.automatic or revision.generation in record.failed) if newer else _has_stopped(document, record):

@@ -62,7 +62,8 @@ def with_containers(
     view: KeyView, seen: LastReconcile, actuator: ContainerActuator, ledger: Ledger, now: Now
 ) -> KeyView:
     """Add a row for each existing or missing container, and `host:port` for each published port."""
-    sight, found = actuator.sight(), {f.container.id: f for f in actuator.found}
+    sight = actuator.sight()
+    found = {f.container.id: f for f in actuator.found}
     silent_s = actuator.silences()
     look = outlook_of(seen, ledger, now, actuator.losses())
     page = _ContainerRows(view.name, seen, look, found, hosts_of(sight), names_of(sight), silent_s, now)
@@ -119,7 +120,8 @@ class _ContainerRows:
     now: Now
 
     def row(self, member: Member) -> MemberView:
-        found, ended = self.found[member.id], self.look.restarts(member.slot)
+        found = self.found[member.id]
+        ended = self.look.restarts(member.slot)
         view = MemberView(
             id=member.id[:12],
             slot=f"{self.name}.{member.slot}",
@@ -141,7 +143,8 @@ class _ContainerRows:
 
     def missing(self, opening: MissingMember) -> MemberView:
         """Build the row of a missing replica. A pending creation supplies its node."""
-        entry, ended = opening.entry, self.look.restarts(opening.slot)
+        entry = opening.entry
+        ended = self.look.restarts(opening.slot)
         source = entry.source if entry else ""
         view = MemberView(
             id="",
@@ -266,7 +269,8 @@ class _TaskRows:
         for _, tasks in sorted(places.items()):
             shown = [t for t in tasks if t.desired_state in LIVE]
             if not shown and spare > 0 and self._is_told(tasks[-1]):
-                shown, spare = [tasks[-1]], spare - 1
+                shown = [tasks[-1]]
+                spare = spare - 1
             found += [self._row(t, [other for other in tasks if other.id != t.id]) for t in shown]
         return found
 
@@ -276,7 +280,8 @@ class _TaskRows:
 
     def _was_stopped(self, task: Task) -> bool:
         """Whether the Swarm stopped the task without replacing it, in a job or under a restart limit (W38)."""
-        spec, node = self.workload.spec, self.nodes.get(task.node_id)
+        spec = self.workload.spec
+        node = self.nodes.get(task.node_id)
         counts = spec.restart.once or (has_restart_limit(spec) and (node is None or may_run(spec, node)))
         return bool(counts) and task.state in ENDED - EXITED_STATES
 
@@ -285,7 +290,8 @@ class _TaskRows:
 
         Tasks of another release do not count as restarts or errors.
         """
-        node, running = self.nodes.get(task.node_id), task.state == "running"
+        node = self.nodes.get(task.node_id)
+        running = task.state == "running"
         ended = [t for t in others if t.state in EXITED_STATES]
         error = error_of(self.workload.spec, task)
         of_release = [t for t in ended if t.template == task.template]

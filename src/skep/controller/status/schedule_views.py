@@ -65,7 +65,8 @@ class ScheduleViews:
         """The workload's schedule, if it has one."""
         if (spec := scheduled_spec(document)) is None:
             return None
-        history, suspended = await self.runs.history(spec.name), (await suspension(self.catalog, document)).state
+        history = await self.runs.history(spec.name)
+        suspended = (await suspension(self.catalog, document)).state
         suspended = suspended or ("paused" if self.pause.is_on else "")
         next_s = next_run_s(timetable(spec.schedule, spec.timezone), history.last_due_s, self.clock.wall_s())
         return ScheduleView(

@@ -54,9 +54,17 @@ class Status:
         self._schedules = schedules
         self.url_of: Callable[[Key], UrlView | None] = lambda key: None
         self.commit_of: Callable[[SpecDocument, KeyView], Awaitable[str]] | None = None
-        self._store, self._catalog, self._observations, self._kinds = store, catalog, observations, kinds
-        self._event_log, self._engines, self._secrets, self._wakeups = event_log, engines, secrets, wakeups
-        self._clusters, self._static, self._clock = sources.clusters, sources.static, sources.clock
+        self._store = store
+        self._catalog = catalog
+        self._observations = observations
+        self._kinds = kinds
+        self._event_log = event_log
+        self._engines = engines
+        self._secrets = secrets
+        self._wakeups = wakeups
+        self._clusters = sources.clusters
+        self._static = sources.static
+        self._clock = sources.clock
         self._known_versions: set[tuple[str, int]] = set()
         self.cache = ViewCache(self._summary, wakeups.wake)
         self._unmanaged = UnmanagedStacks(catalog, observations, sources.clusters, sources.clock)
@@ -84,7 +92,8 @@ class Status:
     async def _completed(self, view: KeyView, document: SpecDocument) -> KeyView:
         if self.commit_of and document.key.kind is Kind.STACK:
             view = replace(view, commit=await self.commit_of(document, view))
-        schedule, url = await self._schedules.of(document), self.url_of(document.key)
+        schedule = await self._schedules.of(document)
+        url = self.url_of(document.key)
         return replace(view, schedule=schedule, url=url) if schedule or url else view
 
     async def _catch_up(self) -> None:
@@ -145,14 +154,17 @@ class Status:
 
     async def history(self, key: Key, hidden: bool = False) -> tuple[RevisionView, ...]:
         """The revisions, newest first."""
-        document, record = await self._catalog.require(key), await self._observations.record(key)
-        hide, values = self._hide(hidden), self._catalog.hidden_values(key)
+        document = await self._catalog.require(key)
+        record = await self._observations.record(key)
+        hide = self._hide(hidden)
+        values = self._catalog.hidden_values(key)
         return await aside([one.spec for one in document.history], lambda: history_view(document, record, hide, values))
 
     async def spec(self, key: Key, hidden: bool = False) -> str:
         """The stored spec, as canonical JSON."""
         spec = (await self._catalog.sound(key)).spec
-        hide, values = self._hide(hidden), self._catalog.hidden_values(key)
+        hide = self._hide(hidden)
+        values = self._catalog.hidden_values(key)
         return await aside([spec], lambda: shown_spec(spec, hide, values))
 
     def _hide(self, hidden: bool) -> Callable[[str], str] | None:

@@ -73,7 +73,8 @@ _TURNS = {
 
 def _with_stop(view: KeyView, document: SpecDocument, seen: LastReconcile | None) -> KeyView:
     """A stop or start has no generation, so the observation must show that it has been followed."""
-    stop, was_stopped = document.stopped, seen is not None and seen.desired.stopped
+    stop = document.stopped
+    was_stopped = seen is not None and seen.desired.stopped
     if seen and seen.desired.halted:
         view = replace(view, converged=False, ready=0, outdated=0, waiting=(seen.desired.halted, *view.waiting))
     if was_stopped != must_not_run(document):
@@ -111,7 +112,8 @@ def _count(spec: Spec) -> int:
 
 
 def _with_observation(view: KeyView, document: SpecDocument, record: Record, seen: LastReconcile, now: Now) -> KeyView:
-    desired, members = seen.desired, seen.observed.members
+    desired = seen.desired
+    members = seen.observed.members
     fresh = record.observed_generation >= document.generation == desired.generation
     converged = fresh and not document.removed and is_converged(desired, seen.observed, record.ledger)
     converged = converged and not seen.plan.actions
@@ -138,7 +140,8 @@ def _with_observation(view: KeyView, document: SpecDocument, record: Record, see
 
 def _counting_containers(view: KeyView, seen: LastReconcile) -> KeyView:
     """Count the running containers, each replica number once (W53)."""
-    desired, members = seen.desired, seen.observed.members
+    desired = seen.desired
+    members = seen.observed.members
     active = [m for m in members if m.life is not Life.DEAD]
     return replace(
         view,
@@ -274,7 +277,8 @@ class ViewCache:
         make: Callable[[SpecDocument], Awaitable[tuple[KeyView, float | None]]],
         wake: Callable[[Key], None] = lambda key: None,
     ) -> None:
-        self._make, self._wake = make, wake
+        self._make = make
+        self._wake = wake
         self.changes = Changes()
         self._entries: dict[Key, _Entry] = {}
         self._by_document: dict[int, _Entry] = {}
@@ -386,7 +390,9 @@ async def formed_view(state: ClusterState, engines: Engines) -> ClusterView:
 
 async def _manager_view(manager: ClusterManager, engines: Engines) -> EngineView:
     """Probe a manager. If it has no quorum, `error` says why."""
-    name, endpoint, kind = manager.name, manager.endpoint, ClusterKind.SWARM.value
+    name = manager.name
+    endpoint = manager.endpoint
+    kind = ClusterKind.SWARM.value
     try:
         async with asyncio.timeout(ANSWER_S):
             info = await engines.engine(endpoint).info()

@@ -33,8 +33,10 @@ class WorkloadBackend:
     def __init__(
         self, topology: Topology, book: StaticClusters, services: ServiceBackend, containers: ContainerBackend
     ) -> None:
-        self._topology, self._book = topology, book
-        self._services, self._containers = services, containers
+        self._topology = topology
+        self._book = book
+        self._services = services
+        self._containers = containers
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
         if await self._begins_elsewhere(document, record):

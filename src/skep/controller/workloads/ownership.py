@@ -74,7 +74,9 @@ class OwnerProbes:
 
     def __init__(self, clock: Clock, controller: str, lives: Lives) -> None:
         """`lives` returns the UIDs that this skep manages."""
-        self._clock, self._controller, self._lives = clock, controller, lives
+        self._clock = clock
+        self._controller = controller
+        self._lives = lives
         self._known: dict[tuple[OwnerProbe, str], bool] = {}
 
     async def is_kept(self, question: OwnerProbe, engine: Engine) -> bool:

@@ -48,7 +48,9 @@ class Plugin:
     """One interface of a plugin: Group, Instance or Flavor. `part` selects one of several objects behind a socket."""
 
     def __init__(self, client: "BlockingClient", interface: str, part: str) -> None:
-        self._client, self._interface, self._part = client, interface, part
+        self._client = client
+        self._interface = interface
+        self._part = part
 
     def shake_hands(self) -> None:
         """Raise Failure unless the plugin responds and supports the interface."""
@@ -81,7 +83,10 @@ class BlockingClient:
     """
 
     def __init__(self, name: str, address: str, log: Log, connect_s: float | None = None) -> None:
-        self.name, self._address, self._log, self._connect_s = name, address, log, connect_s
+        self.name = name
+        self._address = address
+        self._log = log
+        self._connect_s = connect_s
         self.pid = 0
 
     def handshake(self, timeout_s: float) -> tuple[str, list[tuple[str, str]]]:
@@ -111,7 +116,8 @@ class BlockingClient:
         connection.settimeout(timeout_s)
         try:
             response = exchange(connection, Request("POST", "/", HEADERS, body))
-            status, answer = response.status, response.body
+            status = response.status
+            answer = response.body
         except TimeoutError as error:
             raise Failure(f"{self.name} did not respond within {timeout_s:g} s") from error
         except (ResponseError, OSError) as error:
@@ -125,7 +131,8 @@ class BlockingClient:
         return answer.decode(errors="replace")
 
     def _connected(self) -> socket.socket:
-        address, name = self._address, self.name
+        address = self._address
+        name = self.name
         if "://" in address:
             return _connect_tcp(name, address, self._connect_s or CONNECT_S)
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)

@@ -97,8 +97,10 @@ ID = Flag("id", "string", "ID of resource")
 LOGICAL_ID = Flag("logical-id", "string", "Logical ID of resource")
 TAGS_OF_ONE = Flag("tags", "stringSlice", "Tags of the resource", ())
 
-GROUP_FILE, GROUP_ID = ("<group configuration>",), ("<group ID>",)
-INSTANCE_FILE, INSTANCE_ID = ("<instance configuration>",), ("<instance ID>",)
+GROUP_FILE = ("<group configuration>",)
+GROUP_ID = ("<group ID>",)
+INSTANCE_FILE = ("<instance configuration>",)
+INSTANCE_ID = ("<instance ID>",)
 FLAVOR_FILE = ("<flavor configuration>",)
 
 COMMANDS = (

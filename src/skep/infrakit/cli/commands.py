@@ -46,7 +46,8 @@ def instances(descriptions: str, quiet: bool) -> list[str]:
 
 
 def _row(description: Any) -> str:
-    logical, tags = field(description, "LogicalID"), field(description, "Tags")
+    logical = field(description, "LogicalID")
+    tags = field(description, "Tags")
     given = tags if isinstance(tags, dict) else {}
     return _columns(
         text(field(description, "ID")),
@@ -175,7 +176,8 @@ def _allocation(call: Call) -> tuple[str, str]:
 
 
 def _instance(call: Call) -> tuple[str, str]:
-    logical, tags = call.flags["logical-id"], call.tags()
+    logical = call.flags["logical-id"]
+    tags = call.tags()
     described = (
         f'{{"ID":{string(call.flags["id"])},"LogicalID":{string(logical) if logical else NULL},'
         f'"Tags":{strings(tags) if tags else NULL}}}'

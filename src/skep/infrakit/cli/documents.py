@@ -205,7 +205,8 @@ def _written(node: Node) -> str:
 
 
 def _scalar(node: Node) -> str:
-    tag, value = _tag(node), _written(node)
+    tag = _tag(node)
+    value = _written(node)
     if tag in TEXTS:
         return string(value)
     if tag in {"null", "bool"}:

@@ -100,7 +100,8 @@ def indented(text: str, prefix: str, step: str) -> str:
     depth = 0
     last = ""
     for token in _tokens(text):
-        opened, closes = last in {"{", "["}, token in {"}", "]"}
+        opened = last in {"{", "["}
+        closes = token in {"}", "]"}
         depth += opened - closes
         if last == "," or opened != closes:
             written.append(f"\n{prefix}{step * depth}")
@@ -150,7 +151,8 @@ WHITE_BYTES = b" \t\r\n"
 DIGITS = b"0123456789"
 HEXADECIMAL = b"0123456789abcdefABCDEF"
 LITERALS = {ord("t"): b"true", ord("f"): b"false", ord("n"): b"null"}
-VALUE, KEY = "looking for beginning of value", "looking for beginning of object key string"
+VALUE = "looking for beginning of value"
+KEY = "looking for beginning of object key string"
 
 
 class _GoSyntaxError(Exception):
@@ -176,7 +178,8 @@ class _Scan:
     """Scans bytes, because Go's errors name the unexpected byte."""
 
     def __init__(self, raw: bytes) -> None:
-        self.raw, self.position = raw, 0
+        self.raw = raw
+        self.position = 0
 
     def fail(self, where: str) -> None:
         raise _GoSyntaxError(f"invalid character {_shown(self.look())} {where}")

@@ -7,7 +7,9 @@ from collections.abc import Callable
 
 from skep.model.errors import SkepError
 
-FATAL, WARNING, DEBUG = 1, 3, 5
+FATAL = 1
+WARNING = 3
+DEBUG = 5
 LEVEL_MAX = 5
 LEVEL_DEFAULT = 4
 NAMES = {FATAL: "fatal", WARNING: "warning", DEBUG: "debug"}

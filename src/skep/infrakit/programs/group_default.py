@@ -120,7 +120,8 @@ def _options(poll_s: float, parallel: int) -> Options:
 
 
 def _world(store: Store, plugins: Plugins, clock: Clock) -> Dependencies:
-    wakeups, engines = Wakeups(), NoEngines()
+    wakeups = Wakeups()
+    engines = NoEngines()
     static = StaticClusters((), engines, clock, wakeups.cluster_changed)
     return Dependencies(
         store=store,

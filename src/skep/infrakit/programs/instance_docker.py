@@ -45,7 +45,8 @@ def main(name: str, log: int, host: str, controller: str, state_dir: Path | None
 
 
 async def _instances(stack: AsyncExitStack, folder: Path, host: str, controller: str, image: str) -> DockerInstances:
-    home, clock = home_or_root(), SystemClock()
+    home = home_or_root()
+    clock = SystemClock()
     endpoint = find_engine(host, os.environ, home, folder)
     tls = host_tls(os.environ, home) if endpoint.startswith("tcp://") else None
     engines = open_engines(stack, {endpoint: tls} if tls else {})

@@ -134,7 +134,8 @@ def swarm_mode(
 
 
 def _serve(context: click.Context, poll_interval_s: float, backing: Backing) -> None:
-    name, plugin = _given(context, "name"), _given(context, "proxy_for_group")
+    name = _given(context, "name")
+    plugin = _given(context, "proxy_for_group")
 
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         if plugin == name:

@@ -193,11 +193,13 @@ def unit_settings(root: Facts) -> dict[str, tuple[str, str]]:
 
 
 def _foreign_unit(root: Facts, swarm: SwarmState) -> ForeignSkep:
-    unit, settings = plain_facts(root["unit"]), unit_settings(root)
+    unit = plain_facts(root["unit"])
+    settings = unit_settings(root)
     if unit["User"] not in ("", "root", "0"):
         return ForeignSkep("the unit skep.service", f"it runs as {unit['User']}")
     values = defaultdict(str, {name: value for name, (value, _) in settings.items()})
-    store, is_shared = values["store"], values["store"].startswith("swarm://")
+    store = values["store"]
+    is_shared = values["store"].startswith("swarm://")
     obstacles = (
         (unit["MainPID"] == "0", "it does not run: start it, or remove the unit"),
         (unit["FragmentPath"] != _UNIT_FILE, f"its file is not {_UNIT_FILE}"),

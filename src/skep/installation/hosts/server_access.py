@@ -11,7 +11,9 @@ from skep.model.errors import RefusedError
 from skep.model.installation import SSH_CONFIG, Login, ManagerKey
 
 _FOLDER = PurePosixPath(SSH_CONFIG).parent
-_KEY, _ADDRESS, _USER = r"[\w@.-]+ [A-Za-z0-9+/=]+", r"[0-9a-f.:]+", r"\w[\w.@-]*"
+_KEY = r"[\w@.-]+ [A-Za-z0-9+/=]+"
+_ADDRESS = r"[0-9a-f.:]+"
+_USER = r"\w[\w.@-]*"
 
 
 def bare_key(line: str) -> str:

@@ -40,7 +40,8 @@ CHUNK_BYTES = 256 * 1024
 @asynccontextmanager
 async def connected(targets: Mapping[str, SshTarget]) -> AsyncIterator[dict[str, Host]]:
     """The hosts by their addresses in the Swarm. Each logs in at its first use."""
-    ssh, passphrases = Ssh(), Passphrases()
+    ssh = Ssh()
+    passphrases = Passphrases()
     try:
         yield {address: SshHost(ssh, address, target, passphrases) for address, target in targets.items()}
     finally:
@@ -53,8 +54,11 @@ class SshHost:
     def __init__(
         self, ssh: Ssh, address: str, target: SshTarget, passphrases: Passphrases, silence_s: float = SILENCE_S
     ) -> None:
-        self._ssh, self.address, self._target = ssh, address, target
-        self._passphrases, self._silence_s = passphrases, silence_s
+        self._ssh = ssh
+        self.address = address
+        self._target = target
+        self._passphrases = passphrases
+        self._silence_s = silence_s
         self._token = secrets.token_hex(8)
         self._user_facts: facts.Facts | None = None
         self._lock_channel: socket.socket | None = None
@@ -136,7 +140,8 @@ class SshHost:
     async def lock(self, holder: str) -> AsyncIterator[None]:
         await self._log_in()
         command = self._command(scripts.HOLD_LOCK, holder, self._token, f"{self._silence_s:g}")
-        channel, released = await self._ssh.open(self._target, command, self._await_lock), threading.Event()
+        channel = await self._ssh.open(self._target, command, self._await_lock)
+        released = threading.Event()
 
         self._lock_channel, self._beat_s = channel, time.time()
 
@@ -241,7 +246,9 @@ class SshHost:
 
     async def wait_until_up(self, timeout_s: float = UP_S) -> LeaderView:
         now_s = asyncio.get_running_loop().time
-        deadline_s, seen_up, restarts = now_s() + timeout_s, "", list[int]()
+        deadline_s = now_s() + timeout_s
+        seen_up = ""
+        restarts: list[int] = []
         while True:
             told = facts.encoded_facts(await self._run("look at the server", scripts.LOOK_AT_SERVER))
             view = facts.leader_view(told["view"])

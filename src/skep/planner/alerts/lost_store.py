@@ -47,5 +47,6 @@ def next_outbox(
     elif now_s - problem.since_s < max(LEADERLESS_S, receiver.wait_s):
         findings = Findings({}, (), now_s)
     else:
-        findings, receiver = Findings({problem.id: problem}, (), now_s), replace(receiver, wait_s=0.0)
+        findings = Findings({problem.id: problem}, (), now_s)
+        receiver = replace(receiver, wait_s=0.0)
     return compose(watch(outbox, receiver, findings), receiver, findings, controller, is_paused=is_paused)

@@ -30,7 +30,8 @@ KEPT_MAX = 100
 TEXT_MAX = 400
 """Characters of a cause, an error or an event. The command in an alert leads to the whole text."""
 
-RETRY_FIRST_S, RETRY_MAX_S = 2.0, 60.0
+RETRY_FIRST_S = 2.0
+RETRY_MAX_S = 60.0
 """The back-off doubles up to a minute, so a receiver that returns has its alerts within that time."""
 
 RECEIVER = "receiver"
@@ -87,7 +88,8 @@ def watch(outbox: Outbox, receiver: Receiver, findings: Findings) -> Outbox:
     needing = _needing(receiver, findings)
     before = outbox.watched if Topic.NEEDS_YOU in receiver.on else ()
     watched = [after for one in before if (after := _followed(one, receiver.wait_s, findings))]
-    known, resolved = {one.alert.id for one in watched}, [one for one in watched if _is_resolved(one)]
+    known = {one.alert.id for one in watched}
+    resolved = [one for one in watched if _is_resolved(one)]
     room = KEPT_MAX - len(watched)
     new = [problem for id, problem in needing.items() if id not in known][: room + len(resolved)]
     displaced = resolved[: max(0, len(new) - room)]
@@ -97,7 +99,9 @@ def watch(outbox: Outbox, receiver: Receiver, findings: Findings) -> Outbox:
 
 def _followed(one: Watched, wait_s: float, findings: Findings) -> Watched | None:
     """None forgets a problem that did not last. A gap shorter than the wait is no end, so flapping is one problem."""
-    alert, problem, now_s = one.alert, findings.problems.get(one.alert.id), findings.now_s
+    alert = one.alert
+    problem = findings.problems.get(one.alert.id)
+    now_s = findings.now_s
     if problem and problem.attention is Attention.NEEDS_YOU:
         alert = _alert(problem) if alert.ended_s or alert.reason != problem.reason else alert
         return replace(one, alert=alert, has_lasted=one.has_lasted or _has_passed(wait_s, one.seen_s, now_s))
@@ -130,7 +134,8 @@ def compose(
     """Write the next message, if one is due and the last one was accepted. Events never delay problems."""
     if outbox.message:
         return outbox
-    now_s, needing = findings.now_s, _needing(receiver, findings)
+    now_s = findings.now_s
+    needing = _needing(receiver, findings)
     more = len(needing.keys() - {one.alert.id for one in outbox.watched})
     message = replace(blank_message(controller, receiver, now_s), dropped=outbox.dropped, rehearsal=is_paused)
     if _are_problems_due(outbox, receiver, needing, more, now_s):
@@ -159,7 +164,8 @@ def _are_problems_due(outbox: Outbox, receiver: Receiver, needing: Collection[st
 
 def _with_problems(outbox: Outbox, receiver: Receiver, needing: Mapping[str, ProblemView], message: Message) -> Outbox:
     """A problem that came and went untold is included even for a receiver that wants no resolutions."""
-    alerts, watched = [], []
+    alerts = []
+    watched = []
     for one in outbox.watched:
         if problem := needing.get(one.alert.id):
             state = AlertState.OPEN if one.told == problem.reason else AlertState.NEW

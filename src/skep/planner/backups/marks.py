@@ -47,7 +47,8 @@ def due_marks(stored: StoredTransfer, specs: Sequence[WorkloadSpec]) -> dict[tup
 
     A volume that only jobs mount gets no fallback, because no service could end the trial.
     """
-    transfer, states = stored.transfer, dict[tuple[str, str], CopyState]()
+    transfer = stored.transfer
+    states: dict[tuple[str, str], CopyState] = {}
     served = {volume for spec in specs if not (spec.schedule or spec.restart.once) for volume in mounted(spec)}
     is_moving = transfer.step is Step.PIN and not stored.outcome
     for cargo in stored.cargo:
@@ -109,7 +110,8 @@ def unless_outdated(stored: StoredTransfer, nodes: Sequence[Node], now_s: float)
 
 
 def _is_outdated(stored: StoredTransfer, cargo: Cargo, node: Node) -> bool:
-    transfer, mark = stored.transfer, marks_on(node).get(cargo.volume)
+    transfer = stored.transfer
+    mark = marks_on(node).get(cargo.volume)
     if mark is None or not transfer.is_active:
         return False
     if mark.transfer_ms != _stamp(transfer) or node.id != stored.target_of(cargo)[0]:
@@ -121,7 +123,8 @@ def _is_outdated(stored: StoredTransfer, cargo: Cargo, node: Node) -> bool:
 
 def with_marks(document: StoredTransfers, data: SwarmData, transfers: Sequence[StoredTransfer]) -> StoredTransfers:
     """A volume's document with all that its marks say. `transfers` are all stored ones."""
-    volume, pin = document.volume, site_of(data, document.volume).pin
+    volume = document.volume
+    pin = site_of(data, document.volume).pin
     for node in data.nodes:
         mark = marks_on(node).get(volume)
         if mark is None or any(_overrules(stored, volume, node, mark) for stored in transfers):
@@ -142,7 +145,8 @@ def with_marks(document: StoredTransfers, data: SwarmData, transfers: Sequence[S
 def _overrules(stored: StoredTransfer, volume: str, node: Node, mark: Mark) -> bool:
     """Whether the transfer is still at work on the copy, or has written it since. A Swarm can go back in time too."""
     here = (cargo for cargo in stored.cargo if (cargo.volume, stored.target_of(cargo)[0]) == (volume, node.id))
-    transfer, fill = stored.transfer, next((cargo.fill for cargo in here), "")
+    transfer = stored.transfer
+    fill = next((cargo.fill for cargo in here), "")
     if not fill:
         return False
     is_at_work = transfer.is_active and (transfer.step is not Step.DONE or fill in _COMPLETE)

@@ -109,7 +109,8 @@ def members_of(
 
     `specs` and `pins` are those of the whole cluster, as far as they are known.
     """
-    services, own_policies = services_of(stack, specs), backup_policies(specs)
+    services = services_of(stack, specs)
+    own_policies = backup_policies(specs)
     options = {name: spec.stack.options for name, spec in services.items() if spec.stack}
     dumpers = {option.dump_of: name for name, option in options.items() if option.dump}
     whiles = dict(pair for option in options.values() for pair in option.whiles) | dict.fromkeys(dumpers, _RUNNING)

@@ -16,7 +16,8 @@ EXCLUSIVE = frozenset({Step.INIT, Step.LOCK, Step.KEEP, Step.CONFIRM, Step.TIDY}
 
 def new_job(stored: StoredTransfer, cargo: Cargo, serial: int) -> StoredJob:
     """The job of the present step for one volume."""
-    transfer, step = stored.transfer, stored.transfer.step
+    transfer = stored.transfer
+    step = stored.transfer.step
     is_on_target = step in (*RESTORES, *SAVING, Step.MEASURE) or transfer.kind is TransferKind.RESTORE
     node = stored.target_of(cargo)[0] if is_on_target else transfer.source_id or cargo.home_id
     digest = hashlib.sha256(repr((transfer.cluster, transfer.volume, transfer.id, transfer.created_s)).encode())
@@ -37,7 +38,9 @@ def set_of(stored: StoredTransfer) -> SetName | None:
 
 def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
     """The order of one of the transfer's jobs. It never changes."""
-    transfer, volume, step = stored.transfer, job.volume, job.step
+    transfer = stored.transfer
+    volume = job.volume
+    step = job.step
     cargo = next(one for one in stored.cargo if one.volume == volume)
     labels = dict(cargo.labels)
     repository = (cargo.repository if step in (Step.READ, Step.RESTORE) else "") or transfer.repository
@@ -46,7 +49,8 @@ def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
     if step in BACKUPS:
         action = restic.Backup(volume, read_all=step is not Step.FIRST_BACKUP, part_of=set_of(stored))
     elif step is Step.RESTORE and cargo.scratch:
-        action, repository = restic.CopyVolume(volume, cargo.scratch, labels), ""
+        action = restic.CopyVolume(volume, cargo.scratch, labels)
+        repository = ""
     elif step in RESTORES:
         action = restic.Restore(volume, job.snapshot, source, read_all=step is not Step.FIRST_RESTORE, labels=labels)
     elif step in (Step.READ, Step.READ_BACK):

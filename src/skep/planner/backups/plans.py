@@ -52,7 +52,9 @@ from skep.planner.volumes.changes import Survey
 from skep.planner.volumes.pins import unmet
 from skep.planner.volumes.sites import SwarmData, site_of
 
-BACKUP, RESTORE, MOVE = TransferKind.BACKUP, TransferKind.RESTORE, TransferKind.MOVE
+BACKUP = TransferKind.BACKUP
+RESTORE = TransferKind.RESTORE
+MOVE = TransferKind.MOVE
 
 ADD_NODE = "Add --node with the node that shall get the data"
 
@@ -133,7 +135,8 @@ def route_on_swarm(request: TransferRequest, survey: Survey, named: Node | None)
 
 def cargo_of(survey: Survey, volume: str) -> Cargo:
     """A restored volume gets the labels with which its service would have created it."""
-    pin, labels = survey.site(volume).pin, _declared_labels(survey.specs, volume)
+    pin = survey.site(volume).pin
+    labels = _declared_labels(survey.specs, volume)
     for service in survey.data.users(volume):
         for mount in map(object_at, list_at(service.spec, "TaskTemplate", "ContainerSpec", "Mounts")):
             if mount.get("Source") == volume:
@@ -191,7 +194,8 @@ def _move_refusals(survey: Survey, volumes: Sequence[str], target: Node) -> Iter
 
 def misfits(survey: Survey, volumes: Sequence[str], node: Node) -> list[str]:
     """Why the services of these volumes could not run on the node."""
-    excluded, data = changes.excluded(survey, volumes, node), survey.data
+    excluded = changes.excluded(survey, volumes, node)
+    data = survey.data
     found = [f"node {node.name} does not meet {which} of {name}" for name, which in excluded.items()]
     users = [one for one in data.services if {*local_volumes(one.spec)}.intersection(volumes) and is_single(one.spec)]
     users = [one for one in users if one.name not in excluded and RUN_LABEL not in one.labels]
@@ -234,7 +238,8 @@ def late_misfit(transfer: Transfer, data: SwarmData, specs: Sequence[WorkloadSpe
 
 def _default_target(request: TransferRequest, survey: Survey) -> Node:
     """The volume's own node. If it has none, the node of its companions, or the best one for its services."""
-    volume, data = request.volume, survey.data
+    volume = request.volume
+    data = survey.data
     site = survey.site(volume)
     if request.kind is MOVE:
         raise RefusedError("a move needs a node")
@@ -335,7 +340,8 @@ def new_transfer(
 ) -> StoredTransfer:
     """`records` has the record of each volume of the route."""
 
-    first, during = route.cargo[0], request.during or (policy.while_ if policy else "stopped")
+    first = route.cargo[0]
+    during = request.during or (policy.while_ if policy else "stopped")
     transfer = replace(
         bare,
         volumes=tuple(one.volume for one in route.cargo),
@@ -393,7 +399,8 @@ def with_snapshots(
 
     If a user has stopped the services, a dumped volume may follow without its data. Its stack is restored next.
     """
-    transfer, listings = stored.transfer, [*map(_merged, read)]
+    transfer = stored.transfer
+    listings = [*map(_merged, read)]
     first = _chosen(transfer, request, listings[0], f"repository {' or '.join(read[0])}")
     chosen: list[Snapshot | None] = [first]
     for one in listings[1:]:
@@ -506,7 +513,8 @@ def with_space(
     stored: StoredTransfer, sources: Sequence[Space | Failure], targets: Sequence[Space | Failure]
 ) -> tuple[StoredTransfer, list[str]]:
     """Add the measures of each volume, and return notes. A restore has no `sources`. RefusedError if it cannot fit."""
-    transfer, cargo = stored.transfer, list(stored.cargo)
+    transfer = stored.transfer
+    cargo = list(stored.cargo)
     for number, source in enumerate(sources):
         if isinstance(source, Space) and not source.exists:
             raise RefusedError(f"node {transfer.source} has no volume {cargo[number].volume}: no service has run yet")
@@ -518,7 +526,8 @@ def with_space(
     if failure := next((one for one in (*sources, *targets) if isinstance(one, Failure)), None):
         return stored, [f"skep has not checked the space on {transfer.target}: {failure.message}"]
     spaces = [one for one in targets if isinstance(one, Space)]
-    needed, free = size - sum(one.size_bytes for one in spaces), min(one.free_bytes for one in spaces)
+    needed = size - sum(one.size_bytes for one in spaces)
+    free = min(one.free_bytes for one in spaces)
     if needed > free:
         raise RefusedError(f"{transfer.target} has {size_text(free)} free, and the data needs {size_text(needed)}")
     return stored, [f"the data takes {size_text(size)}, and {transfer.target} has {size_text(free)} free"]
@@ -543,7 +552,8 @@ def _is_empty(space: Space) -> bool:
 
 def plan_view(stored: StoredTransfer, sight: Sight, notes: Sequence[str]) -> TransferPlanView:
     """The plan of a new transfer. `notes` are those on its snapshots and space."""
-    transfer, stops = stored.transfer, stopped_services(stored, sight)
+    transfer = stored.transfer
+    stops = stopped_services(stored, sight)
     return TransferPlanView(
         transfer.kind,
         transfer.volume,
@@ -569,7 +579,8 @@ def with_constraints_first(stored: StoredTransfer, sight: Sight) -> StoredTransf
 
 
 def _steps(stored: StoredTransfer, services: str) -> Iterator[str]:
-    transfer, kind = stored.transfer, stored.transfer.kind
+    transfer = stored.transfer
+    kind = stored.transfer.kind
     volumes = f"volume{'s' * (len(transfer.volumes) > 1)} {', '.join(transfer.volumes)}"
     way = f"from {transfer.source} to " + (f"{transfer.target} through " if kind is MOVE else "")
     way += f"repository {transfer.repository}"
@@ -601,7 +612,9 @@ def _steps(stored: StoredTransfer, services: str) -> Iterator[str]:
 
 def _losses(stored: StoredTransfer) -> Iterator[str]:
     for one in stored.cargo if stored.transfer.kind is RESTORE else ():
-        volume, since, target = one.volume, time_text(one.snapshot_s), stored.target_of(one)[1]
+        volume = one.volume
+        since = time_text(one.snapshot_s)
+        target = stored.target_of(one)[1]
         has_backup = one.snapshot or one.is_dump
         if has_backup and one.must_save and Step.SAVE not in stored.steps:
             yield f"the present data of volume {volume} on {target} is not saved, so nothing can bring it back"

@@ -130,7 +130,8 @@ def policy_notes(
 
     `members` belong to a stack's set afterwards.
     """
-    old, new = _promises(before), _promises(after)
+    old = _promises(before)
+    new = _promises(after)
     for volume in sorted(volumes):
         if volume in old and volume not in new:
             fate = "joins its stack's set" if volume in members else "is no longer backed up"

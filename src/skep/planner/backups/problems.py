@@ -16,7 +16,8 @@ from skep.planner.explain.object_problems import NAMES_SHOWN, listing
 from skep.planner.overdue import Recurrence, overdue_s
 from skep.planner.schedules import LATE_MAX_S
 
-VOLUME, REPOSITORY = "volume", "repository"
+VOLUME = "volume"
+REPOSITORY = "repository"
 """The kinds of these problems."""
 
 SHOWN_S = DAY_S
@@ -40,7 +41,8 @@ def volume_problems(
 
 
 def _on_volume(record: TransferRecord, topic: str, reason: str, cause: str, advice: str) -> ProblemView:
-    cluster, volume = record.cluster, record.volume
+    cluster = record.cluster
+    volume = record.volume
     return ProblemView(
         id=f"{VOLUME}/{full_name(cluster, volume)}/{topic}",
         attention=Attention.NEEDS_YOU,
@@ -82,7 +84,8 @@ def _backup_problem(
     record: TransferRecord, policy: BackupPolicy | None, since_s: float, now_s: float
 ) -> ProblemView | None:
     """A failure explains why a backup is overdue, so a volume has one of the two."""
-    good, failures = record.last_good, failed_backups(record)
+    good = record.last_good
+    failures = failed_backups(record)
     last = f"the last good one is from {time_text(taken_s(good))}" if good else "it has no good one"
     advice = (
         f"Fix the cause. The next good backup ends this problem. To take one: `skep volume backup {record.volume}`."
@@ -99,7 +102,8 @@ def _backup_problem(
 
 def failed_backups(record: TransferRecord) -> list[Transfer]:
     """The backups that have failed since the last good one, newest first. Those of its stack are the stack's."""
-    good, transfers = record.last_good or record.lost_backup, record.transfers
+    good = record.last_good or record.lost_backup
+    transfers = record.transfers
     if good and any(one.id == good.id for one in transfers):
         transfers = tuple(takewhile(lambda one: one.id != good.id, transfers))
     elif good:  # it is a move that is stored with another volume
@@ -135,7 +139,8 @@ def with_backups(
     problem: ProblemView, volumes: Sequence[str], good: Mapping[str, Transfer], now_s: float
 ) -> ProblemView:
     """Add to the advice how old the last backups of these volumes are, and how to restore them."""
-    saved, unsaved = [one for one in volumes if one in good], [one for one in volumes if one not in good]
+    saved = [one for one in volumes if one in good]
+    unsaved = [one for one in volumes if one not in good]
     sentences = [problem.advice] if problem.advice else []
     if saved:
         ages = [f"{one} is {age_text(now_s - taken_s(good[one]))} old" for one in saved[:NAMES_SHOWN]]
@@ -218,7 +223,8 @@ def hold_problems(record: UpkeepRecord, covered: Sequence[Covered]) -> list[Prob
     """The problem of the volumes and stacks whose retention waits for a deploy, if any does."""
     if not (held := [user for user in covered if is_held(record, user)]):
         return []
-    titles, owners = sorted(map(title_of, held)), sorted({*map(declared_by, held)})
+    titles = sorted(map(title_of, held))
+    owners = sorted({*map(declared_by, held)})
     cause = (
         f"the retention of {listing(titles)} waits for a deploy, because skep's restored state may have an old `keep`"
     )

@@ -38,7 +38,8 @@ def with_transfer(document: StoredTransfers, new: StoredTransfer) -> StoredTrans
 
 def noted(stored: StoredTransfer, cargo: Cargo, document: StoredTransfers) -> StoredTransfers:
     """The document of one of an active transfer's volumes, with all that follows from the transfer's state."""
-    transfer, (target_id, target) = stored.transfer, stored.target_of(cargo)
+    transfer = stored.transfer
+    target_id, target = stored.target_of(cargo)
     if cargo.fill == "partial" and is_live(stored, cargo):
         if not document.damage:
             dependants = tuple(dependant.name for dependant in stored.dependants)
@@ -69,7 +70,8 @@ def unloaded(cargo: Cargo) -> str:
 
 
 def _damage(stored: StoredTransfer, cargo: Cargo) -> str:
-    transfer, volume = stored.transfer, cargo.volume
+    transfer = stored.transfer
+    volume = cargo.volume
     again = (
         f"skep volume restore {transfer.volume} --as {volume}" if transfer.as_name else f"skep volume restore {volume}"
     )
@@ -179,7 +181,8 @@ def run_hold(spec: WorkloadSpec, created_s: float, documents: Iterable[StoredTra
     """Why a run of the workload must not start now, or "". The transfer waits for runs that came before it."""
     for document in documents:
         for one in (one for one in document.transfers if one.transfer.is_active and concerns(one, spec)):
-            step, is_stopped = one.transfer.step, one.is_halted or spec.name in one.queued
+            step = one.transfer.step
+            is_stopped = one.is_halted or spec.name in one.queued
             if is_stopped or step is Step.BACKUP or (step is Step.WAIT and created_s > one.since_s):
                 return f"waiting for {subject_of(one.transfer)}"
         if keeps_stopped(document, spec):

@@ -62,7 +62,8 @@ def way_past(transfer: Transfer, volume: str, cause: Cause) -> str:
 
 def undo_commands(stored: StoredTransfer) -> tuple[str, ...]:
     """The commands that return a stack to the data that its restore has replaced. Empty if none of that is kept."""
-    transfer, commands = stored.transfer, []
+    transfer = stored.transfer
+    commands = []
     for cargo in stored.cargo:
         if cargo.home_id not in ("", cargo.target_id):
             if cargo.fill == "pinned" and cargo.has_fallback:

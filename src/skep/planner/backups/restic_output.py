@@ -148,7 +148,8 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
         return _failure(cause, order, node, _public(end.message, repository))
     if end.exit_code is None:
         return _failure(Cause.INTERRUPTED, order, node, end.message)
-    errors, damage = list(_errors(log[-TAIL:])), list(filter(_DAMAGE.search, _errors(log)))
+    errors = list(_errors(log[-TAIL:]))
+    damage = list(filter(_DAMAGE.search, _errors(log)))
     codes = {**_CODES, _INCOMPLETE_CODE: Cause.INCOMPLETE} if isinstance(order.action, restic.Backup) else _CODES
     cause = codes.get(end.exit_code) or (Cause.DAMAGED if damage else _worded(errors)) or Cause.OTHER
     if cause is Cause.DAMAGED and not isinstance(order.action, restic.Check):
@@ -206,7 +207,8 @@ def backups_s(order: Order, outcome: Outcome, log: Sequence[LogLine]) -> tuple[f
     """The times of the backups beside a confirmed one, from the same cluster and origin."""
     if not (isinstance(order.action, restic.Confirm) and isinstance(outcome, Snapshot)):
         return ()
-    own, listed = (SnapshotKind.BACKUP, outcome.cluster, outcome.origin), _listing(log).snapshots
+    own = (SnapshotKind.BACKUP, outcome.cluster, outcome.origin)
+    listed = _listing(log).snapshots
     return tuple(found.time_s for found in listed if (found.kind, found.cluster, found.origin) == own)
 
 

@@ -30,10 +30,14 @@ from skep.planner.backups.restic_tags import (
 )
 from skep.planner.render.service_spec import if_set
 
-NO_VOLUME_CODE, DISK_FULL_CODE = 20, 28
+NO_VOLUME_CODE = 20
+DISK_FULL_CODE = 28
 """Exit codes of the script. restic's own are below 13, and 130."""
 
-_SECRETS, _LOCAL, _SOURCE, _EMPTY_CACHE = "/run/secrets", "/repository", "/source", "/tmp/cache"
+_SECRETS = "/run/secrets"
+_LOCAL = "/repository"
+_SOURCE = "/source"
+_EMPTY_CACHE = "/tmp/cache"
 
 _FILE_VARIABLES = ("_FILE", "_CACERT", "_CLIENT_CERT", "_CREDENTIALS")
 """Endings of the variables that name a file. Any other variable gets its secret's content."""
@@ -173,7 +177,8 @@ def _hostname(helper: Helper) -> str:
 
 
 def _variables(helper: Helper, secrets: Mapping[str, str]) -> dict[str, str]:
-    repository, action = helper.repository, helper.order.action
+    repository = helper.repository
+    action = helper.order.action
     if repository is None:
         return {}
     files = {name: f"{_SECRETS}/{name}" for name in secrets if name.endswith(_FILE_VARIABLES)}
@@ -242,7 +247,9 @@ def _volume(name: str, target: str, **options: Json) -> JsonObject:
 
 
 def _arguments(helper: Helper) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0912
-    action, host, origin = helper.order.action, f"--host={helper.order.cluster}", ORIGIN_TAG + helper.origin
+    action = helper.order.action
+    host = f"--host={helper.order.cluster}"
+    origin = ORIGIN_TAG + helper.origin
 
     def own(volume: str, kind: SnapshotKind, *more: str) -> list[str]:
         return [host, f"--tag={','.join((KIND_TAGS[kind], VOLUME_TAG + volume, origin, *more))}"]

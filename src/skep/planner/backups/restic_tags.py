@@ -14,13 +14,23 @@ from skep.model.restic import Listing, Snapshot, SnapshotKind
 
 FORMAT = "1"
 
-VOLUMES, DUMPS, SEALS = "/volumes", "/dumps", "/sets"
+VOLUMES = "/volumes"
+DUMPS = "/dumps"
+SEALS = "/sets"
 
 KIND_TAGS = {kind: f"skep.{kind}" for kind in SnapshotKind}
-ORIGIN_TAG, VOLUME_TAG, MANUAL_TAG = "skep.origin=", "skep.volume=", "skep.manual="
-SEAL_TAG, STACK_TAG, SET_TAG = "skep.seal", "skep.stack=", "skep.set="
-_FORMAT_TAG, _TIME_TAG, _REASON_TAG, _REVISION_TAG = "skep.format=", "skep.time=", "skep.reason=", "skep.revision="
-_HOLDS_TAG, _IMAGE_TAG = "skep.holds=", "skep.image="
+ORIGIN_TAG = "skep.origin="
+VOLUME_TAG = "skep.volume="
+MANUAL_TAG = "skep.manual="
+SEAL_TAG = "skep.seal"
+STACK_TAG = "skep.stack="
+SET_TAG = "skep.set="
+_FORMAT_TAG = "skep.format="
+_TIME_TAG = "skep.time="
+_REASON_TAG = "skep.reason="
+_REVISION_TAG = "skep.revision="
+_HOLDS_TAG = "skep.holds="
+_IMAGE_TAG = "skep.image="
 
 PART_KINDS = (SnapshotKind.PART, SnapshotKind.DUMP)
 
@@ -87,7 +97,8 @@ def listing_of(listed: Sequence[Json], origin: str) -> Listing:
 def snapshot_of(entry: JsonObject) -> Snapshot | None:
     """None for a seal, and for a snapshot that skep has not made, or has made in a later format."""
     kind = next((kind for kind, tag in KIND_TAGS.items() if tag in list_at(entry, "tags")), None)
-    volume, part_of = _value(entry, VOLUME_TAG), _set_name(entry) if kind in PART_KINDS else None
+    volume = _value(entry, VOLUME_TAG)
+    part_of = _set_name(entry) if kind in PART_KINDS else None
     if kind is None or not volume or (kind in PART_KINDS and not (part_of and _is_known(entry))):
         return None
     sizes = sizes_of(object_at(entry, "summary"))
@@ -97,7 +108,8 @@ def snapshot_of(entry: JsonObject) -> Snapshot | None:
 def _set_of(entry: JsonObject, snapshots: Mapping[str, Snapshot]) -> BackupSet | None:
     if SEAL_TAG not in list_at(entry, "tags") or not (name := _set_name(entry)):
         return None
-    (cluster, origin), seals = _source(entry), (str(entry["id"]),)
+    cluster, origin = _source(entry)
+    seals = (str(entry["id"]),)
     bare = BackupSet(name.id, name.stack, time_of(entry["time"]), cluster=cluster, origin=origin, seals=seals)
     try:
         return _with_snapshots(_with_manifest(bare, entry), snapshots)
@@ -128,7 +140,8 @@ def _with_snapshots(backup: BackupSet, snapshots: Mapping[str, Snapshot]) -> Bac
     """Give each part the present ID of its snapshot."""
 
     def id_of(part: Part) -> str:
-        found, kind = snapshots.get(part.snapshot), SnapshotKind.DUMP if part.is_dump else SnapshotKind.PART
+        found = snapshots.get(part.snapshot)
+        kind = SnapshotKind.DUMP if part.is_dump else SnapshotKind.PART
         is_meant = found and (found.part_of, found.volume, found.kind) == (backup.name, part.volume, kind)
         return found.id if found and is_meant else ""
 
@@ -141,7 +154,8 @@ def _is_known(entry: JsonObject) -> bool:
 
 
 def _set_name(entry: JsonObject) -> SetName | None:
-    stack, id = _value(entry, STACK_TAG), _value(entry, SET_TAG)
+    stack = _value(entry, STACK_TAG)
+    id = _value(entry, SET_TAG)
     return SetName(stack, id) if stack and id else None
 
 

@@ -21,7 +21,8 @@ def with_newest_policies(
     A removed policy returns only if `restored` has one too, as when a release has dropped it by mistake.
     `revisions` are newest first, and read only as far as needed. Within each, the first workload with a policy decides.
     """
-    undecided, backed_up = _volumes(restored), backup_policies(restored).keys()
+    undecided = _volumes(restored)
+    backed_up = backup_policies(restored).keys()
     newest: dict[str, BackupPolicy] = {}
     for specs in revisions if undecided else ():
         policies = {mount.source: mount.backup for spec in reversed(specs) for mount in spec.mounts if mount.backup}
@@ -43,10 +44,12 @@ def with_newest_set(
     members = {volume for spec in covered for volume in kept_volumes(spec)} - {*backup_policies([*covered, *current])}
     newer = {spec.name: origin_of(spec).options for spec in covered}
     whiles = {pair for options in newer.values() for pair in options.whiles if pair[0] in members}
-    dumped, outside = {origin_of(spec).options.dump_of for spec in restored}, backup_policies(restored).keys() - members
+    dumped = {origin_of(spec).options.dump_of for spec in restored}
+    outside = backup_policies(restored).keys() - members
 
     def in_set(spec: WorkloadSpec) -> WorkloadSpec:
-        old, mounted = origin_of(spec).options, _volumes([spec])
+        old = origin_of(spec).options
+        mounted = _volumes([spec])
         if old.dump_of in outside:
             old = replace(old, dump_of="", dump="", load="", verify="")
         if (new := newer.get(spec.name)) and not old.dump and new.dump_of in (mounted & members) - dumped:
@@ -66,7 +69,8 @@ def with_newest_set(
 
 def kept_policy_notes(target: Sequence[WorkloadSpec], restored: Sequence[WorkloadSpec]) -> tuple[str, ...]:
     """Name the volumes whose policy does not return to that of the rollback's `target`."""
-    old, new = backup_policies(target), backup_policies(restored)
+    old = backup_policies(target)
+    new = backup_policies(restored)
     return tuple(
         f"volume {volume} {KEEPS_POLICY}"
         for volume in sorted(_volumes(target) & _volumes(restored))

@@ -43,7 +43,8 @@ RESTART_S = 5.0
 
 def is_unused(survey: Survey, document: StoredTransfers, seen: Sightings) -> bool:
     """Whether a volume has never had data, like that of a job before its first run."""
-    site, data = survey.site(document.volume), survey.data
+    site = survey.site(document.volume)
+    data = survey.data
     has_run = any(task.container_id for service in data.users(site.volume) for task in data.tasks_of(service))
     had_data = document.size_bytes is not None or document.damage or (document.search and document.search.snapshot_s)
     places = {site.pin.node_id} if site.pin else {node.id for node in data.nodes}
@@ -60,7 +61,9 @@ def with_targets(
     request: CargoRequest, survey: Survey, named: Node | None, seen: Mapping[str, Sightings]
 ) -> tuple[tuple[Cargo, ...], list[str]]:
     """The cargo of a restore with the nodes that get it, and the refusals. Volumes that share a service share one."""
-    cargo, refusals, data = {item.volume: item for item in request.cargo}, list[str](), survey.data
+    cargo = {item.volume: item for item in request.cargo}
+    refusals: list[str] = []
+    data = survey.data
     for group in dict.fromkeys(tuple(sorted(together(survey, volume))) for volume in cargo):
         members = [cargo[volume] for volume in group if volume in cargo]
         try:
@@ -71,7 +74,8 @@ def with_targets(
         refusals += _target_refusals(request, survey, group, node)
         data = after_move(data, group, members[0].home_id, node.id)
         for item in members:
-            is_new, has_home = node.id in seen[item.volume].lacks, data.node(item.home_id) is not None
+            is_new = node.id in seen[item.volume].lacks
+            has_home = data.node(item.home_id) is not None
             cargo[item.volume] = replace(
                 item, target_id=node.id, target=node.name, is_new=is_new, has_fallback=has_home
             )
@@ -134,7 +138,10 @@ def with_space(
 
     A new volume needs no measure if another one shows its node's disk. Raises RefusedError if the data cannot fit.
     """
-    cargo, free, notes, refusals = {item.volume: item for item in stored.cargo}, {}, [], []
+    cargo = {item.volume: item for item in stored.cargo}
+    free = {}
+    notes = []
+    refusals = []
     for volume, space in spaces.items():
         if isinstance(space, Space):
             cargo[volume] = replace(cargo[volume], is_new=not space.exists, must_save=needs_saving(stored, space))
@@ -227,7 +234,8 @@ def _restore_steps(cargo: Sequence[Cargo], *, saves: bool) -> tuple[Step, ...]:
 
 def release_refusals(stored: StoredTransfer, sight: Sight) -> Iterator[str]:
     """A start runs the newest spec, even one that Swarm has rolled back. A backup waits for the release instead."""
-    stack, names = stored.transfer.stack, sorted(user.name for user in sight.users if user.is_releasing)
+    stack = stored.transfer.stack
+    names = sorted(user.name for user in sight.users if user.is_releasing)
     if names and stored.transfer.kind is TransferKind.RESTORE:
         yield (
             f"the release of {listing(names)} has not succeeded, and the start after the restore would repeat it. "
@@ -240,7 +248,8 @@ def last_outage_s(stored: StoredTransfer, earlier: Iterable[StoredTransfer]) -> 
     """The outage of the last backup that stopped for the same volumes, and finished or ran out of time, or 0."""
 
     def counts(other: StoredTransfer) -> bool:
-        transfer, stopped = other.transfer, {item.volume for item in other.cargo if not item.is_running}
+        transfer = other.transfer
+        stopped = {item.volume for item in other.cargo if not item.is_running}
         is_complete = transfer.state is TransferState.SUCCEEDED or transfer.outage_s >= other.stop_s
         return transfer.kind is TransferKind.BACKUP and is_complete and stopped == {*guarded_volumes(stored)}
 

@@ -111,7 +111,8 @@ def needs_sight(stored: StoredTransfer) -> bool:
 
 def advance(stored: StoredTransfer, facts: Facts) -> Turn:
     """The next state of an active transfer."""
-    step, now_s = stored.transfer.step, facts.now_s
+    step = stored.transfer.step
+    now_s = facts.now_s
     if (late := expired(stored, now_s)) != stored:
         return late
     if facts.error:  # without its pin, no service could start anyway
@@ -169,7 +170,8 @@ def failed(
     stored: StoredTransfer, error: str, now_s: float, state: TransferState = TransferState.FAILED
 ) -> StoredTransfer:
     """Take the way back. A step that only cleans up is skipped with a warning."""
-    transfer, step = stored.transfer, stored.transfer.step
+    transfer = stored.transfer
+    step = stored.transfer.step
     is_kept = step is Step.START and transfer.kind is TransferKind.BACKUP and state is TransferState.FAILED
     if stored.outcome or is_kept or step is Step.TIDY or (step is Step.CONFIRM and transfer.kind is TransferKind.MOVE):
         return _next(_warned(stored, f"{transfer.message}: {error}"), now_s)
@@ -291,7 +293,8 @@ def _constrain(stored: StoredTransfer, facts: Facts) -> Turn:
 
 
 def _wait(stored: StoredTransfer, facts: Facts) -> Turn:
-    sight, stops = _seen(facts), Step.STOP in stored.steps
+    sight = _seen(facts)
+    stops = Step.STOP in stored.steps
     if stops and (obstacle := _obstacle(stored, sight)):
         return failed(stored, obstacle, facts.now_s)
     if sight.dependants != stored.dependants:
@@ -302,7 +305,8 @@ def _wait(stored: StoredTransfer, facts: Facts) -> Turn:
 
 
 def _halt(stored: StoredTransfer, facts: Facts) -> Turn:
-    sight, kind = _seen(facts), stored.transfer.kind
+    sight = _seen(facts)
+    kind = stored.transfer.kind
     if kind is not TransferKind.RESTORE and (releasing := _names(one for one in sight.users if one.is_releasing)):
         return Wait(f"waiting until the release of {releasing} has succeeded or is rolled back", WAIT_S)
     if rival := _rival(stored, facts):
@@ -370,7 +374,8 @@ def due_pins(stored: StoredTransfer, facts: Facts) -> dict[str, str]:
     if stored.transfer.step is not Step.PIN or not stored.on_swarm or _pin_blocker(stored, facts):
         return {}
     existing = (cargo for cargo in stored.cargo if cargo.fill or not cargo.is_new)  # a pin would pass for data
-    sight, homes = _seen(facts), {cargo.volume: _home_of(stored, cargo)[0] for cargo in existing}
+    sight = _seen(facts)
+    homes = {cargo.volume: _home_of(stored, cargo)[0] for cargo in existing}
     return {volume: id for volume, id in homes.items() if id in sight.nodes and sight.labels.get(volume) != id}
 
 
@@ -399,7 +404,8 @@ def _pin(stored: StoredTransfer, facts: Facts) -> Turn:
 def _start(stored: StoredTransfer, facts: Facts) -> Turn:
     if stored.queued:
         return _start_next(stored, facts)
-    sight, transfer = _seen(facts), stored.transfer
+    sight = _seen(facts)
+    transfer = stored.transfer
     awaited = _names(one for one in sight.users if one.name in transfer.services and one.is_wanted and not one.is_up)
     if not awaited:
         return (
@@ -420,12 +426,14 @@ def _start(stored: StoredTransfer, facts: Facts) -> Turn:
 
 def _start_next(stored: StoredTransfer, facts: Facts) -> Turn:
     """Start the dependants whose turn has come. In the end they start without a dependency that does not return."""
-    sight, waited_s = _seen(facts), abs(facts.now_s - stored.turn_s)
+    sight = _seen(facts)
+    waited_s = abs(facts.now_s - stored.turn_s)
     waiting = turns.awaited(stored, sight, waited_s)
     if len(waiting) < len(stored.queued):
         return replace(stored, queued=tuple(waiting), turn_s=facts.now_s)
     late = sorted({name for names in waiting.values() for name in names}.difference(waiting))
-    limit_s, held = END_S if _home_trouble(stored, sight) else STALL_S, listing([*waiting])
+    limit_s = END_S if _home_trouble(stored, sight) else STALL_S
+    held = listing([*waiting])
     if waited_s < limit_s:
         return Wait(f"waiting for {listing(late)} to be ready before starting {held}")
     warning = f"{listing(late)} was not ready after {duration_text(limit_s)}, so {held} started without it"
@@ -434,7 +442,8 @@ def _start_next(stored: StoredTransfer, facts: Facts) -> Turn:
 
 def _stay_up(stored: StoredTransfer, facts: Facts) -> Turn:
     """A database that rejects its new copy runs for a moment too."""
-    transfer, age_s = stored.transfer, facts.now_s - stored.halted_s
+    transfer = stored.transfer
+    age_s = facts.now_s - stored.halted_s
     services = listing(list(transfer.services))
     if not transfer.outage_s or not set(_seen(facts).marks) <= set(stored.marks):
         restarted = _with(replace(stored, marks=tuple(sorted(_seen(facts).marks))), outage_s=age_s)
@@ -493,7 +502,8 @@ def _pending(stored: StoredTransfer) -> list[Cargo]:
 
 
 def _work(stored: StoredTransfer, facts: Facts) -> Turn:
-    step, now_s = stored.transfer.step, facts.now_s
+    step = stored.transfer.step
+    now_s = facts.now_s
     if facts.sight and (breach := _breach(stored, facts.sight, facts.term)):
         # A service may have written since the data was saved, so a return to that snapshot would lose more.
         is_touched = step is Step.RESTORE and stored.transfer.kind is TransferKind.RESTORE
@@ -544,7 +554,8 @@ def _watch(stored: StoredTransfer, facts: Facts) -> Wait:
 
 
 def _launch(stored: StoredTransfer, facts: Facts) -> Turn:
-    step, pending = stored.transfer.step, _pending(stored)
+    step = stored.transfer.step
+    pending = _pending(stored)
     if not pending:
         return _next(stored, facts.now_s)
     if step in RESTORES and (reads := _missing_reads(stored)):
@@ -576,7 +587,8 @@ def _missing_reads(stored: StoredTransfer) -> list[Step]:
 
 def _earlier_writer(stored: StoredTransfer, others: Sequence[StoredTransfer], cargo: Iterable[Cargo]) -> Wait | None:
     """A job that was given up may still write to the target, for as long as its node is cut off."""
-    transfer, targets = stored.transfer, {item.volume: stored.target_of(item) for item in cargo}
+    transfer = stored.transfer
+    targets = {item.volume: stored.target_of(item) for item in cargo}
     spent = (job for one in (stored, *others) if one.transfer.cluster == transfer.cluster for job in one.spent)
     for job in (job for job in spent if not job.is_sealed):
         if job.step in RESTORES and job.volume in targets and job.node == targets[job.volume][0]:
@@ -586,7 +598,8 @@ def _earlier_writer(stored: StoredTransfer, others: Sequence[StoredTransfer], ca
 
 def _rival(stored: StoredTransfer, facts: Facts) -> str:
     """Why the transfer must wait for its repository, or "". No job waits for restic's lock during an outage."""
-    repository, others = stored.transfer.repository, facts.others
+    repository = stored.transfer.repository
+    others = facts.others
     if repository in facts.being_created:
         return f"waiting until repository {repository} is created"
     is_exclusive = stored.transfer.step in EXCLUSIVE or (stored.transfer.step is Step.WAIT and _will_keep(stored))
@@ -605,7 +618,8 @@ def _will_keep(stored: StoredTransfer) -> bool:
 
 
 def _after_success(stored: StoredTransfer, job: StoredJob, outcome: restic.Outcome) -> StoredTransfer:
-    step, volume = job.step, job.volume
+    step = job.step
+    volume = job.volume
     stored, is_first = _with_cargo(stored, volume, is_done=True), volume == stored.cargo[0].volume
     if isinstance(outcome, Space):
         if stored.transfer.kind is TransferKind.RESTORE:  # the target may have been empty at the time of the plan
@@ -627,7 +641,9 @@ def _after_success(stored: StoredTransfer, job: StoredJob, outcome: restic.Outco
 
 
 def _after_failure(stored: StoredTransfer, job: StoredJob, failure: Failure, now_s: float) -> StoredTransfer:
-    step, cause, age_s = job.step, failure.cause, now_s - stored.since_s
+    step = job.step
+    cause = failure.cause
+    age_s = now_s - stored.since_s
     if cause is Cause.NO_REPOSITORY and step in BACKUPS and not stored.has_repository:
         return _next(replace(stored, steps=(Step.INIT, step, *stored.steps)), now_s)
     if cause is Cause.INCOMPLETE and step is Step.FIRST_BACKUP:  # its files come and go, and it only saves time

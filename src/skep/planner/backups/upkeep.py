@@ -21,7 +21,8 @@ DAY_S = 86_400.0
 PRUNE_EVERY_S = DAY_S
 """A prune rewrites data, and locks the repository meanwhile."""
 
-RETRY_FIRST_S, RETRY_MAX_S = 60.0, 3600.0
+RETRY_FIRST_S = 60.0
+RETRY_MAX_S = 3600.0
 
 LIMITS_S = {Chore.RETAIN: 3600.0, Chore.PRUNE: DAY_S, Chore.CHECK: DAY_S}
 """After this time a job is stopped, and has failed."""
@@ -101,7 +102,9 @@ def _tasks(repository: Repository, record: UpkeepRecord, uses: Sequence[Use], no
 
 def _owes_retention(record: UpkeepRecord, use: Use) -> bool:
     """A new `keep` waits for the next backup, so that there is time to correct it."""
-    covered, good, subject = use.covered, use.good, subject_of(use.covered)
+    covered = use.covered
+    good = use.good
+    subject = subject_of(use.covered)
     is_backup = good.kind is not StackTransferKind.RESTORE
     is_new = is_backup and good.ended_s >= covered.changed_s and record.retained.get(subject) != good.id
     return _has_retention(covered) and (is_new or record.setback(Chore.RETAIN, subject) is not None)
@@ -219,7 +222,8 @@ def has_unknown_sets(
     record: UpkeepRecord, covered: CoveredStack, document: StoredStackTransfers, sets: Sequence[BackupSet]
 ) -> bool:
     """Like `has_gone_back`, for a stack."""
-    good, known = document.last_good, {stored.transfer.set_id for stored in document.transfers}
+    good = document.last_good
+    known = {stored.transfer.set_id for stored in document.transfers}
     since_s = max(record.restored_s, good.ended_s if good else covered.changed_s)
     return any(backup.time_s > since_s and backup.id not in known for backup in sets)
 
@@ -239,5 +243,6 @@ def confirmed(record: UpkeepRecord, keeps: Sequence[DeclaredKeep]) -> UpkeepReco
 
 def is_held(record: UpkeepRecord, covered: Covered) -> bool:
     """Whether its retention waits for a deploy."""
-    keep, volume = covered.policy.keep, covered.volume if isinstance(covered, CoveredVolume) else ""
+    keep = covered.policy.keep
+    volume = covered.volume if isinstance(covered, CoveredVolume) else ""
     return keep is not None and DeclaredKeep(declared_by(covered), volume, keep) in record.restored_keeps

@@ -50,7 +50,8 @@ def container_needs(containers: Iterable[Container]) -> Iterator[Need]:
 
 def by_reason(needs: Iterable[Need]) -> list[Need]:
     """One need for each reference, the most telling first."""
-    order, first = list(Keep), dict[str, Need]()
+    order = list(Keep)
+    first: dict[str, Need] = {}
     for need in sorted(needs, key=lambda need: order.index(need.reason)):
         first.setdefault(need.image, need)
     return list(first.values())
@@ -151,5 +152,6 @@ def image_view(image: HeldImage, kept: Need | None) -> ImageView:
 def node_view(name: str, id: str, images: Sequence[ImageView], error: str) -> NodeCleaningView:
     """Sum up the images of a node."""
     removed = tuple(one for one in images if one.reason is None)
-    least, most = sum(one.own_bytes or 0 for one in removed), sum(one.size_bytes for one in removed)
+    least = sum(one.own_bytes or 0 for one in removed)
+    most = sum(one.size_bytes for one in removed)
     return NodeCleaningView(name, id, removed, tuple(one for one in images if one.reason), least, most, error)

@@ -11,7 +11,8 @@ from skep.planner.explain.object_problems import listing
 
 Reading = NodeDisks | NoReport
 
-NEARLY_FULL, NOT_MEASURED = "DiskNearlyFull", "DiskNotMeasured"
+NEARLY_FULL = "DiskNearlyFull"
+NOT_MEASURED = "DiskNotMeasured"
 
 CLEANING_VALID_S = 3600.0
 """For so long, a cleaning that has left a disk too full is repeated only if the disk fills further."""
@@ -70,7 +71,8 @@ def with_reading(state: DiskState, reading: Reading) -> DiskState:
 
 def needs_cleaning(state: DiskState, now_s: float) -> bool:
     """Whether an automatic cleaning begins."""
-    percent, last = percent_of(state.reading), _recent(state, now_s)
+    percent = percent_of(state.reading)
+    last = _recent(state, now_s)
     if percent is None or percent <= CLEAN_PERCENT or not state.is_full:
         return False
     return last is None or bool(last.view.error) or percent > last.percent
@@ -104,7 +106,9 @@ def with_disks(view: NodeCleaningView, before: Reading | None, after: Reading | 
 
 def cleaned_text(view: NodeCleaningView) -> str:
     """The event of a cleaning that has removed images."""
-    count, before, after = len(view.removed), view.disk_before, view.disk_after
+    count = len(view.removed)
+    before = view.disk_before
+    after = view.disk_after
     level = f"; disk {before.percent}% -> {after.percent}%" if before and after else ""
     names = listing([one.name for one in view.removed])
     return f"node {view.node}: removed {count} unused image{'s' * (count != 1)} ({names}){level}"
@@ -115,7 +119,8 @@ def cleaned_text(view: NodeCleaningView) -> str:
 
 def node_problem(cluster: str, id: str, name: str) -> ProblemView:
     """The part that the problems of a node's disk have in common."""
-    node, command = f"{cluster}/{id}", f"skep cluster clean {cluster}"
+    node = f"{cluster}/{id}"
+    command = f"skep cluster clean {cluster}"
     return ProblemView("", Attention.NEEDS_YOU, "node", node, name, "", "", cluster, command=command, nodes=(node,))
 
 
@@ -145,7 +150,9 @@ def _named(blank: ProblemView, reason: str) -> ProblemView:
 
 def _full(blank: ProblemView, state: DiskState, now_s: float) -> ProblemView:
     """After a cleaning, the advice says what is left to do."""
-    cluster, last, reading = blank.cluster, _recent(state, now_s), state.reading
+    cluster = blank.cluster
+    last = _recent(state, now_s)
+    reading = state.reading
     if isinstance(reading, NodeDisks) and reading.fullest is reading.data:
         advice = "Enlarge the disk of Docker's volumes and logs, or free space on it. The images are on another disk."
         cause = f"data {_level(reading.data)}"

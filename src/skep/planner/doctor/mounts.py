@@ -71,13 +71,14 @@ def mount_finding(node: Node, report: MountReport) -> Finding:
     found = {files.cause: files for files in report.files}
     remedies = [files.remedy for files in found.values() if files.container.has_data]
     unseen = (report.unseen.get(container.id) for container in report.containers)
-    result, detail, advice = CheckResult.OK, "no service has files in an anonymous volume", ""
+    result = CheckResult.OK
+    detail = "no service has files in an anonymous volume"
+    advice = ""
     if found:
-        result, detail = CheckResult.FAILED if remedies else CheckResult.WARNING, "; ".join(found)
+        result = CheckResult.FAILED if remedies else CheckResult.WARNING
+        detail = "; ".join(found)
         advice = "; ".join(remedies) or "to keep such files, mount a named volume there"
     elif why := absence(node) or next(filter(None, unseen), None):
-        result, detail = (
-            CheckResult.NOT_CHECKED if why.obstacle is Obstacle.ABSENT else CheckResult.UNKNOWN,
-            why.message,
-        )
+        result = CheckResult.NOT_CHECKED if why.obstacle is Obstacle.ABSENT else CheckResult.UNKNOWN
+        detail = why.message
     return Finding(Check.MOUNTS, result, detail, advice, node.name, node.id)

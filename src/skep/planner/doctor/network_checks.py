@@ -85,7 +85,8 @@ def _overlaps(nodes: Sequence[Node], reports: Reports, usage: Usage) -> Iterator
     ]
     tasks = usage.tasks_by_network()
     for network in usage.networks:
-        name, subnets = network.name, [*subnets_of(network.spec, "Subnet")]
+        name = network.name
+        subnets = [*subnets_of(network.spec, "Subnet")]
         if text := overlap_text(subnets, taken):
             hides = any(other.subnet_of(subnet) for own in taken.values() for other in own for subnet in subnets)
             is_used = bool(tasks[name]) or any(name in user.networks for user in usage.users.values())

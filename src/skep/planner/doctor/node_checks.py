@@ -13,9 +13,11 @@ from skep.planner.explain.object_problems import listing
 DAY_S = 86_400
 
 DISK_FAILED_PERCENT = 95
-CLOCK_WARNING_S, CLOCK_FAILED_S = 5.0, 60.0
+CLOCK_WARNING_S = 5.0
+CLOCK_FAILED_S = 60.0
 LOG_WARNING_BYTES = 2**30
-ROOT_WARNING_S, ROOT_FAILED_S = 90 * DAY_S, 14 * DAY_S
+ROOT_WARNING_S = 90 * DAY_S
+ROOT_FAILED_S = 14 * DAY_S
 
 RENEWED_SHARE = 0.9
 """Swarm renews a node's certificate between 50 and 80 % of its lifetime."""
@@ -89,7 +91,9 @@ def _trouble(has_failed: bool) -> CheckResult:
 
 
 def _certificates(node: Node, report: NodeReport, context: Context) -> _Verdict | None:
-    own, root, now_s = report.certificate, report.root_certificate, context.now_s
+    own = report.certificate
+    root = report.root_certificate
+    now_s = context.now_s
     if own is None or root is None:
         return None
     if now_s > own.from_s + RENEWED_SHARE * (own.until_s - own.from_s):

@@ -144,7 +144,8 @@ class ClockBounds:
         ticks_s = _ticks_s(log)
         if len(ticks_s) <= self.ticks:
             return replace(self, since_s=asked_s)
-        least_s, most_s = ticks_s[-1] - answered_s, ticks_s[self.ticks] - self.since_s
+        least_s = ticks_s[-1] - answered_s
+        most_s = ticks_s[self.ticks] - self.since_s
         return ClockBounds(asked_s, len(ticks_s), max(self.least_s, least_s), min(self.most_s, most_s))
 
     @property

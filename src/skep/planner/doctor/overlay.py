@@ -17,12 +17,14 @@ PEERS = 8
 ATTEMPTS = 2
 """A fault counts once this many attempts have failed after every probe has started."""
 
-MTU_OPTION, ENCRYPTED_OPTION = "com.docker.network.driver.mtu", "encrypted"
+MTU_OPTION = "com.docker.network.driver.mtu"
+ENCRYPTED_OPTION = "encrypted"
 
 DEFAULT_MTU = 1500
 """Docker assumes this of the nodes' own network, and subtracts the size of its headers."""
 
-UNNAMED, SILENT = -1, 0
+UNNAMED = -1
+SILENT = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +85,8 @@ def links(peers: Mapping[str, Sequence[str]], running: Collection[str], first: R
     """The links between `running` probes. The attempts in `first` may have come before the peer had started."""
     found: dict[tuple[str, str], Reach | None] = {}
     for node, peer in ((one, other) for one in running for other in peers[one] if other in running):
-        early, reach = first.get(node, {}).get(peer), last.get(node, {}).get(peer)
+        early = first.get(node, {}).get(peer)
+        reach = last.get(node, {}).get(peer)
         is_told = reach and (reach.is_whole or reach.attempts >= (early.attempts if early else 0) + ATTEMPTS)
         found[node, peer] = reach if is_told else None
     return found
@@ -99,12 +102,14 @@ def overlay_findings(
     kind: NetworkKind, nodes: Sequence[Node], missing: Mapping[str, NoReport], seen: Links
 ) -> Iterator[Finding]:
     """The findings `names` and `overlay` of each node. Those that are `missing` have not probed."""
-    names, unsure = {node.id: node.name for node in nodes}, {id for pair in seen if not seen[pair] for id in pair}
+    names = {node.id: node.name for node in nodes}
+    unsure = {id for pair in seen if not seen[pair] for id in pair}
     ends: defaultdict[str, dict[str, Reach]] = defaultdict(dict)
     for (one, other), reach in seen.items():
         if reach and reach.size <= ends[one].get(other, reach).size:
             ends[one][other] = ends[other][one] = reach
-    named, answering = _above(ends, UNNAMED), _above(ends, SILENT)
+    named = _above(ends, UNNAMED)
+    answering = _above(ends, SILENT)
     blame = _blamed(ends, named), _blamed(named, answering), _blamed(answering, _whole(answering))
     for node in nodes:
         if node.id in missing:

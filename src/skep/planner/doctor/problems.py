@@ -56,7 +56,8 @@ def problems(cluster: str, findings: Sequence[Finding]) -> Iterator[ProblemView]
         of_kind = f" ({one.network})" if one.node and one.network else ""
         yield _problem(cluster, _key(one), REASONS[one.result], f"{one.check}{of_kind}: {one.detail}", one)
     if unknown := [one for one in findings if one.result is CheckResult.UNKNOWN]:
-        nodes, first = sorted({one.node for one in unknown if one.node}), unknown[0]
+        nodes = sorted({one.node for one in unknown if one.node})
+        first = unknown[0]
         cause = f"some checks could not be made{' on ' + listing(nodes) if nodes else ''}: {first.detail}"
         yield _problem(cluster, "incomplete", INCOMPLETE, cause, Finding(first.check, first.result, "", first.advice))
 

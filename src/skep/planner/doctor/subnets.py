@@ -16,7 +16,8 @@ from skep.model.spec import WorkloadSpec
 from skep.model.stack_objects import ClusterObject
 from skep.planner.stacks.objects import references
 
-WARNING_PERCENT, FAILED_PERCENT = 80, 95
+WARNING_PERCENT = 80
+FAILED_PERCENT = 95
 """A rollout that starts new tasks first needs spare addresses."""
 
 DEFAULT_ADDRESSES = 254
@@ -78,7 +79,8 @@ class User:
 
 def live_user(service: Service, networks: Collection[ClusterObject]) -> User:
     """A service as Swarm has it."""
-    spec, targets = service.spec, {name for kind, name in references(service.spec) if kind == "network"}
+    spec = service.spec
+    targets = {name for kind, name in references(service.spec) if kind == "network"}
     in_mesh = any(value_at(port, "PublishMode") != "host" for port in list_at(spec, "EndpointSpec", "Ports"))
     names = (one.name for one in networks if {one.id, one.name} & targets or (in_mesh and is_ingress(one)))
     replicas = None if is_global(spec) else number_at(spec, "Mode", "Replicated", "Replicas")
@@ -114,7 +116,8 @@ class Usage:
 
     def tasks_by_network(self) -> Mapping[str, list[Task]]:
         """The tasks that have not ended. A container from `docker run` has a task without a service."""
-        names, found = {one.id: one.name for one in self.networks}, defaultdict(list)
+        names = {one.id: one.name for one in self.networks}
+        found = defaultdict(list)
         for task in (task for task in self.tasks if task.state not in ENDED):
             user = self.users.get(task.service_id)
             for name in user.networks if user else (names.get(id, id) for id in task.networks):
@@ -136,7 +139,8 @@ def live_usage(
 
 def balanced_services(usage: Usage, services: Iterable[Service]) -> dict[str, list[str]]:
     """The running services with a virtual IP that each node's containers or ports lead to, by the node's ID."""
-    names, found = {one.id: one.name for one in services}, defaultdict[str, set[str]](set)
+    names = {one.id: one.name for one in services}
+    found = defaultdict[str, set[str]](set)
     tasks = usage.tasks_by_network()
     for network in usage.networks:
         running = [task for task in tasks[network.name] if task.runs]
@@ -156,7 +160,8 @@ def subnet_findings(usage: Usage) -> Iterator[Finding]:
     tasks = usage.tasks_by_network()
     vips = Counter(name for user in usage.users.values() if user.has_vip for name in user.networks)
     for network in usage.networks:
-        name, size = network.name, capacity(network.spec)
+        name = network.name
+        size = capacity(network.spec)
         nodes = usage.nodes if is_ingress(network) else {task.node_id for task in tasks[name] if task.node_id}
         used = min(size, 1 + vips[name] + len(tasks[name]) + len(nodes))
         detail = f"{size - used} of {size} addresses are free"

@@ -50,7 +50,8 @@ def _versions(nodes: Sequence[Node]) -> Iterator[Finding]:
     """Only major versions are compared. The others differ during each round of updates."""
     ready = [node for node in nodes if node.state == "ready"]
     majors = {node.id: int(found[0]) for node in ready if (found := re.match(r"[0-9]+", node.engine_version))}
-    newest, counts = max(majors.values(), default=0), Counter(majors.values())
+    newest = max(majors.values(), default=0)
+    counts = Counter(majors.values())
     for node in ready:
         if node.id not in majors:
             advice = "run `docker version` on the node"

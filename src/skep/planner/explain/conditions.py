@@ -202,7 +202,8 @@ def _available(census: Census, observed: Observed, plan: Plan) -> Condition:
         return Condition(ConditionType.AVAILABLE, True, "MinimumReplicasAvailable", "0 of 0")
     no_count = UNREADABLE if EVERYTHING in observed.silent else UNSEEN
     if census.desired.once:
-        done, left = len(census.desired.done), census.desired.size
+        done = len(census.desired.done)
+        left = census.desired.size
         if census.desired.in_place and left and not census.staying:
             return Condition(ConditionType.COMPLETE, False, "Running", no_count)
         if census.desired.in_place:
@@ -297,7 +298,8 @@ def next_progress(desired: Desired, observed: Observed, ledger: Ledger, now_s: f
 
     A hold, pause, stop or deletion resets the deadline (W49). Completion is recorded even during a hold or a pause.
     """
-    before, waits = ledger.progress, bool(desired.hold or desired.paused or desired.stopped)
+    before = ledger.progress
+    waits = bool(desired.hold or desired.paused or desired.stopped)
     known = before if before is not None and before.generation == desired.generation else None
     if desired.removed or not (desired.limits.progress_s or desired.limits.failure_action):
         return None
@@ -342,7 +344,8 @@ def _counted(census: Census, now_s: float) -> Progress:
         running = sum(m.running for m in census.staying)
         back = sum(m.wanted for m in census.staying) if desired.undone else 0
         return Progress(desired.generation, updated, outdated, running, now_s, to_replace=max(old, back))
-    old, current = len(census.outdated), len(census.current)
+    old = len(census.outdated)
+    current = len(census.current)
     to_replace = old
     if desired.undone or desired.settled:
         # A rollout also replaces members that exited before it started. If none is outdated or missing,

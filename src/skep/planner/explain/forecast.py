@@ -161,7 +161,8 @@ class Forecast:
         return self._of_number(slot) if self.desired.numbered else self._of_slot(slot)
 
     def _empty(self) -> Sequence[str]:
-        desired, census = self.desired, self._census
+        desired = self.desired
+        census = self._census
         room = desired.size - len(census.staying) - len(census.creating)
         if desired.removed:
             return ()
@@ -178,7 +179,8 @@ class Forecast:
     @cached_property
     def _settled_numbers(self) -> Sequence[str]:
         """The slots that `replicas.fill_from_settled` would take."""
-        census, desired = self._census, self.desired
+        census = self._census
+        desired = self.desired
         room = desired.size + desired.max_surge - len(census.staying) - len(census.creating)
         room = min(room, members.settled_to_create(census, census.available, self.now_s))
         return list(islice(settled_candidates(census, *self._taken_numbers), max(0, room)))
@@ -204,7 +206,8 @@ class Forecast:
         return held, {m.slot for m in census.leaving if m.life not in ENDED}
 
     def _room_to_roll(self) -> int:
-        desired, census = self.desired, self._census
+        desired = self.desired
+        census = self._census
         if not census.outdated or desired.paused or desired.hold:
             return 0
         total = len(census.staying) + len(census.creating)
@@ -213,7 +216,8 @@ class Forecast:
 
     def _of_number(self, slot: str) -> Next:
         kept = slot in self._settled_numbers
-        ended, refused = self.restarts(slot), self._census.failure("", ActionKind.CREATE)
+        ended = self.restarts(slot)
+        refused = self._census.failure("", ActionKind.CREATE)
         ended = None if ended is not None and ended.settled and not kept else ended
         why = ended.message if ended else ""
         if self.observed.unlisted:
@@ -228,7 +232,8 @@ class Forecast:
 
     def _placed(self, why: str, kept: bool) -> Next:
         """The next step for a replica that needs an engine (W32, W34)."""
-        places, pulls = Places(self._census, self.now_s), self._census.pulls
+        places = Places(self._census, self.now_s)
+        pulls = self._census.pulls
         if places.choose(kept) is not None:
             return Next("created next", error=why)
         if pulls:
@@ -313,7 +318,8 @@ class Forecast:
         return Next("retried next", error=failure.message)
 
     def _of_machine(self, member: Member) -> Next:
-        desired, kinds = self.desired, {n.kind for n in self.plan.notes}
+        desired = self.desired
+        kinds = {n.kind for n in self.plan.notes}
         if desired.removed or member.life in ENDED:
             return Next("removed")
         if is_unhealthy_too_long(desired, member) and not member.unreached:

@@ -46,9 +46,11 @@ def is_installing(expected: ExpectedServers, now_s: float) -> bool:
 
 def server_problem(node: NodeSummary, reply: ServerReply, expected: ExpectedServers) -> ProblemView | None:
     """The problem of the server on a manager that is up. It needs a user once it outlasts a restart."""
-    reason, advice = "ServerDiffers", f"Run `{INSTALL}` in the installation's folder."
+    reason = "ServerDiffers"
+    advice = f"Run `{INSTALL}` in the installation's folder."
     if reply.error:
-        reason, cause = "ServerMissing", "it does not respond, so it cannot take over from the leader"
+        reason = "ServerMissing"
+        cause = "it does not respond, so it cannot take over from the leader"
         advice += f" If that changes nothing, let the managers reach port 7538 of {node.machine}."
     elif expected.build and reply.build != expected.build:
         cause = "it runs another version of skep than the last complete install"

@@ -39,7 +39,8 @@ from skep.planner.render.service_spec import (
 VALUE_MAX = 80
 """Longest field value shown in a message, in characters."""
 
-NONE, EMPTY = "none", '""'
+NONE = "none"
+EMPTY = '""'
 
 CONTAINER_ID_SHOWN = 12
 """As `docker ps` shows it."""
@@ -71,7 +72,9 @@ UNSEEN = "no service found"
 REMOVING = "Removing"
 """The reason of the Progressing condition during a deletion."""
 
-STOPPING, STOPPED, HALTED = "Stopping", "Stopped", "Halted"
+STOPPING = "Stopping"
+STOPPED = "Stopped"
+HALTED = "Halted"
 """The reasons of the Progressing condition while a stop is in force."""
 
 DEPLOYED_ELSEWHERE = "DeployedElsewhere"
@@ -237,7 +240,8 @@ def explain_field(field: FieldView) -> str:
     if field.secret:
         return f"{field.field} {field.change}"
     old, new = _around_the_difference(field.old, field.new)
-    old, new = NONE if field.change == "added" else old, NONE if field.change == "removed" else new
+    old = NONE if field.change == "added" else old
+    new = NONE if field.change == "removed" else new
     return f"{field.field} {old} -> {new}"
 
 
@@ -424,7 +428,8 @@ def _of_one(spec: WorkloadSpec) -> str:
 def _of_many(spec: WorkloadSpec) -> str:
     if spec.updating.parallelism == 0:
         return "all replicas are replaced at once"
-    number, wait_s = at_once(spec), spec.updating.min_ready_s or pause_s(spec)
+    number = at_once(spec)
+    wait_s = spec.updating.min_ready_s or pause_s(spec)
     many, one = ("replicas are", "ones") if number > 1 else ("replica is", "one")
     later = f", the next {one} {wait_s:g} s later" if wait_s else ""
     if clash_of(spec) and update_config(spec)["Order"] == "stop-first":

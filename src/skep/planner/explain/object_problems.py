@@ -18,7 +18,8 @@ from skep.model.views import KeyView
 from skep.planner.crashes import FREQUENT_CRASHES, QUIET_S, crash_count
 from skep.planner.members import LASTING_MAX_S
 
-AT_ONCE, NEVER = 0.0, math.inf
+AT_ONCE = 0.0
+NEVER = math.inf
 ELECTION_S = 20.0
 """A Swarm's new leader may call a healthy node down for less than this."""
 RETRYING_S = 60.0
@@ -118,8 +119,10 @@ class Rule:
     next: str | None = None
 
 
-_RETRY, _UNDO = Remedy("retry", "{kind}", "{name}"), Remedy("{undo}", "{owner_kind}", "{owner}")
-_LOGS, _CLUSTERS = "skep workload logs {name}", "skep cluster ls"
+_RETRY = Remedy("retry", "{kind}", "{name}")
+_UNDO = Remedy("{undo}", "{owner_kind}", "{owner}")
+_LOGS = "skep workload logs {name}"
+_CLUSTERS = "skep cluster ls"
 _WHEN_IT_RESPONDS = "skep continues when it gets a response"
 _FIX_AND_RETRY = "Fix the cause, then retry or apply a new spec."
 _FIX_RELEASE = "Apply a corrected spec, or {undo_words}."
@@ -443,7 +446,8 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
 
 
 def _problem(facts: ObjectFacts, reason: str, rule: Rule, condition: Condition | None) -> ProblemView:
-    view, words = facts.view, _words(facts)
+    view = facts.view
+    words = _words(facts)
     step = _next_step(facts, reason) if rule.next is None else Step(rule.next)
     then = facts.deadline if rule.next is None else NO_STEP
     step, then = (step, then) if step.text else (then, NO_STEP)

@@ -153,10 +153,8 @@ def _on_node(facts: NodeFacts, attention: Attention, reason: str, cause: str, ad
 def _machine_problem(facts: NodeFacts) -> ProblemView:
     command = f"skep group describe {facts.node.group}"
     if facts.is_host and facts.is_maintained:
-        waiting, command = (
-            replace(facts, step=Step("skep waits for it to return")),
-            f"skep maintain {facts.node.cluster}",
-        )
+        waiting = replace(facts, step=Step("skep waits for it to return"))
+        command = f"skep maintain {facts.node.cluster}"
         return _on_node(waiting, Attention.UNDER_WAY, "HostRebooting", "host is down for maintenance", "", command)
     if facts.is_host and facts.node.state is not NodeState.LOST:
         advice = f"Bring it back, or remove its address from group {facts.node.group} and apply the file."
@@ -189,7 +187,8 @@ def _unmanaged_problem(facts: NodeFacts) -> ProblemView:
 
 
 def _drain_problem(facts: NodeFacts) -> ProblemView:
-    node, drain = facts.node, facts.drain
+    node = facts.node
+    drain = facts.drain
     by = f"by {drain.who}{f': {drain.why}' if drain.why else ''}" if drain else "outside skep"
     facts = NodeFacts(node, since_s=float(drain.since_s) if drain else 0.0)
     command = f"skep maintain {node.cluster}"
@@ -391,7 +390,8 @@ class Causes:
 
     def _wider_cause(self, incident: Incident) -> str:
         """Return the ID of the cluster's or group's problem that covers this node, or ""."""
-        node, group = incident.node, self._repairs.get(incident.node.group)
+        node = incident.node
+        group = self._repairs.get(incident.node.group)
         if incident.problem.reason in _DELIBERATE:
             return ""
         if node.cluster in self._outages and (node.role != Role.WORKER or node.state is NodeState.UNKNOWN):
@@ -458,7 +458,9 @@ def _including(problem: ProblemView, parts: Sequence[ProblemView], unknown: Coll
 
 def aged(problem: ProblemView, before: ProblemView | None, wall_s: float) -> ProblemView:
     """Continue a problem from its previous state, and hand it to the user once waiting has not helped."""
-    since_s, next_at_s, then_at_s = problem.since_s or wall_s, problem.next_at_s, problem.then_at_s
+    since_s = problem.since_s or wall_s
+    next_at_s = problem.next_at_s
+    then_at_s = problem.then_at_s
     if before is not None and is_same_cause(problem, before):
         since_s = before.since_s
         next_at_s = before.next_at_s if abs(next_at_s - before.next_at_s) < JITTER_S else next_at_s

@@ -18,7 +18,8 @@ class Scheduler:
     def __init__(
         self, nodes: Sequence[Node], services: Sequence[Service], tasks: Sequence[Task], other: str = ""
     ) -> None:
-        self._nodes, self._other = nodes, other
+        self._nodes = nodes
+        self._other = other
         self._placed: dict[str, list[Service]] = {node.id: [] for node in nodes}
         self._slots: defaultdict[str, set[int]] = defaultdict(set)
         self._ports = {service.id: _host_ports(service) for service in services}
@@ -50,7 +51,8 @@ class Scheduler:
     def _filters(self, service: Service) -> Iterator[tuple[Callable[[Node], bool], str]]:
         """Yield each filter, with the message for when it leaves no node."""
         placement = object_at(returned(service.spec, nodes_left(service.spec)), "TaskTemplate", "Placement")
-        active, rest = f"{self._other}active node", f"the {self._other}nodes"
+        active = f"{self._other}active node"
+        rest = f"the {self._other}nodes"
         yield is_open, f"there is no {active}"
         if constraints := [str(one) for one in list_at(placement, "Constraints")]:
             yield (

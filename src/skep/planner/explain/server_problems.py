@@ -36,7 +36,8 @@ def task_problem(controller: str, task: str, failures: Iterable[TaskFailure], si
     """One problem for all subjects of a task. An expected error is none until it lasts."""
     if not (shown := [failure for failure in failures if failure.is_bug or failure.is_lasting]):
         return None
-    first, subjects = shown[0], listing(sorted(failure.subject for failure in shown if failure.subject))
+    first = shown[0]
+    subjects = listing(sorted(failure.subject for failure in shown if failure.subject))
     cause = f"its work on {task} is failing{f' ({subjects})' if subjects else ''}"
     bug = "This is a bug in skep. Report it with the traceback in the leader's log. A restart of the server may help."
     return replace(

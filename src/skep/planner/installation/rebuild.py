@@ -51,7 +51,8 @@ def covers_of(stacks: Sequence[StackSpec], workloads: Sequence[WorkloadSpec]) ->
 
 def serving(repository: Repository, stacks: Sequence[StackSpec]) -> set[str]:
     """The stacks that must run before the repository can open."""
-    network, host = ("network", repository.network), host_of(repository).removeprefix("tasks.")
+    network = ("network", repository.network)
+    host = host_of(repository).removeprefix("tasks.")
     needs = needs_of(stacks)
     makers = {stack.name for stack in stacks if network in declared(stack.contents)}
     hosts = {
@@ -135,7 +136,8 @@ def _source(findings: Findings, volume: str) -> Fill | None:
     earlier = (fill for fill in findings.begun if any(cover.stack == fill.stack for cover in covers))
     if begun := [fill for fill in earlier if volume in fill.nodes and not findings.at_s and _exists(findings, fill)]:
         return begun[0]
-    sets, singles = [], list[Fill]()
+    sets = []
+    singles: list[Fill] = []
     for cover in covers:
         backup = newest_set(findings.listings[cover.repository], findings.cluster, cover.stack, findings.at_s)
         if backup and any(part.volume == volume for part in backup.parts):
@@ -146,7 +148,8 @@ def _source(findings: Findings, volume: str) -> Fill | None:
 
 
 def _singles(findings: Findings, repository: str, volume: str) -> list[Snapshot]:
-    wanted, listed = (findings.cluster, volume, SnapshotKind.BACKUP), findings.listings[repository].snapshots
+    wanted = (findings.cluster, volume, SnapshotKind.BACKUP)
+    listed = findings.listings[repository].snapshots
     in_time = (snapshot for snapshot in listed if is_by(snapshot, findings.at_s))
     return [snapshot for snapshot in in_time if (snapshot.cluster, snapshot.volume, snapshot.kind) == wanted]
 
@@ -158,7 +161,8 @@ def _exists(findings: Findings, fill: Fill) -> bool:
 
 
 def _no_backup(findings: Findings, cover: Cover) -> str:
-    listing, cluster = findings.listings[cover.repository], findings.cluster
+    listing = findings.listings[cover.repository]
+    cluster = findings.cluster
     if cluster not in (clusters := {snapshot.cluster for snapshot in listing.snapshots}):
         others = f", only of {', '.join(sorted(clusters))}" if clusters else ""
         return f"repository {cover.repository} has no backup of cluster {cluster}{others}. Check its address"
@@ -171,7 +175,8 @@ def _no_backup(findings: Findings, cover: Cover) -> str:
 
 def _places(findings: Findings, sources: Mapping[str, Fill]) -> tuple[dict[str, str], list[str]]:
     """The node of each volume, and the faults. Volumes that share a service share a node."""
-    places, faults = dict[str, str](), []
+    places: dict[str, str] = {}
+    faults = []
     for volume in sources:
         if volume in places:
             continue
@@ -207,7 +212,8 @@ def _best(findings: Findings, sources: Mapping[str, Fill], nodes: Sequence[Node]
 def found_nodes(findings: Findings) -> Iterator[tuple[str, Node]]:
     """The existing volumes that their deploys would pin, each with its only node."""
     for volume, ids in findings.holders.items():
-        users, nodes = linked(volume, findings.workloads)[1], [node for node in findings.nodes if node.id in ids]
+        users = linked(volume, findings.workloads)[1]
+        nodes = [node for node in findings.nodes if node.id in ids]
         is_single = len(nodes) == 1 and any(volume in pinned_by(user) for user in users)
         if is_single and not any(unmet(user, nodes[0]) for user in users):
             yield volume, nodes[0]
@@ -231,7 +237,8 @@ def awaited_volumes(stack: str, workloads: Sequence[WorkloadSpec]) -> set[str]:
 
 def fill_lines(fill: Fill, findings: Findings, now_s: float) -> Iterator[str]:
     """The backup with its age, and a line for each volume."""
-    names, age = {node.id: node.name for node in findings.nodes}, age_text(max(0.0, now_s - fill.time_s))
+    names = {node.id: node.name for node in findings.nodes}
+    age = age_text(max(0.0, now_s - fill.time_s))
     backup = f"{'set' if fill.backup else 'snapshot'} {fill.id[:ID_SHOWN]} of {time_text(fill.time_s)}"
     yield f"stack/{fill.stack}: {backup}, {age} old, from repository {fill.repository}"
     for volume, id in fill.nodes.items():

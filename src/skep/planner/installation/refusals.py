@@ -148,7 +148,8 @@ def release_order(version: str) -> tuple[tuple[int, ...], bool]:
 
 
 def _swarm(survey: Survey) -> Iterator[str]:
-    recorded, found = survey.wanted.swarm_id, survey.swarm_ids
+    recorded = survey.wanted.swarm_id
+    found = survey.swarm_ids
     if survey.founds:
         yield from _founding(survey)
     elif len(found) > 1:

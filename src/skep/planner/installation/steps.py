@@ -160,10 +160,12 @@ def key_owners(survey: Survey) -> tuple[str, ...]:
 
 def _locked_out(survey: Survey) -> list[HostState]:
     """The hosts whose keys or logins must change."""
-    owners, hosts = key_owners(survey), survey.hosts
+    owners = key_owners(survey)
+    hosts = survey.hosts
     if survey.stranded or any(host.address in owners and not host.key for host in hosts):
         return list(hosts)
-    keys, logins = keys_of(owners, hosts), logins_of((*addresses(hosts), *survey.silent), hosts)
+    keys = keys_of(owners, hosts)
+    logins = logins_of((*addresses(hosts), *survey.silent), hosts)
     return [host for host in hosts if host.authorized != keys or (host.address in owners and host.logins != logins)]
 
 

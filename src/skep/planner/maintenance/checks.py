@@ -156,7 +156,8 @@ def short_services(swarm: SwarmData) -> dict[str, str]:
 
 def version_warning(names: Sequence[str], before: str, after: str, *, is_past: bool = False) -> str:
     """The warning if the Engine's major version or its encryption changes on these nodes, or ""."""
-    old, new = before.partition(".")[0], after.partition(".")[0]
+    old = before.partition(".")[0]
+    new = after.partition(".")[0]
     if not (old.isdecimal() and new.isdecimal()):
         return ""
     change = f"the Engine of {', '.join(names)} {'has changed' if is_past else 'may change'} from {before} to {after}"

@@ -25,7 +25,8 @@ def excuses(document: Maintenance, late_s: float, now_s: float) -> bool:
     """
     if document.last is None or not 0 <= now_s - late_s < LATE_MAX_S:
         return False
-    round, due = document.last.round, document.due(document.last.round.group)
+    round = document.last.round
+    due = document.due(document.last.round.group)
     began_s = min(round.created_s, due.due_s) if due else round.created_s
     is_on = round.state is RoundState.RUNNING or bool(_node_out(document.last, late_s))
     return began_s <= late_s and (is_on or late_s <= round.ended_s + CATCH_UP_S)

@@ -67,7 +67,9 @@ def left_out(node: Node, survey: Survey) -> str:
 def plan(request: RoundRequest, survey: Survey) -> RoundPlan:
     """A scheduled round has no obstacles. It skips the nodes that it must not take, and stops if one is down."""
     chosen = [node for node in survey.swarm.nodes if node.id in survey.chosen]
-    swarm, nodes, strays = survey.swarm, [], dict[str, str]()
+    swarm = survey.swarm
+    nodes = []
+    strays: dict[str, str] = {}
     for node in sorted(chosen, key=lambda one: (checks.rank_of(one), one.name, one.id)):
         effects = survey.predict(node, swarm)
         nodes.append(planned := _planned(request, survey, node, effects))
@@ -102,7 +104,8 @@ def _after_drain(node: Node, swarm: SwarmData) -> Sequence[Task]:
     """The tasks once the node is back. Replicas that have moved share a later node, and may stop together there."""
     scheduler = Scheduler([one for one in swarm.nodes if one.id != node.id], swarm.services, swarm.tasks)
     services = {service.id: service for service in swarm.services if not checks.ends(service)}
-    counts, tasks = Counter((task.service_id, task.node_id) for task in swarm.tasks), []
+    counts = Counter((task.service_id, task.node_id) for task in swarm.tasks)
+    tasks = []
     for task in swarm.tasks:
         is_moved = task.node_id == node.id and task.slot and task.service_id in services
         fitting = scheduler.fitting(services[task.service_id])[0] if is_moved else []
@@ -134,7 +137,8 @@ def _version_warnings(hosts: Mapping[str, HostSurvey]) -> Iterator[str]:
 
 
 def _obstacles(request: RoundRequest, survey: Survey, taken: Sequence[RoundNode]) -> Iterator[str]:
-    nodes, ids = survey.swarm.nodes, {one.id for one in taken}
+    nodes = survey.swarm.nodes
+    ids = {one.id for one in taken}
     if not taken:
         yield "all of its nodes would be skipped"
     if down := checks.down_fault(nodes, survey.ignored):

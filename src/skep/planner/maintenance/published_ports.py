@@ -17,7 +17,8 @@ from skep.planner.volumes.sites import SwarmData
 
 def before_turn(swarm: SwarmData, node_id: str, known: Sequence[PublishedPort]) -> list[PublishedPort]:
     """The node's ports, and its host-mode ports on other nodes. Those that are `known` keep their first reply."""
-    ports, tried = [*_published(swarm)], _ranks(known)
+    ports = [*_published(swarm)]
+    tried = _ranks(known)
     moving = {port.name for port in ports if port.node_id == node_id and not port.is_in_mesh}
     affected = (port for port in ports if port.node_id == node_id or port.name in moving)
     return [port for port in affected if port.node_id not in tried.get(port.name, ())]
@@ -31,7 +32,9 @@ def after_turn(swarm: SwarmData, ignored: Collection[str], known: Sequence[Publi
 
 def fault(swarm: SwarmData, known: Sequence[PublishedPort], tried: Sequence[PublishedPort]) -> str:
     """Name the ports that have replied worse than before, or return ""."""
-    before, now, names = _ranks(known), _ranks(tried), {node.id: node.name for node in swarm.nodes}
+    before = _ranks(known)
+    now = _ranks(tried)
+    names = {node.id: node.name for node in swarm.nodes}
     lost = (port for port in tried if now[port.name][port.node_id] < _expected(port, before))
     texts = sorted({f"port {port.number} of {port.service} on node {names[port.node_id]}" for port in lost})
     return f"{listing(texts)} no longer {'answer' if texts[1:] else 'answers'} from outside the host" if texts else ""
@@ -65,6 +68,7 @@ def _published(swarm: SwarmData) -> Iterator[PublishedPort]:
 def _host_ports(service: Service, task: Task) -> Iterator[PublishedPort]:
     for port in map(object_at, list_at(service.spec, "EndpointSpec", "Ports")):
         if port.get("PublishMode") == "host" and port.get("Protocol", "tcp") == "tcp":
-            fixed, target = number_at(port, "PublishedPort"), number_at(port, "TargetPort")
+            fixed = number_at(port, "PublishedPort")
+            target = number_at(port, "TargetPort")
             for number in (number for number, to in task.ports if to == target and fixed in (0, number)):
                 yield PublishedPort(service.name, f"{service.id}/{fixed}:{target}", task.node_id, number, False)

@@ -41,7 +41,8 @@ def _may_move(service: Service, swarm: SwarmData) -> bool:
 
 def _moves(service: Service, swarm: SwarmData, emptied: Collection[str]) -> Iterator[tuple[tuple[int, int], Move]]:
     """Swarm chooses the target: the node with the fewest replicas of the service, and then the fewest of all."""
-    own, totals = Counter(t.node_id for t in swarm.tasks_of(service)), Counter(t.node_id for t in swarm.tasks)
+    own = Counter(t.node_id for t in swarm.tasks_of(service))
+    totals = Counter(t.node_id for t in swarm.tasks)
     fitting = [node.id for node in Scheduler(swarm.nodes, swarm.services, swarm.tasks).fitting(service)[0]]
     for source in sorted((one for one in swarm.nodes if own[one.id] and is_open(one)), key=lambda one: one.name):
         loads = {id: (own[id], totals[id]) for id in fitting if id != source.id}

@@ -148,7 +148,8 @@ def command_id(round: Round, attempt: int) -> str:
 
 def ports_to_try(stored: StoredRound, swarm: SwarmData) -> list[PublishedPort]:
     """The published ports whose replies the present step needs."""
-    round, visit = stored.round, stored.visit
+    round = stored.round
+    visit = stored.visit
     if visit.has_tried_ports or round.cancelled_by:
         return []
     if round.step is Step.DRAIN and not visit.endpoint:
@@ -160,7 +161,8 @@ def ports_to_try(stored: StoredRound, swarm: SwarmData) -> list[PublishedPort]:
 
 def needs_urls(stored: StoredRound, swarm: SwarmData) -> bool:
     """URLs are probed before a drain, and once the node is active again: it may hold their proxy or database."""
-    round, visit = stored.round, stored.visit
+    round = stored.round
+    visit = stored.visit
     if round.step is Step.DRAIN:
         return not visit.endpoint
     is_awaited = round.step in (Step.SETTLE, Step.SPREAD) and bool(stored.urls)
@@ -369,7 +371,8 @@ def _name(stored: StoredRound) -> str:
 
 
 def _drain(stored: StoredRound, facts: Facts) -> Next:
-    visit, node = stored.visit, _node(stored, facts)
+    visit = stored.visit
+    node = _node(stored, facts)
     if facts.swarm is None or node is None or not (visit.endpoint or facts.boot):
         return _unseen(facts)
     if not visit.endpoint:
@@ -470,7 +473,9 @@ def _unsafe(stored: StoredRound, facts: Facts) -> Next | None:
 
 
 def _run(stored: StoredRound, facts: Facts) -> Next:
-    round, visit, command = stored.round, stored.visit, facts.command
+    round = stored.round
+    visit = stored.visit
+    command = facts.command
     if visit.has_run or not round.work.run:
         return _at(stored, Step.REBOOT)
     if command is None:
@@ -485,7 +490,8 @@ def _run(stored: StoredRound, facts: Facts) -> Next:
 
 def _follow_command(stored: StoredRound, facts: Facts, command: HostCommand, why: str) -> Next:
     """Only a command that has failed gets a new ID. A resumed round goes on waiting for one that was too slow."""
-    round, visit = stored.round, stored.visit
+    round = stored.round
+    visit = stored.visit
     told = _with(stored, output=command.output)
     if command.state is CommandState.RUNNING:
         late = f"the command is still running on node {_name(stored)} after {duration_text(round.work.timeout_s)}"
@@ -506,7 +512,9 @@ _ENDS = {
 
 
 def _reboot(stored: StoredRound, facts: Facts) -> Next:
-    round, visit, boot = stored.round, stored.visit, facts.boot
+    round = stored.round
+    visit = stored.visit
+    boot = facts.boot
     if visit.boot_id:
         return _follow_reboot(stored, facts)
     if boot is None:
@@ -519,8 +527,10 @@ def _reboot(stored: StoredRound, facts: Facts) -> Next:
 
 
 def _follow_reboot(stored: StoredRound, facts: Facts) -> Next:
-    visit, boot = stored.visit, facts.boot
-    name, limit_s = _name(stored), stored.round.work.reboot_timeout_s
+    visit = stored.visit
+    boot = facts.boot
+    name = _name(stored)
+    limit_s = stored.round.work.reboot_timeout_s
     if boot is None:
         late = f"node {name} has not returned from its reboot within {duration_text(limit_s)}: {facts.error}"
         return Wait(f"waiting for node {name} to return", limit_s, then=stopped(stored, late, facts.now_s))
@@ -534,8 +544,11 @@ def _follow_reboot(stored: StoredRound, facts: Facts) -> Next:
 
 def _return(stored: StoredRound, facts: Facts) -> Next:
     """The managers may not have noticed a short absence, so the node's own Engine must confirm that it is back."""
-    round, node, engine = stored.round, _node(stored, facts), facts.engine
-    why, limit_s = f"waiting for node {_name(stored)} to be ready", round.work.reboot_timeout_s
+    round = stored.round
+    node = _node(stored, facts)
+    engine = facts.engine
+    why = f"waiting for node {_name(stored)} to be ready"
+    limit_s = round.work.reboot_timeout_s
     if node is None or engine is None:
         return Wait(f"{why}: {facts.error}", limit_s)
     if engine.swarm_state == "locked":
@@ -552,7 +565,8 @@ def _return(stored: StoredRound, facts: Facts) -> Next:
 
 def _activate(stored: StoredRound, facts: Facts) -> Next:
     """Only a drain of maintenance is undone. A user's drain of the same node replaces that."""
-    round, node = stored.round, _node(stored, facts)
+    round = stored.round
+    node = _node(stored, facts)
     if facts.swarm is None or node is None or round.node is None:
         return _unseen(facts)
     if error := _unfinished(stored, facts, facts.swarm, node):
@@ -600,7 +614,8 @@ def _done(stored: StoredRound, remark: str = "") -> StoredRound:
 
 
 def _test(stored: StoredRound, facts: Facts) -> Next:
-    round, finding = stored.round, facts.network
+    round = stored.round
+    finding = facts.network
     if round.cancelled_by or stored.visit.is_forced:
         remark = "its overlay has not passed the test"
         return _at(_marked(stored, round.node_id, NodeProgress.BEGUN, remark), Step.SETTLE)
@@ -656,7 +671,8 @@ def _choose_move(stored: StoredRound, facts: Facts, swarm: SwarmData, emptied: S
 
 def _move(stored: StoredRound, facts: Facts) -> Next:
     """As in a drain, the source is paused, and a constraint keeps the service off it. Both end after one replica."""
-    move, swarm = stored.move, facts.swarm
+    move = stored.move
+    swarm = facts.swarm
     if swarm is None or move is None:
         return _unseen(facts)
     after = replace(_at(stored, Step.SPREAD), move=None)

@@ -25,7 +25,8 @@ def is_met(constraint: str, value: str | None) -> bool:
     architecture."""
     key, operator, wanted = constraint_parts(constraint)
     if value is not None and key.lower() == ARCHITECTURE_KEY:
-        value, wanted = architecture(value), architecture(wanted)
+        value = architecture(value)
+        wanted = architecture(wanted)
     return (value is not None and value.lower() == wanted.lower()) == (operator == "==")
 
 
@@ -70,7 +71,8 @@ def _has_address(constraint: str, node: Node) -> bool:
 
 def explain_unmet(constraints: Iterable[str], nodes: Iterable[Node]) -> str:
     """Name the constraints that exclude all available nodes, if any do."""
-    checked, available = list(constraints), list(filter(is_open, nodes))
+    checked = list(constraints)
+    available = list(filter(is_open, nodes))
     if not checked or any(all(holds(one, node) for one in checked) for node in available):
         return ""
     unmet = [one for one in checked if not any(holds(one, node) for node in available)]

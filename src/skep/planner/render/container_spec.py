@@ -230,7 +230,8 @@ def _networking(spec: WorkloadSpec, format: int) -> JsonObject:
 
 def split_networks(body: JsonObject) -> tuple[dict[str, Json], JsonObject]:
     """The body with its first network only, and the other endpoints. Docker before 25 needs a call for each."""
-    first, ends = value_at(body, "HostConfig", "NetworkMode"), object_at(body, "NetworkingConfig", "EndpointsConfig")
+    first = value_at(body, "HostConfig", "NetworkMode")
+    ends = object_at(body, "NetworkingConfig", "EndpointsConfig")
     others = {name: endpoint for name, endpoint in ends.items() if name != first}
     kept = {name: endpoint for name, endpoint in ends.items() if name == first}
     return {**body, "NetworkingConfig": {"EndpointsConfig": kept}} if others else dict(body), others
@@ -322,7 +323,8 @@ def rollout_limits(size: int, engines: int, per_engine: int, updating: Rolling) 
 
     `engines` counts the eligible engines. If each holds at most `per_engine` replicas, the surge must fit too.
     """
-    surge, unavailable = surge_of(updating, size), unavailable_of(updating, size)
+    surge = surge_of(updating, size)
+    unavailable = unavailable_of(updating, size)
     if per_engine:
         surge = min(surge, max(0, engines * per_engine - size))
     return (surge, unavailable) if surge else (0, max(1, unavailable))
@@ -527,7 +529,8 @@ def matches_body(ours: JsonObject, live: JsonObject, image: JsonObject) -> bool:
     Used when the fingerprint cannot be checked because its key was lost with the state. The defaults of `image`, the
     image's Config, are added to `ours` as an engine would. The caller compares the image ID.
     """
-    config, host = object_at(live, "Config"), object_at(live, "HostConfig")
+    config = object_at(live, "Config")
+    host = object_at(live, "HostConfig")
     ours_host = object_at(ours, "HostConfig")
     return (
         _of_config(ours, image) == _of_config(config, {})
@@ -540,7 +543,8 @@ def matches_body(ours: JsonObject, live: JsonObject, image: JsonObject) -> bool:
 
 def _has_options(ours: JsonObject, live: JsonObject) -> bool:
     """Whether `live` has our values in the fields to which an engine adds its own."""
-    host, live_host = object_at(ours, "HostConfig"), object_at(live, "HostConfig")
+    host = object_at(ours, "HostConfig")
+    live_host = object_at(live, "HostConfig")
     lists = [(host.get(name), live_host.get(name)) for name in _EXTENDED_HOST_FIELDS]
     values = [(host.get(name), live_host.get(name)) for name in _DEFAULTED_HOST_FIELDS]
     values.append((ours.get("Hostname"), value_at(live, "Config", "Hostname")))
@@ -601,7 +605,8 @@ def _same(ours: Json, live: Json) -> bool:
     if isinstance(ours, Mapping) and isinstance(live, Mapping):
         return all(_same(value, live.get(name)) for name, value in ours.items()) and _keys(live) <= _keys(ours)
     if _is_list(ours) and _is_list(live):
-        mine, theirs = _list(ours), _list(live)
+        mine = _list(ours)
+        theirs = _list(live)
         return len(mine) == len(theirs) and all(map(_same, mine, theirs))
     return ours == live
 

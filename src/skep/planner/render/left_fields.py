@@ -70,7 +70,8 @@ def with_left(desired: JsonObject, live: JsonObject, fields: Collection[LeftFiel
         desired = {**desired, "Labels": {**object_at(desired, "Labels"), _CRON_MARK: mark}}
     if "image" not in fields:
         return desired
-    template, theirs = object_at(desired, "TaskTemplate"), object_at(live, "TaskTemplate")
+    template = object_at(desired, "TaskTemplate")
+    theirs = object_at(live, "TaskTemplate")
     container = {**object_at(template, "ContainerSpec"), "Image": value_at(theirs, "ContainerSpec", "Image")}
     platforms = value_at(theirs, "Placement", "Platforms")
     if platforms or value_at(template, "Placement", "Platforms"):

@@ -70,7 +70,8 @@ def staying(live: JsonObject, said: JsonObject) -> tuple[str, ...]:
 
 def over_adopted(live: JsonObject, said: JsonObject, sent: JsonObject) -> dict[str, Json]:
     """The spec to send for an adopted service. `sent` is the spec for a service that skep created."""
-    labels, kept = object_at(live, "Labels"), [path for path, is_known in _left_out(live, said) if is_known]
+    labels = object_at(live, "Labels")
+    kept = [path for path, is_known in _left_out(live, said) if is_known]
     if KEPT_LABEL in labels:
         kept = [path for path in kept if path in str(labels[KEPT_LABEL]).split(",")]
     pace = {section: live[section] for section in _PACE if section in kept}
@@ -87,7 +88,8 @@ def _left_out(live: JsonObject, said: JsonObject) -> Iterator[tuple[str, bool]]:
 def _unset_paths(live: Json, ours: Json, path: str) -> Iterator[tuple[str, bool]]:
     assert isinstance(ours, Mapping)
     for name, theirs in object_at(live).items():
-        mine, where = ours.get(name), f"{path}.{name}"
+        mine = ours.get(name)
+        where = f"{path}.{name}"
         if name in ("Labels", "ForceUpdate") or is_empty(theirs) or theirs in _ENGINE_DEFAULTS:
             continue
         if isinstance(mine, Mapping) and mine and name not in OPTION_MAPS:
@@ -106,10 +108,8 @@ def _parts(live: JsonObject, rendered: JsonObject, kept: Collection[str]) -> dic
     if parts["TaskTemplate"] == live.get("TaskTemplate") and not _container_labels_differ(live, rendered):
         return parts
     template = object_at(parts["TaskTemplate"])
-    container, own = (
-        object_at(template["ContainerSpec"]),
-        object_at(object_at(rendered["TaskTemplate"])["ContainerSpec"]),
-    )
+    container = object_at(template["ContainerSpec"])
+    own = object_at(object_at(rendered["TaskTemplate"])["ContainerSpec"])
     earlier = {LABELS_LABEL: object_at(live, "Labels").get(LABELS_LABEL, "")}
     labels = merged_labels({**object_at(container, "Labels"), **earlier}, own["Labels"])
     return {**parts, "TaskTemplate": {**template, "ContainerSpec": {**container, "Labels": labels}}}
@@ -128,10 +128,13 @@ def _container_labels_differ(live: JsonObject, rendered: JsonObject) -> bool:
 
 def _merged(live: Json, ours: Json, kept: Collection[str], path: str) -> Json:
     """Merge one object. Matching values keep their live form, including the engine's defaults."""
-    mine, theirs = object_at(ours), object_at(live)
+    mine = object_at(ours)
+    theirs = object_at(live)
     merged: dict[str, Json] = {}
     for name in dict.fromkeys((*theirs, *mine)):
-        where, said, there = f"{path}.{name}", mine.get(name), theirs.get(name)
+        where = f"{path}.{name}"
+        said = mine.get(name)
+        there = theirs.get(name)
         is_kept = where in kept or not (name in mine or name in _OPTIONAL)
         if name in theirs and (name == "Labels" or (is_kept and is_empty(said)) or _agrees(where, said, there)):
             merged[name] = there

@@ -204,7 +204,8 @@ def with_removals(ours: JsonObject, live: JsonObject) -> JsonObject:
     earlier = value_at(live, "Labels", FIELDS_LABEL)
     if not earlier or earlier == value_at(ours, "Labels", FIELDS_LABEL):
         return ours
-    ours, names = copy.deepcopy(ours), str(earlier).split(",")
+    ours = copy.deepcopy(ours)
+    names = str(earlier).split(",")
     for name, parent, key in _optional_fields(ours):
         if name in names:
             parent.setdefault(key, {"CredentialSpec": None} if key == "Privileges" else None)
@@ -379,7 +380,8 @@ def updating_of(spec: WorkloadSpec) -> Rolling:
 def _rollout_limits(spec: WorkloadSpec, format: int = FORMAT) -> tuple[int, int]:
     """MaxSurge and MaxUnavailable as numbers. Services with a limit for each node surge only on request."""
     if _has_fixed_batches(spec.updating):
-        batches, size = updating_of(spec), max(1, spec.count)
+        batches = updating_of(spec)
+        size = max(1, spec.count)
         return surge_of(batches, size), unavailable_of(batches, size)
     updating = updating_of(spec) if format >= 2 else spec.updating
     on_hosts = spec.max_per_node or any(p.published and p.mode == "host" for p in spec.ports)

@@ -318,7 +318,8 @@ def service_change(
     `nodes` are the nodes that run the service's tasks. Without them, any new constraint counts as a restart.
     `left` are the fields that keep their live values.
     """
-    body, current = origin_of(spec).body, without_pins(returned(live.spec, nodes_left(live.spec)))
+    body = origin_of(spec).body
+    current = without_pins(returned(live.spec, nodes_left(live.spec)))
     desired = desired_spec(spec, image or running_image(current, body) or PinnedImage(image_of(body)))
     changed = differences(current, with_left(desired, current, left), networks, api_version)
     old, new = ({*map(str, list_at(one, *_PLACEMENT, "Constraints"))} for one in (current, desired))

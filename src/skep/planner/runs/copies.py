@@ -21,7 +21,8 @@ def service_job(service: JsonObject, spec: WorkloadSpec, stored: StoredRun, cont
 
     It has no job mode, because Engine 20.10 lets the task of such a service run on after the service is removed.
     """
-    template, name = object_at(service, "TaskTemplate"), stored.run.name
+    template = object_at(service, "TaskTemplate")
+    name = stored.run.name
     container = dict(object_at(template, "ContainerSpec"))
     for key in container.keys() & {"Env", "Mounts", "Hostname"}:
         container[key] = map_strings(container[key], lambda text: with_workload(text, spec.name))

@@ -84,7 +84,8 @@ def with_run(runs: StoredRuns, new: StoredRun) -> StoredRuns:
 def rewound(runs: StoredRuns, to_s: float) -> StoredRuns:
     """Move the times after `to_s` back to it. Runs that have ended in the future would outlast all later ones."""
     moved = (replace(one, run=replace(one.run, ended_s=min(one.run.ended_s, to_s))) for one in runs.runs)
-    last_due_s, suspended_s = min(runs.last_due_s, to_s), min(runs.suspended_s, to_s)
+    last_due_s = min(runs.last_due_s, to_s)
+    suspended_s = min(runs.suspended_s, to_s)
     return replace(runs, runs=tuple(moved), last_due_s=last_due_s, suspended_s=suspended_s)
 
 
@@ -109,7 +110,8 @@ def surplus(runs: StoredRuns) -> dict[str, float]:
     seen: Counter[tuple[bool, RunState]] = Counter()
     found = {}
     for one in sorted((one for one in runs.runs if not one.run.state.is_active), key=lambda one: -one.run.result_s):
-        run, kind = one.run, (bool(one.run.program), one.run.state)
+        run = one.run
+        kind = (bool(one.run.program), one.run.state)
         seen[kind] += 1
         if seen[kind] > KEPT[run.state] and not claimed_volumes(one):
             found[run.name] = 0.0 if run.due_s else run.ended_s + READING_S

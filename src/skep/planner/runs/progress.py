@@ -191,7 +191,8 @@ def verdict_in_outage(stored: StoredRun, error: str, silent_s: float, now_s: flo
 
 def ended(stored: StoredRun, now_s: float, parts: Sequence[JobPart] = ()) -> StoredRun:
     """The run with its verdict as its result."""
-    run, verdict = stored.run, stored.verdict
+    run = stored.run
+    verdict = stored.verdict
     if verdict is None or not run.state.is_active:
         return stored
     exits = [part.task.since_s for part in parts if part.task and verdict.exit_code is not None]

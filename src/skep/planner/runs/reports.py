@@ -51,7 +51,8 @@ def run_problem(runs: Iterable[Run]) -> ProblemView | None:
 
 def job_overdue_s(history: RunHistory, start: ScheduleStart) -> float:
     """A job may take longer than its interval, unless its runs are being replaced before they end."""
-    good, runs = _last_success(history), history.of_job
+    good = _last_success(history)
+    runs = history.of_job
     since_s = max(start.since_s, history.suspended_s, good.ended_s if good else 0.0)
     missed = tuple((run.due_s, run.created_s) for run in runs if run.state is RunState.MISSED)
     is_replaced = any(run.state is RunState.CANCELLED and run.started_s > since_s for run in runs)
@@ -62,7 +63,8 @@ def job_overdue_s(history: RunHistory, start: ScheduleStart) -> float:
 
 def overdue_problem(workload: str, history: RunHistory, since_s: float) -> ProblemView:
     """The problem of a scheduled workload whose runs neither succeed nor fail."""
-    good, runs = _last_success(history), history.of_job
+    good = _last_success(history)
+    runs = history.of_job
     success = f"it last succeeded at {time_text(good.ended_s)}" if good else "it has never succeeded"
     cause = f"its job is overdue; {success}"
     last = max((run for run in runs if not run.state.is_active), key=lambda run: run.ended_s, default=None)

@@ -38,7 +38,8 @@ def done_bytes(log: Sequence[LogLine]) -> int:
 
 def failure(order: AppOrder, node: str, end: Verdict, errors: Sequence[str] = ()) -> Failure:
     """The end of a container that has not done its work. `errors` are its last lines, without hidden values."""
-    name, code = subject(order), end.exit_code
+    name = subject(order)
+    code = end.exit_code
     said = " | ".join(line if len(line) <= LINE_MAX else f"{line[:LINE_MAX]}…" for line in errors)
     said = said and f": {said}"
     if code == FULL_CODE or is_out_of_space(end.message + said):

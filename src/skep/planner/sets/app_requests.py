@@ -19,7 +19,10 @@ from skep.planner.render.service_spec import NANOSECONDS, if_set, image_of
 
 FOLDER = "/skep-scratch"
 
-FULL_CODE, EMPTY_CODE, CUT_CODE, LINK_CODE = 228, 229, 230, 231
+FULL_CODE = 228
+EMPTY_CODE = 229
+CUT_CODE = 230
+LINK_CODE = 231
 """Exit codes of the scripts, far from those of programs and signals."""
 
 ERROR_LINES = 5
@@ -240,7 +243,8 @@ def _command(order: AppOrder, original: Original, labels: Mapping[str, str]) -> 
 
 def _copy(order: AppOrder, original: Original, labels: Mapping[str, str]) -> JsonObject:
     """The health check runs each second, and never ends the copy: a load may drop the database that it asks for."""
-    volumes, mounts = dict(order.volumes), []
+    volumes = dict(order.volumes)
+    mounts = []
     for mount in original.mounts:
         if (volume := volumes.get(str(mount.get("Source")))) and volume != mount["Source"]:
             kept = if_set(**{key: value_at(mount, "VolumeOptions", key) for key in ("NoCopy", "Subpath")})

@@ -13,7 +13,8 @@ def schedule_name(stack: str, kind: StackTransferKind) -> str:
 
 def schedules_of(covered: CoveredStack, record: StackTransferRecord) -> dict[StackTransferKind, ScheduleStart]:
     """The schedules that have work. Drills begin with the first set, so none fails or is overdue before it."""
-    policy, found = covered.policy, {}
+    policy = covered.policy
+    found = {}
     if covered.members and policy.schedule:
         found[StackTransferKind.BACKUP] = ScheduleStart("", policy.schedule, policy.timezone, covered.changed_s)
     good = record.last_good

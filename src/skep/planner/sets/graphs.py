@@ -27,7 +27,8 @@ class Graph:
         self, kind: StackStep, after: Iterable[int] = (), part: StackPartView | None = None, mounts: Iterable[str] = ()
     ) -> int:
         """Returns the number of the new step."""
-        part, number = part or StackPartView("", ""), len(self.steps)
+        part = part or StackPartView("", "")
+        number = len(self.steps)
         self.steps += (StoredStep(number, kind, tuple(after), part.volume, part.service, part.node_id, tuple(mounts)),)
         return number
 
@@ -70,7 +71,8 @@ def _backup(graph: Graph, begin: int, parts: Sequence[StackPartView]) -> None:
 
 def _restore(graph: Graph, begin: int, stored: StoredStackTransfer, services: Mapping[str, WorkloadSpec]) -> None:
     """A load in place runs during the transfer of the volumes. If that replaces data, it waits for the dump."""
-    before, replaces = [begin], any(cargo.must_save for cargo in stored.cargo.values())
+    before = [begin]
+    replaces = any(cargo.must_save for cargo in stored.cargo.values())
     for part in (part for part in stored.transfer.parts if part.service):
         fetched = graph.add(StackStep.FETCH, [begin], part)
         loaded = _load(graph, begin, fetched, part, services[part.service])
@@ -133,7 +135,8 @@ def scratch_volumes(stored: StoredStackTransfer) -> list[tuple[str, str]]:
 
 def app_order(stored: StoredStackTransfer, step: StoredStep) -> AppOrder:
     """The order of a dump, copy, load or verification. That of `finish` is its copy's."""
-    transfer, images = stored.transfer, dict(stored.request.images if stored.request else ())
+    transfer = stored.transfer
+    images = dict(stored.request.images if stored.request else ())
     copy = next(
         (other for other in stored.steps if (other.kind, other.service) == (StackStep.COPY, step.service)), step
     )
@@ -159,10 +162,13 @@ def app_order(stored: StoredStackTransfer, step: StoredStep) -> AppOrder:
 
 def restic_order(stored: StoredStackTransfer, step: StoredStep, labels: Mapping[str, str]) -> Order:
     """`labels` are those of a scratch volume."""
-    transfer, volume, name = stored.transfer, step.volume, SetName(stored.transfer.stack, stored.transfer.set_id)
+    transfer = stored.transfer
+    volume = step.volume
+    name = SetName(stored.transfer.stack, stored.transfer.set_id)
     action: restic.Action
     if step.kind is StackStep.FETCH:
-        cargo, is_drill = stored.cargo[volume], transfer.kind is StackTransferKind.DRILL
+        cargo = stored.cargo[volume]
+        is_drill = transfer.kind is StackTransferKind.DRILL
         action = restic.Restore(_part_scratch(stored, volume), cargo.snapshot, volume, read_all=True, labels=labels)
         action = replace(action, is_dump=cargo.is_dump, no_cache=is_drill)
     elif step.kind is StackStep.SAVE:
@@ -171,12 +177,14 @@ def restic_order(stored: StoredStackTransfer, step: StoredStep, labels: Mapping[
         action = restic.Seal(_manifest(stored))
     else:
         action = restic.Init()
-    job, lane = job_name(stored, step), "" if step.kind is StackStep.FETCH else volume
+    job = job_name(stored, step)
+    lane = "" if step.kind is StackStep.FETCH else volume
     return Order(job, transfer.cluster, step.node, transfer.repository, action, lane, owner=stored.owner)
 
 
 def _manifest(stored: StoredStackTransfer) -> BackupSet:
-    transfer, sizes = stored.transfer, dict(stored.volume_bytes)
+    transfer = stored.transfer
+    sizes = dict(stored.volume_bytes)
     parts = tuple(
         Part(
             part.volume,

@@ -65,7 +65,8 @@ def with_set(stored: StoredStackTransfer, backup: BackupSet, warnings: Sequence[
 
 def cargo_request(stored: StoredStackTransfer, stack: CoveredStack, cargo: Sequence[Cargo]) -> CargoRequest:
     """The request for the inner transfer. A drill starts none, and only keeps its cargo there."""
-    transfer, request = stored.transfer, stored.request
+    transfer = stored.transfer
+    request = stored.request
     assert request is not None
     return CargoRequest(
         TransferKind.BACKUP if transfer.kind is BACKUP else TransferKind.RESTORE,
@@ -87,7 +88,8 @@ def with_cargo(
     stored: StoredStackTransfer, stack: CoveredStack, cargo: Sequence[Cargo], backup: BackupSet | None = None
 ) -> StoredStackTransfer:
     """Add the parts and the steps, for cargo that has its nodes."""
-    loaders, sizes = _loaders(stack), {part.volume: part.size_bytes for part in backup.parts} if backup else {}
+    loaders = _loaders(stack)
+    sizes = {part.volume: part.size_bytes for part in backup.parts} if backup else {}
     parts = tuple(
         StackPartView(
             item.volume,
@@ -104,7 +106,8 @@ def with_cargo(
         else item
         for number, item in enumerate(cargo)
     ]
-    volumes, size = cargo_request(stored, stack, cargo), sum(part.size_bytes or 0 for part in parts) if backup else None
+    volumes = cargo_request(stored, stack, cargo)
+    size = sum(part.size_bytes or 0 for part in parts) if backup else None
     transfer = replace(stored.transfer, set_id=volumes.set_id, parts=parts, size_bytes=size, message="about to start")
     return with_steps(replace(stored, transfer=transfer, volumes=volumes), stack.services)
 
@@ -150,7 +153,8 @@ def backup_notes(sight: StackSight) -> Iterator[str]:
 def dump_bytes(stored: StoredStackTransfer, last: StackTransfer | None) -> dict[str, int]:
     """By volume, the expected size of each dump: that of the last one, or else that of its volume."""
     earlier = {part.volume: part.size_bytes for part in (last.parts if last else ()) if part.service}
-    dumps, sizes = (part.volume for part in stored.transfer.parts if part.service), dict(stored.volume_bytes)
+    dumps = (part.volume for part in stored.transfer.parts if part.service)
+    sizes = dict(stored.volume_bytes)
     return {volume: earlier.get(volume) or sizes.get(volume, 0) for volume in dumps}
 
 
@@ -159,7 +163,9 @@ def dump_bytes(stored: StoredStackTransfer, last: StackTransfer | None) -> dict[
 
 def read_cargo(request: StackTransferRequest, stack: CoveredStack, backup: BackupSet) -> list[Cargo]:
     """A drill reads all parts, and a restore those of the stack's present members. Raises RefusedError."""
-    loaders, fill, name = _loaders(stack), dict(request.fill), f"set {backup.id[:ID_SHOWN]}"
+    loaders = _loaders(stack)
+    fill = dict(request.fill)
+    name = f"set {backup.id[:ID_SHOWN]}"
     parts = [part for part in backup.parts if request.kind is DRILL or part.volume in (fill or loaders)]
     refusals = [f"{name} has no volume {volume}" for volume in sorted(fill.keys() - {part.volume for part in parts})]
     refusals += (
@@ -191,7 +197,8 @@ def require_missing(cargo: Sequence[Cargo]) -> None:
 
 def unmatched(stack: CoveredStack, backup: BackupSet) -> Iterator[str]:
     """Name the volumes that only the stack has, or only the set."""
-    members, parts = _loaders(stack), {part.volume for part in backup.parts}
+    members = _loaders(stack)
+    parts = {part.volume for part in backup.parts}
     for volume in (volume for volume in members if volume not in parts):
         yield f"the set has no volume {volume}, which stays as it is, and may not match the others"
     for volume in sorted(parts.difference(members)):
@@ -200,7 +207,10 @@ def unmatched(stack: CoveredStack, backup: BackupSet) -> Iterator[str]:
 
 def image_notes(sight: StackSight, backup: BackupSet) -> Iterator[str]:
     """A stopped service counts with the image of its next start, and a renamed one is known by its dump."""
-    services, loaders, then, now = sight.stack.services, _loaders(sight.stack), {**backup.images}, {**sight.images}
+    services = sight.stack.services
+    loaders = _loaders(sight.stack)
+    then = {**backup.images}
+    now = {**sight.images}
     for part in (part for part in backup.parts if loaders.get(part.volume) and part.dumped_by in backup.images):
         then[services[loaders[part.volume]].name] = backup.images[part.dumped_by]
     for name, spec in services.items():
@@ -212,7 +222,8 @@ def image_notes(sight: StackSight, backup: BackupSet) -> Iterator[str]:
 def image_changes(backup: BackupSet, running: Mapping[str, str]) -> Iterator[str]:
     """Digests are compared if both references have one, and otherwise the tags."""
     for name, image in running.items():
-        (tag, _, digest), (old_tag, _, old_digest) = image.partition("@"), backup.images.get(name, image).partition("@")
+        tag, _, digest = image.partition("@")
+        old_tag, _, old_digest = backup.images.get(name, image).partition("@")
         if digest != old_digest if digest and old_digest else not same_image(tag, old_tag):
             now, then = (tag, old_tag) if tag != old_tag else (image, backup.images[name])
             yield f"{name} runs {now}, but the set was taken with {then}, in revision {backup.revision}"
@@ -238,7 +249,8 @@ def require_newest(found: Listing, chosen: BackupSet, last: StackTransfer | None
 
 def drill_places(sight: StackSight, cargo: Sequence[Cargo], node_id: str = "") -> list[tuple[Cargo, ...]]:
     """The places of a drill, best first: beside the live volumes, whose nodes have the images, or on one node."""
-    data, specs = sight.data, list(sight.stack.services.values())
+    data = sight.data
+    specs = list(sight.stack.services.values())
     nodes = [node for node in sorted(data.nodes, key=lambda node: node.name) if not closed_why(node)]
 
     def suited(volume: str) -> list[Node]:
@@ -281,7 +293,8 @@ def drill_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[st
 
 def scratch_bytes(stored: StoredStackTransfer) -> dict[str, int]:
     """By volume, the scratch data of a restore or drill: the fetched part, and the database that is loaded from it."""
-    fetched, cargo = {step.volume for step in stored.steps if step.kind is StackStep.FETCH}, stored.cargo
+    fetched = {step.volume for step in stored.steps if step.kind is StackStep.FETCH}
+    cargo = stored.cargo
     return {
         part.volume: (part.size_bytes or 0) + (cargo[part.volume].size_bytes or 0) * bool(cargo[part.volume].scratch)
         for part in stored.transfer.parts
@@ -293,7 +306,9 @@ def check_space(
     stored: StoredStackTransfer, sizes: Mapping[str, int], free: Mapping[str, int | Failure]
 ) -> tuple[list[str], list[str]]:
     """The shortages and the notes for scratch data of these `sizes`, by volume. `free` goes by node ID."""
-    needs, shortages, notes = Counter[tuple[str, str]](), list[str](), list[str]()
+    needs = Counter[tuple[str, str]]()
+    shortages: list[str] = []
+    notes: list[str] = []
     for part in (part for part in stored.transfer.parts if part.volume in sizes and part.node_id in free):
         needs[part.node_id, part.node] += round(sizes[part.volume] * HEADROOM)
     for (id, name), needed in needs.items():
@@ -317,7 +332,8 @@ def plan_view(
     stored: StoredStackTransfer, inner: TransferPlanView | None, notes: Sequence[str], losses: Sequence[str] = ()
 ) -> StackTransferPlanView:
     """`inner` is the plan of the transfer of the volumes. A backup's set has no ID before it starts."""
-    transfer, lines = stored.transfer, list[str]()
+    transfer = stored.transfer
+    lines: list[str] = []
     for step in stored.steps:
         if inner and step.kind is StackStep.VOLUMES:
             lines += inner.steps

@@ -26,7 +26,8 @@ def set_faults(
     stack: str, contents: StackContents, cluster: ClusterFacts, repositories: Collection[str]
 ) -> Iterator[Fault]:
     """The faults of the stack's policy and commands, with paths as in its file."""
-    policy, services = contents.backup, services_of(stack, cluster.specs)
+    policy = contents.backup
+    services = services_of(stack, cluster.specs)
     if policy is None:
         paths = (f"services.{service.name}.x-skep" for service in contents.services if service.options.commands)
         yield from (Fault("needs a backup policy of the stack", path) for path in paths)
@@ -54,8 +55,10 @@ def set_faults(
 def _command_faults(
     spec: WorkloadSpec, services: Mapping[str, WorkloadSpec], data: Membership
 ) -> Iterator[tuple[str, str]]:
-    options, mounted = origin_of(spec).options, {mount.source for mount in spec.mounts}
-    volume, key = options.dump_of, "dump" if options.dump else "verify"
+    options = origin_of(spec).options
+    mounted = {mount.source for mount in spec.mounts}
+    volume = options.dump_of
+    key = "dump" if options.dump else "verify"
     if spec.restart.once or spec.schedule:
         yield key, "needs a service that keeps running, but this one is a job"
     if not (volume or options.dump or options.load):
@@ -113,7 +116,8 @@ def promise_of(
 
 def set_notes(stack: str, promise: SetPromise, sizes: Mapping[str, int | None], now_s: float) -> Iterator[str]:
     """Describe the backups of a stack. `sizes` are those of its volumes, as far as they are known."""
-    policy, members = promise.policy, promise.data.members
+    policy = promise.policy
+    members = promise.data.members
     if members:
         when = due_text(policy.schedule, policy.timezone, f"skep stack backup {stack}", now_s)
         volumes = ", ".join(member.volume for member in members)
@@ -137,7 +141,8 @@ def set_notes(stack: str, promise: SetPromise, sizes: Mapping[str, int | None], 
 
 def _stop_notes(stack: str, promise: SetPromise, sizes: Mapping[str, int | None]) -> Iterator[str]:
     """A deploy's plan starts no job to measure a volume. Its estimate assumes that one node reads them all."""
-    stop_s, stopped = promise.policy.stop_deadline_s, (m.volume for m in promise.data.members if m.while_ == "stopped")
+    stop_s = promise.policy.stop_deadline_s
+    stopped = (m.volume for m in promise.data.members if m.while_ == "stopped")
     cargo = [Cargo(volume, size_bytes=sizes.get(volume)) for volume in stopped]
     stops = f"each backup stops {listing(list(promise.stops))}, for at most {duration_text(stop_s)}"
     if any(item.size_bytes is None for item in cargo):

@@ -52,7 +52,8 @@ def stack_problems(
 
 def failures(record: StackTransferRecord, kind: StackTransferKind) -> list[StackTransfer]:
     """The failures that no success has followed, newest first. The drill of an older set does not count as one."""
-    found, passed = [], list[StackTransfer]()
+    found = []
+    passed: list[StackTransfer] = []
     for transfer in (transfer for transfer in record.transfers if transfer.kind is kind):
         is_mended = any(kind is not DRILL or success.set_s >= transfer.set_s for success in passed)
         if transfer.state is TransferState.SUCCEEDED:
@@ -76,7 +77,9 @@ def _overdue_s(record: StackTransferRecord, kind: StackTransferKind, start: Sche
 def _problem(
     record: StackTransferRecord, cluster: str, kind: StackTransferKind, reason: str, cause: str
 ) -> ProblemView:
-    stack, good, proof = record.stack, record.last_good, record.last_proof
+    stack = record.stack
+    good = record.last_good
+    proof = record.last_proof
     standing = {
         BACKUP: f"; the last good one is from {time_text(good.set_s)}" if good else "; it has no good one",
         DRILL: f"; the last one that passed was at {time_text(proof.ended_s)}" if proof else "; none has passed",

@@ -42,7 +42,9 @@ def repeated(request: StackTransferRequest, document: StoredStackTransfers) -> S
 
 def with_transfer(document: StoredStackTransfers, new: StoredStackTransfer) -> StoredStackTransfers:
     """Add a transfer, and drop the oldest ones that have nothing left to remove."""
-    seen, kept, kind = Counter[object](), [], new.transfer.kind
+    seen = Counter[object]()
+    kept = []
+    kind = new.transfer.kind
     for stored in (new, *document.transfers):
         seen[sort := (stored.transfer.kind, stored.transfer.state)] += 1
         if seen[sort] <= KEPT or stored.is_unfinished:
@@ -52,7 +54,9 @@ def with_transfer(document: StoredStackTransfers, new: StoredStackTransfer) -> S
 
 def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) -> StoredStackTransfers:
     """Replace a transfer. Its success is noted in the same write."""
-    transfer, before, good = changed.transfer, document.named(changed.transfer.id), document.last_good
+    transfer = changed.transfer
+    before = document.named(changed.transfer.id)
+    good = document.last_good
     document = replace(document, transfers=tuple(changed if old is before else old for old in document.transfers))
     if not (before and before.transfer.is_active and transfer.state is TransferState.SUCCEEDED):
         return document
@@ -92,7 +96,8 @@ def known_sets(record: StackTransferRecord) -> list[SetView]:
 
 def with_proof(view: SetView, record: StackTransferRecord) -> SetView:
     """Add the result of the set's last drill. A failure takes an earlier proof back."""
-    own, verdicts = (StackTransferKind.DRILL, view.id, view.repository), (TransferState.SUCCEEDED, TransferState.FAILED)
+    own = (StackTransferKind.DRILL, view.id, view.repository)
+    verdicts = (TransferState.SUCCEEDED, TransferState.FAILED)
     for drill in record.transfers:
         if (drill.kind, drill.set_id, drill.repository) == own and drill.state in verdicts:
             return (

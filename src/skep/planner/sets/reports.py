@@ -42,7 +42,8 @@ def describe_step(stored: StoredStackTransfer, step: StoredStep, *, in_plan: boo
 
 def event_of(transfer: StackTransfer) -> tuple[str, str]:
     """The reason and message for its start or its end."""
-    state, reason = transfer.state, f"Stack{transfer.kind.title()}"
+    state = transfer.state
+    reason = f"Stack{transfer.kind.title()}"
     if transfer.is_active:
         why = f": {transfer.why}" if transfer.why else ""
         return f"{reason}Started", f"{subject_of(transfer)} was started by {transfer.who}{why}"

@@ -23,7 +23,9 @@ from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, Graph, is_in_place
 from skep.planner.sets.reports import describe_step
 from skep.planner.sets.sight import StackSight
 
-BACKUP, RESTORE, DRILL = StackTransferKind.BACKUP, StackTransferKind.RESTORE, StackTransferKind.DRILL
+BACKUP = StackTransferKind.BACKUP
+RESTORE = StackTransferKind.RESTORE
+DRILL = StackTransferKind.DRILL
 
 HEALTHY_S = 300.0
 """The longest wait for a database that should run, and does not."""
@@ -207,7 +209,8 @@ def _step_failed(stored: StoredStackTransfer, step: StoredStep, error: str, fact
 
 
 def _abort(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
-    inner, is_restore = facts.inner, stored.transfer.kind is RESTORE
+    inner = facts.inner
+    is_restore = stored.transfer.kind is RESTORE
     if inner and inner.transfer.is_active:
         return Wait(inner.transfer.message)
     stored, error = _done(_with_inner(stored, inner) if inner else stored, step), stored.transfer.error
@@ -241,7 +244,8 @@ def abandoned(stored: StoredStackTransfer, error: str, now_s: float) -> StoredSt
 
     Any of its steps may have run since.
     """
-    transfer, steps = stored.transfer, tuple(replace(step, state="aborted") for step in stored.steps)
+    transfer = stored.transfer
+    steps = tuple(replace(step, state="aborted") for step in stored.steps)
     stored = _with(stored, error=transfer.error or error, failed_step=transfer.failed_step or transfer.step, proof=None)
     return _ended(replace(stored, outcome=TransferState.FAILED, steps=steps), now_s)
 
@@ -260,7 +264,8 @@ def cleaned(stored: StoredStackTransfer, leftovers: str) -> StoredStackTransfer:
 
 
 def _begin(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
-    sight, transfer = facts.sight, stored.transfer
+    sight = facts.sight
+    transfer = stored.transfer
     assert sight is not None
     if transfer.kind is DRILL and facts.is_pruning:
         return Wait(f"waiting until repository {transfer.repository} is pruned")
@@ -296,7 +301,9 @@ def _earlier_writer(stored: StoredStackTransfer, others: Sequence[StoredStackTra
 
 def _hand_over(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
     """The last checks before the inner transfer starts."""
-    sight, transfer, refusal = facts.sight, stored.transfer, facts.jobs.get(step.number)
+    sight = facts.sight
+    transfer = stored.transfer
+    refusal = facts.jobs.get(step.number)
     assert sight is not None
     if refusal and isinstance(refusal.outcome, Failure):
         return _step_failed(stored, step, refusal.outcome.message, facts)
@@ -360,7 +367,8 @@ def _clean(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
 
 def _watch(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
     """A job that has vanished is not created again: a second load would add to the first."""
-    job, message = facts.jobs.get(step.number), describe_step(stored, step)
+    job = facts.jobs.get(step.number)
+    message = describe_step(stored, step)
     if job is None:
         removed = f"job {job_name(stored, step)} was removed"
         return _step_failed(stored, step, removed, facts) if step.state == "seen" else Wait(message, STALL_S)
@@ -386,7 +394,8 @@ def _after_success(stored: StoredStackTransfer, step: StoredStep, outcome: Outco
 
 
 def _after_failure(stored: StoredStackTransfer, step: StoredStep, failure: Failure, facts: Facts) -> Turn:
-    cause, again = failure.cause, replace(step, state="waiting", tries=step.tries + 1)
+    cause = failure.cause
+    again = replace(step, state="waiting", tries=step.tries + 1)
     is_first_write = step.kind is StackStep.SAVE and not stored.has_begun(StackStep.INIT, StackStep.VOLUMES)
     if cause is Cause.NO_REPOSITORY and is_first_write:
         init = StoredStep(len(stored.steps), StackStep.INIT, node=step.node)

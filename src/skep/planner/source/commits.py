@@ -55,9 +55,11 @@ def _held_removals(record: SourceRecord, commit: Commit, standings: Standings) -
 
 def assigned(syncs: Syncs, commit: Commit, standings: Standings, *, prune: bool, retries: bool) -> Syncs:
     """The work for the commit's stacks, and for those that it has removed."""
-    after, unknown = {}, StackSync(SyncState.PENDING, commit.info)
+    after = {}
+    unknown = StackSync(SyncState.PENDING, commit.info)
     for name in sorted({*commit.stacks, *commit.unreadable, *_own(syncs, standings)}):
-        old, stack = syncs.get(name, unknown), standings.get(name, ABSENT)
+        old = syncs.get(name, unknown)
+        stack = standings.get(name, ABSENT)
         new = replace(unknown, generation=stack.generation, uid=old.uid, undone=old.undone, commits=old.commits)
         if name in commit.stacks:
             new = replace(new, mark=commit.stacks[name].mark)

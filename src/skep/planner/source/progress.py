@@ -95,7 +95,8 @@ class Blocked:
 
 def next_requests(syncs: Syncs, standings: Standings, specs: Sequence[StackSpec]) -> list[tuple[str, ...]]:
     """The due stacks that wait for no maker of their networks, configs or secrets. A failed maker holds back none."""
-    needs, first = needs_of(specs), awaited_first(specs)
+    needs = needs_of(specs)
+    first = awaited_first(specs)
     due = {name for name in needs if syncs[name].state in DUE}
 
     def is_awaited(maker: str) -> bool:

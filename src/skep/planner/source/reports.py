@@ -125,7 +125,8 @@ def _own_problems(site: str, record: SourceRecord, now_s: float) -> Iterator[Pro
         attention = Attention.NEEDS_YOU if now_s - record.outage_s >= OUTAGE_S else Attention.UNDER_WAY
         yield replace(problem, attention=attention, error=record.outage, since_s=record.outage_s, next="skep retries")
     if record.commit and (error := record.refusal or hold_text(record.held)):
-        reason, cause = "CommitHeld" if record.held else "CommitRefused", f"{_short(record.commit.id)} changes no stack"
+        reason = "CommitHeld" if record.held else "CommitRefused"
+        cause = f"{_short(record.commit.id)} changes no stack"
         problem = _problem(site, reason, cause, "Push a correction.")
         yield replace(problem, id=f"{problem.id}/{record.commit.id}", error=error)
     if record.needs_install:
@@ -147,7 +148,8 @@ def _failure(site: str, record: SourceRecord, commit: str) -> ProblemView:
 
 
 def _stack_problem(site: str, name: str, sync: StackSync) -> ProblemView | None:
-    commit, remove = _short(sync.commit.id), f"skep stack rm {name}"
+    commit = _short(sync.commit.id)
+    remove = f"skep stack rm {name}"
     if sync.is_by_hand:
         advice = "That stays until a commit changes this stack."
         problem = _problem(site, "ChangedByHand", f"stack {name} was {sync.detail}", advice)

@@ -27,7 +27,8 @@ def changed_images(
     A service that joins a running stack counts if its image is new to the stack, as that of a migration may be.
     So does a completed job that returns, which it does only with another spec or image.
     """
-    images, specs = {spec.image for spec in stored.values()}, {spec.name: spec for spec in wanted}
+    images = {spec.image for spec in stored.values()}
+    specs = {spec.name: spec for spec in wanted}
     runs = any(plan.change != "created" for plan in plans)
 
     def is_changed(plan: ServicePlanView) -> bool:

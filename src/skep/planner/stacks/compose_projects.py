@@ -51,7 +51,8 @@ def _twins(new: Sequence[WorkloadSpec], containers: Sequence[Container]) -> list
 
 def _is_twin(container: Container, spec: WorkloadSpec) -> bool:
     """The same service of the same project, or one with the same name or image that has the same volume."""
-    origin, labels = origin_of(spec), container.labels
+    origin = origin_of(spec)
+    labels = container.labels
     if (labels[PROJECT_LABEL], labels.get(_SERVICE_LABEL)) == (origin.stack, origin.service):
         return True
     written = {(one.source, one.target.rstrip("/")) for one in spec.mounts if not one.read_only}

@@ -406,7 +406,8 @@ def wanted_count(facts: StackFacts) -> int:
 
 
 def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
-    ready, wanted = ready_count(facts, plan), wanted_count(facts)
+    ready = ready_count(facts, plan)
+    wanted = wanted_count(facts)
     reason = "ServicesReady" if ready == wanted else "ServicesNotReady"
     yield Condition(ConditionType.AVAILABLE, ready == wanted, reason, f"{ready} of {wanted} services")
     yield Condition(ConditionType.PROGRESSING, *_progress(facts, plan))
@@ -487,7 +488,8 @@ def deployed_elsewhere(facts: StackFacts) -> list[str]:
 
 def new_events(facts: StackFacts, plan: StackPlan) -> Iterator[EventText]:
     """The events of a plan that was carried out."""
-    generation, known = f"generation {facts.generation}", {(one.reason, one.message) for one in facts.conditions}
+    generation = f"generation {facts.generation}"
+    known = {(one.reason, one.message) for one in facts.conditions}
     if plan.remove and not facts.removed:
         yield EventText("Pruned", f"{generation}: removing {', '.join(plan.remove)}")
     if plan.deploy:

@@ -40,7 +40,8 @@ def _advice(check: UrlCheck, reply: UrlReply) -> str:
 
 def url_view(spec: WorkloadSpec, check: UrlCheck, watch: Watch) -> UrlView:
     """A reply says nothing about other settings than its own."""
-    view, last = UrlView(spec.name, without_query(check.url)), watch.last
+    view = UrlView(spec.name, without_query(check.url))
+    last = watch.last
     if last is None:
         return replace(view, state=watch.state)
     if last.check != check:
@@ -56,7 +57,7 @@ def url_view(spec: WorkloadSpec, check: UrlCheck, watch: Watch) -> UrlView:
 
 def url_problems(services: Iterable[tuple[str, str, UrlCheck, UrlRecord]]) -> Iterator[ProblemView]:
     """Takes the name, cluster, settings and record of each service. A shared certificate is reported once."""
-    certificates = set[tuple[str | None, float]]()
+    certificates: set[tuple[str | None, float]] = set()
     for name, cluster, check, record in services:
         if reply := record.failure:
             problem = _problem(name, cluster, "UrlFailing", f"{without_query(check.url)} does not answer")
@@ -70,7 +71,8 @@ def url_problems(services: Iterable[tuple[str, str, UrlCheck, UrlRecord]]) -> It
 
 
 def _problem(name: str, cluster: str, reason: str, cause: str) -> ProblemView:
-    id, command = f"workload/{name}/{reason}", f"skep workload describe {name}"
+    id = f"workload/{name}/{reason}"
+    command = f"skep workload describe {name}"
     return ProblemView(
         id, Attention.NEEDS_YOU, "workload", name, name, reason, cause, cluster, command=command, services=(name,)
     )

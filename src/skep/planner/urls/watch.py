@@ -16,10 +16,12 @@ PROXY_LAG_S = 20.0
 HARMLESS_S = 60.0
 """A disruption explains no failure if the URL still answered after this much of it. A stop takes a while to act."""
 
-INTERVAL_S, RETRY_S = 30.0, 5.0
+INTERVAL_S = 30.0
+RETRY_S = 5.0
 """The pause between probes, and the shorter one while a new failure lasts."""
 
-EXPIRY_SHARE, EXPIRY_MAX_S = 0.1, 14 * 86_400.0
+EXPIRY_SHARE = 0.1
+EXPIRY_MAX_S = 14 * 86_400.0
 """A certificate is about to expire in this last part of its life. Proxies renew with a seventh to a third left."""
 
 
@@ -103,7 +105,8 @@ def _answered(watch: Watch, probe: Probe) -> Watch:
 
 def _failed(watch: Watch, probe: Probe) -> Watch:
     """A problem is rewritten only for another status or fault, because a detail may differ with each probe."""
-    record, reply = watch.record, probe.reply
+    record = watch.record
+    reply = probe.reply
     causes = {state for id, state in probe.disruptions.items() if id not in record.harmless}
     if causes or probe.is_maintained:
         state = next((state for state in (UrlState.HALTED, UrlState.STOPPED) if state in causes), UrlState.FAILING)

@@ -56,7 +56,8 @@ def together(survey: Survey, volume: str) -> list[str]:
 
 def present_node(survey: Survey, site: VolumeSite, seen: Sightings) -> Node:
     """The node that has the volume. Raises RefusedError rather than guess."""
-    volume, pin = site.volume, site.pin
+    volume = site.volume
+    pin = site.pin
     if site.state is VolumeState.REMOTE or seen.remote:
         raise RefusedError(f"volume {volume} needs no pin: its data is not on a node's disk")
     if pin and pin.strayed_to:
@@ -82,7 +83,9 @@ def present_node(survey: Survey, site: VolumeSite, seen: Sightings) -> Node:
 def two_copies(site: VolumeSite) -> str:
     """The refusal for a volume that was left behind."""
     assert site.pin is not None
-    volume, old, new = site.volume, site.pin.node_name, site.pin.strayed_to
+    volume = site.volume
+    old = site.pin.node_name
+    new = site.pin.strayed_to
     return (
         f"volume {volume} has its earlier data on node {old}, and a newer copy on node {new}. Choose one: "
         f"`skep volume pin {volume} NODE --force`"
@@ -91,7 +94,8 @@ def two_copies(site: VolumeSite) -> str:
 
 def fresh_node(survey: Survey, site: VolumeSite, seen: Sightings) -> Node:
     """The node on which the services of a volume start anew. Its old node is left out, so that a group can take it."""
-    volume, data = site.volume, survey.data
+    volume = site.volume
+    data = survey.data
     if site.pin and site.pin.strayed_to:
         raise RefusedError(two_copies(site))
     if site.state is VolumeState.REMOTE:
@@ -120,7 +124,9 @@ def _names(nodes: Sequence[Node]) -> str:
 
 def copy_in_use(survey: Survey, site: VolumeSite, node: Node, *, is_known_old: bool) -> str:
     """Why the volume's copy on this node is not an old one, or ""."""
-    volume, pin, data = site.volume, site.pin, survey.data
+    volume = site.volume
+    pin = site.pin
+    data = survey.data
     if volume in volumes_on(node) or (pin and pin.node_id == node.id) or successor(data, site) == node:
         return f"the copy on node {node.name} is the one in use. To give the volume up, leave out --node"
     if pin and pin.strayed_to == node.name:
@@ -145,7 +151,9 @@ def loss(survey: Survey, site: VolumeSite, node: Node, seen: Sightings) -> str:
     """The data that the volume's services lose by a pin to this node, or "". UnavailableError if the node fails."""
     if not moves(site, node) or site.state is VolumeState.REMOTE:
         return ""
-    volume, name, is_empty = site.volume, node.name, node.id in seen.lacks
+    volume = site.volume
+    name = node.name
+    is_empty = node.id in seen.lacks
     behind = _behind(survey, site, node, seen)
     if not behind and node.id in seen.errors:
         raise UnavailableError(f"cannot look for volume {volume} on node {name}: {seen.errors[node.id]}")
@@ -167,7 +175,8 @@ def loss(survey: Survey, site: VolumeSite, node: Node, seen: Sightings) -> str:
 
 def _behind(survey: Survey, site: VolumeSite, node: Node, seen: Sightings) -> list[str]:
     """The other nodes that have data in use. If the place is open, a user who names a copy has made the choice."""
-    data, pin = survey.data, site.pin
+    data = survey.data
+    pin = site.pin
     is_open = site.node is None or (successor(data, site) == node and node.id not in seen.lacks)
     ids = set(seen.has) if node.id not in seen.has or site.state is VolumeState.SPLIT else set()
     if pin and not is_open and pin.node_id not in seen.lacks:
@@ -186,16 +195,19 @@ def to_constrain(survey: Survey, volumes: Sequence[str]) -> list[Service]:
 
 def would_rerun(data: SwarmData, service: Service, volumes: Sequence[str]) -> bool:
     """Whether the constraints of these volumes would run a job again."""
-    spec, tasks = with_pins(service.spec, volumes), data.tasks_of(service)
+    spec = with_pins(service.spec, volumes)
+    tasks = data.tasks_of(service)
     return guarded(service, tasks, spec, STORED_LOGIN, may_rerun=False) is None
 
 
 def require_settled(service: Service) -> None:
     """Any update cancels Swarm's rollback of a failing one, and erases the record of a failed one."""
     if not is_settled(service):
-        state, way = "has an unfinished rollout", "Wait for its end"
+        state = "has an unfinished rollout"
+        way = "Wait for its end"
         if not is_updating(service):
-            state, way = "has a failed rollout", "Roll it back, or deploy a working release, which pins it too"
+            state = "has a failed rollout"
+            way = "Roll it back, or deploy a working release, which pins it too"
         raise RefusedError(f"service {service.name} {state}, which a pin would interrupt. {way}")
 
 

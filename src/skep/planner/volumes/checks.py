@@ -55,7 +55,8 @@ def writer_of(spec: WorkloadSpec) -> Writer:
 
 def live_writer(service: Service, tasks: Sequence[Task]) -> Writer:
     """Like `writer_of`, for a service that skep may not manage. An unfinished update may return to its old mounts."""
-    spec, container = service.spec, object_at(service.spec, "TaskTemplate", "ContainerSpec")
+    spec = service.spec
+    container = object_at(service.spec, "TaskTemplate", "ContainerSpec")
     is_once = is_job(spec) or value_at(spec, "TaskTemplate", "RestartPolicy", "Condition") == "none"
     earlier = written_mounts(replace(service, spec=service.previous_spec or {})) if is_updating(service) else []
     mounts = [*written_mounts(service), *earlier] if is_once or replicas_of(spec) else []
@@ -152,7 +153,8 @@ def pin_faults(spec: WorkloadSpec, before: WorkloadSpec | None, sites: Mapping[s
 
 def unpinned_data(spec: WorkloadSpec, pinned: Collection[str]) -> Iterator[str]:
     """Warn about data on a Swarm that no pin protects. `pinned` are the volumes whose constraint the service gets."""
-    mounts, name = data_mounts(spec), spec.name
+    mounts = data_mounts(spec)
+    name = spec.name
     local = [one.source for one in mounts if is_local(one)]
     is_several = spec.mode == "global" or spec.count > 1
     if is_several and (shared := [one for one in local if one in pinned and spec.mode != "global"]):

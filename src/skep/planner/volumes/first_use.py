@@ -45,7 +45,8 @@ def known_search(new: NewVolume, document: StoredTransfers) -> BackupSearch | No
 
 def held_pins(new: NewVolume, search: BackupSearch | None, kept: tuple[str, ...]) -> ServicePins:
     """The pins of a service that waits for the search, or for a user's answer to its result."""
-    volume, node = new.volume, new.node.name
+    volume = new.volume
+    node = new.node.name
     if search is None:
         return ServicePins(kept, hold=f"looking for backups of the new volume {volume} in repository {new.repository}")
     start = "start all its new volumes empty" if kept[1:] else "start empty"
@@ -78,7 +79,8 @@ def without_error(document: StoredTransfers) -> StoredTransfers:
 
 def unread_warning(document: StoredTransfers) -> VolumeTrouble | None:
     """The warning after a failed search, until a transfer has succeeded. A restore names the earlier backups too."""
-    search, volume = document.search, document.volume
+    search = document.search
+    volume = document.volume
     if not (search and search.error) or any(s.transfer.state is TransferState.SUCCEEDED for s in document.transfers):
         return None
     advice = "It has started empty. If it had data before, restore that. Its first backup ends this warning."

@@ -80,10 +80,12 @@ def pinned_by(spec: WorkloadSpec) -> tuple[str, ...]:
 
 def linked(volume: str, specs: Sequence[WorkloadSpec]) -> tuple[frozenset[str], list[WorkloadSpec]]:
     """The volumes and workloads that must share this volume's node, also by way of other volumes."""
-    volumes, left = {volume}, [one for one in specs if one.mode == "replicated"]
+    volumes = {volume}
+    left = [one for one in specs if one.mode == "replicated"]
     sharers: list[WorkloadSpec] = []
     while joining := [one for one in left if volumes.intersection(kept_volumes(one))]:
-        sharers, left = sharers + joining, [one for one in left if one not in joining]
+        sharers = sharers + joining
+        left = [one for one in left if one not in joining]
         volumes.update(*map(kept_volumes, joining))
     return frozenset(volumes), sharers
 
@@ -238,7 +240,8 @@ def start_empty(volume: str) -> str:
 
 
 def _absent(site: VolumeSite) -> VolumeTrouble | None:
-    volume, node = site.volume, site.node
+    volume = site.volume
+    node = site.node
     waits = f"waits for volume {volume} on node {site.pin.node_name}" if site.pin else f"waits for volume {volume}"
     elsewhere = f"restore a backup if there is one, or {start_empty(volume)}"
     if node is None:
@@ -260,7 +263,9 @@ def _absent(site: VolumeSite) -> VolumeTrouble | None:
 
 def _left_behind(spec: WorkloadSpec, site: VolumeSite) -> VolumeTrouble:
     assert site.pin is not None
-    volume, old, new = site.volume, site.pin.node_name, site.pin.strayed_to
+    volume = site.volume
+    old = site.pin.node_name
+    new = site.pin.strayed_to
     who = "" if site.pin.strayed_by in ("", spec.name) else f"{site.pin.strayed_by} "
     return VolumeTrouble(
         ConditionType.UNPINNED,

@@ -68,7 +68,8 @@ def is_disposable(mounts: Iterable[Mount], path: str) -> bool:
 
 def live_containers(swarm: SwarmData, specs: Iterable[WorkloadSpec]) -> list[LiveContainer]:
     """Runs and jobs are left out, since they end by themselves. A task is `starting` until it is healthy."""
-    declared, nodes = {spec.name: spec.mounts for spec in specs}, {n.id: n for n in swarm.nodes if n.state != "down"}
+    declared = {spec.name: spec.mounts for spec in specs}
+    nodes = {n.id: n for n in swarm.nodes if n.state != "down"}
     lasting = (
         s for s in swarm.services if not ({RUN_LABEL, PROBE_LABEL, HELPER_LABEL} & {*s.labels} or is_job(s.spec))
     )
@@ -111,13 +112,16 @@ class UnsavedFiles:
     @property
     def remedy(self) -> str:
         """How to save the files, the mount to add, and how to declare them disposable."""
-        container, stack = self.container, self.container.service.labels.get(NAMESPACE_LABEL)
+        container = self.container
+        stack = self.container.service.labels.get(NAMESPACE_LABEL)
         name = re.sub(r"[^a-zA-Z0-9_.-]+", "-", f"{self.service}-{posixpath.basename(self.path)}")
         copy = shlex.join(["docker", "cp", "-a", f"{container.id[:12]}:{self.path}", name])
         if stack:
-            mount, mark = f"{name.removeprefix(f'{stack}_')}:{self.path}", "x-skep: {disposable: true}"
+            mount = f"{name.removeprefix(f'{stack}_')}:{self.path}"
+            mark = "x-skep: {disposable: true}"
         else:
-            mount, mark = f"{{Type: volume, Source: {name}, Target: {self.path}}}", "Disposable: true"
+            mount = f"{{Type: volume, Source: {name}, Target: {self.path}}}"
+            mark = "Disposable: true"
         return (
             f"first save them, with `{copy}` on node {container.node.name} or as a database's dump. Then add the mount "
             f"`{mount}`, and put them back. If they may be lost, add that mount, and give its volume `{mark}`"

@@ -52,7 +52,8 @@ def _differences(volume: Volume, wanted: Settings) -> Iterator[FieldView]:
     live = _settings(volume.driver, volume.options)
     if live.driver != wanted.driver:
         yield FieldView("driver", "changed", live.driver, wanted.driver)
-    old, new = dict(live.options), dict(wanted.options)
+    old = dict(live.options)
+    new = dict(wanted.options)
     for name in sorted({*old, *new}) if old or live.driver == "local" else ():
         if old.get(name) != new.get(name):
             change = "added" if name not in old else "removed" if name not in new else "changed"

@@ -40,7 +40,8 @@ def sites(data: SwarmData, disposable: Collection[str] = ()) -> tuple[VolumeSite
 
 def site_of(data: SwarmData, volume: str) -> VolumeSite:
     """Where a volume lives. Its `pin` is what the store should say."""
-    users, pin = data.users(volume), _pin(data, volume)
+    users = data.users(volume)
+    pin = _pin(data, volume)
     node = data.node(pin.node_id) if pin else None
     unpinned = [one for one in users if is_single(one.spec) and volume not in pins_of(one.spec)]
     if pin and not (pin.exempt or pin.strayed_to):
@@ -97,7 +98,8 @@ def _last_node(data: SwarmData, service: Service) -> Node | None:
 
 
 def _state(data: SwarmData, site: VolumeSite) -> VolumeState:
-    pin, node = site.pin, site.node
+    pin = site.pin
+    node = site.node
     if pin is None:
         return VolumeState.LOST if _is_constrained(data, site.volume) else VolumeState.UNKNOWN
     labelled = [one for one in data.nodes if site.volume in volumes_on(one) and one.state != "down"]

@@ -128,7 +128,10 @@ class Account:
         self, name: str, arguments: Mapping[str, str], clock: Clock, timeout_s: float = CALL_TIMEOUT_S
     ) -> None:
         """`arguments` are the driver's. `timeout_s` includes time in the queue."""
-        self.name, self._arguments, self._clock, self._timeout_s = name, arguments, clock, timeout_s
+        self.name = name
+        self._arguments = arguments
+        self._clock = clock
+        self._timeout_s = timeout_s
         self._secrets = {
             text for field, text in arguments.items() if len(text) >= SECRET_CHARS_MIN and _SECRET.search(field)
         }

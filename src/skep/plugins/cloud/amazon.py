@@ -123,7 +123,9 @@ def _disks(images: list[Any], given: list[Options]) -> list[Options]:
 
 
 def _tag_disks(request: dict[str, Any]) -> None:
-    params, first, second = request["params"], "TagSpecification.1.", "TagSpecification.2."
+    params = request["params"]
+    first = "TagSpecification.1."
+    second = "TagSpecification.2."
     params |= {name.replace(first, second): value for name, value in params.items() if name.startswith(first)}
     params[f"{second}ResourceType"] = "volume"
 

@@ -79,7 +79,8 @@ class Azure(Provider):
         size = self._choice("size", order.size, partial(driver.list_sizes, location), location.id)
         tags = {**order.options.get("ex_tags", {}), **order.tags}
         options = order.options | {"ex_tags": tags, "ex_customdata": "", "ex_use_managed_disks": True}
-        image, key = driver.get_image(order.image, location), NodeAuthSSHKey(order.authorized_key)
+        image = driver.get_image(order.image, location)
+        key = NodeAuthSSHKey(order.authorized_key)
         with amended(driver, partial(_complete, tags, order.user_data("ex_customdata"))):
             return _machine(driver.create_node(order.name, size, image, key, location=location, **options).extra, {})
 
@@ -105,7 +106,8 @@ def _items(driver: Driver, kind: str, **params: str) -> Iterator[Any]:
         page = driver.connection.request(path, params=params).object
         yield from page["value"]
         link = urlsplit(page.get("nextLink") or "")
-        path, params = link.path, params | dict(parse_qsl(link.query))
+        path = link.path
+        params = params | dict(parse_qsl(link.query))
 
 
 def _complete(tags: Mapping[str, str], user_data: str, request: dict[str, Any]) -> None:

@@ -112,7 +112,8 @@ def _own_disks(labels: Mapping[str, str], request: dict[str, Any]) -> None:
 
 
 def _machine(item: Mapping[str, Any]) -> Resource:
-    tags, life = unpacked(item.get("labels") or {}), _LIVES.get(item["status"], Life.PENDING)
+    tags = unpacked(item.get("labels") or {})
+    life = _LIVES.get(item["status"], Life.PENDING)
     interfaces = item.get("networkInterfaces", ())
     public = [access["natIP"] for one in interfaces for access in one.get("accessConfigs", ()) if "natIP" in access]
     private = [one["networkIP"] for one in interfaces if "networkIP" in one]

@@ -30,7 +30,8 @@ from skep.specs.validation import RawProperties, read
 from skep.system.logs import log
 
 LOGICAL_ID_TAG = "LogicalID"
-DETACHED_TAG, KIND_TAG = "skep.detached", "skep.kind"
+DETACHED_TAG = "skep.detached"
+KIND_TAG = "skep.kind"
 """A listing for `skep.detached=true` returns the disks and interfaces without a machine, each with its kind."""
 
 LAG_S = 600.0
@@ -149,7 +150,8 @@ class _Cloud:
     """The machines of one account. IDs are compared in lower case, because Azure varies their spelling."""
 
     def __init__(self, account: Account, clock: Clock) -> None:
-        self.account, self._clock = account, clock
+        self.account = account
+        self._clock = clock
         self._recent: dict[str, _RecentChange] = {}
         self._name_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         """Locks that serialise create calls for the same machine name."""
@@ -241,7 +243,8 @@ class _Cloud:
 
         If listing or destroying fails, the machine stays cached, so that it is not created twice.
         """
-        is_first, now_s = location not in self._listable, self._clock.monotonic_s()
+        is_first = location not in self._listable
+        now_s = self._clock.monotonic_s()
         self._recent[made.id.lower()] = _RecentChange(math.inf if is_first else now_s + LAG_S, made)
         while (listed := (await self._listed()).get(made.id.lower())) is None:
             if await self._paused(now_s + LISTED_WITHIN_S):

@@ -20,8 +20,11 @@ MACHINE_TAG = "skep.machine"
 ADDRESS_TYPE_TAG = "skep.address-type"
 """Holds the spec's AddressType, if it has one. A listing gets no spec."""
 
-PUBLIC, PRIVATE = "public", "private"
-MACHINE, DISK, INTERFACE = "machine", "disk", "network interface"
+PUBLIC = "public"
+PRIVATE = "private"
+MACHINE = "machine"
+DISK = "disk"
+INTERFACE = "network interface"
 
 CHOICES_SHOWN_MAX = 20
 

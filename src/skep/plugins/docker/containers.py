@@ -229,7 +229,10 @@ class EngineEndpoints:
     """
 
     def __init__(self, engine: Engine, engines: Engines, state_dir: Path, clock: Clock) -> None:
-        self._engine, self._engines, self._state_dir, self._clock = engine, engines, state_dir, clock
+        self._engine = engine
+        self._engines = engines
+        self._state_dir = state_dir
+        self._clock = clock
         self._sockets: dict[str, tuple[int, int]] = {}
         """Stamps of the sockets that accepted a connection, by machine."""
         self._detached: dict[str, str] = {}
@@ -414,7 +417,8 @@ class Containers:
         return True
 
     async def _create(self, machine: Machine, folder: Folder, *, privileged: bool) -> None:
-        version = self._cgroup_version = self._cgroup_version or (await self._engine.info()).cgroup_version
+        version = self._cgroup_version or (await self._engine.info()).cgroup_version
+        self._cgroup_version = version
         body = container_body(machine, self._controller, str(folder.path), version, privileged=privileged)
         try:
             await self._engine.create_container(machine.name, body)

@@ -129,7 +129,8 @@ class DockerInstances:
             raise InvalidError(faults)
 
     async def addresses(self, properties: RawJson) -> Mapping[str, str]:
-        network, machines = self._wanted(properties).network.name, (await self._machines()).values()
+        network = self._wanted(properties).network.name
+        machines = (await self._machines()).values()
         return {m.address: m.tags[GROUP_TAG] for m in machines if m.network == network and GROUP_TAG in m.tags}
 
     def clash(self, properties: RawJson, other: RawJson) -> str:
@@ -281,7 +282,8 @@ class DockerInstances:
         Return `container NAME`, `volume NAME` or `network NAME` for each removal.
         """
         ours = {CONTROLLER_LABEL: self._controller}
-        containers, volumes = await self._engine.containers(ours), await self._engine.volumes(ours)
+        containers = await self._engine.containers(ours)
+        volumes = await self._engine.volumes(ours)
         await asyncio.gather(*(self._engine.remove_container(container.id) for container in containers))
         await asyncio.gather(*(self._engine.remove_volume(volume.name) for volume in volumes))
         networks = await self._networks.remove_all()
@@ -323,7 +325,8 @@ class DockerInstances:
         return self._endpoints.url(instance) if self._folder(instance).path.is_dir() else None
 
     async def outdated_images(self, instance: str, images: Sequence[str]) -> Sequence[str]:
-        host, held = await _held(self._engine, images), await _held(self._endpoints.inner(instance), images)
+        host = await _held(self._engine, images)
+        held = await _held(self._endpoints.inner(instance), images)
         stale = [*self._stale(instance, images, host, held), *await self._donors(images, {**host, **held})]
         return [
             image for image in images if image in stale or (normal(image) in host and self._lacks_alias(image, held))

@@ -122,7 +122,8 @@ class ComboFlavor:
         found = self._joins(properties)
         if found is None or not can(found[0], UpdatesInPlace):
             return properties
-        own, lasting = _decoded(found[1]), _decoded(found[0].lasting(found[1]))
+        own = _decoded(found[1])
+        lasting = _decoded(found[0].lasting(found[1]))
         swapped = json.loads(
             properties.decode(errors="replace"), object_hook=lambda one: lasting if one == own else one
         )
@@ -184,7 +185,8 @@ def _merge_attachments(before: InstanceSpec, made: InstanceSpec) -> tuple[Attach
 def _merge_health(first: MemberHealth, second: MemberHealth) -> MemberHealth:
     worse = second if first.health is Health.HEALTHY else first
     detail = "; ".join(filter(None, (first.detail, second.detail))) if worse.health is Health.HEALTHY else worse.detail
-    leader, dropped = first.leader or second.leader, first.dropped or second.dropped
+    leader = first.leader or second.leader
+    dropped = first.dropped or second.dropped
     return MemberHealth(worse.health, leader, detail, dropped, first.node or second.node, first.drift + second.drift)
 
 

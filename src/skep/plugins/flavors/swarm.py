@@ -206,7 +206,8 @@ class SwarmFlavor:
             async with self._reading[swarm]:
                 reading = self._readings.get(swarm)
                 if reading is None or not self._is_recent(reading):
-                    reading = self._readings[swarm] = await self._read(wanted, instances)
+                    reading = await self._read(wanted, instances)
+                    self._readings[swarm] = reading
         if isinstance(reading.outcome, SkepError):
             raise reading.outcome
         return reading.outcome
@@ -226,7 +227,8 @@ class SwarmFlavor:
         self, wanted: SwarmProperties, tags: Mapping[str, str], instances: Sequence[InstanceDescription] = ()
     ) -> Sequence[Node]:
         """Raise NotReadyError if the cluster was never initialised, or UnavailableError if it is unreachable."""
-        clusters, name = self._clusters_for(wanted), self._name(wanted, tags)
+        clusters = self._clusters_for(wanted)
+        name = self._name(wanted, tags)
         timeout_s = self._timeouts_s.pop(name, LIST_TIMEOUT_S)
         limit_s = timeout_s * (STOPPED_TIMEOUT_FACTOR if any(one.life is Life.STOPPED for one in instances) else 1.0)
         try:
@@ -250,9 +252,11 @@ class SwarmFlavor:
         wanted = read_swarm(properties, self._lenient)
         nodes = await self._nodes(wanted, {GROUP_TAG: group}, instances)
         founder = wanted.role is Role.MANAGER and not isinstance(self._clusters_for(wanted), HostCluster)
-        name, now_s = self._name(wanted, {GROUP_TAG: group}), self._clock.monotonic_s()
+        name = self._name(wanted, {GROUP_TAG: group})
+        now_s = self._clock.monotonic_s()
         self._readings[wanted.host, name] = _Reading(NodeIndex(nodes), now_s, instances)
-        silent = self._silent[name] = silent_since(nodes, self._silent.get(name, {}), now_s)
+        silent = silent_since(nodes, self._silent.get(name, {}), now_s)
+        self._silent[name] = silent
         stillborn = {node for node, since_s in silent.items() if now_s - since_s >= REPORT_S}
         return list(strays_of(group, instances, nodes, removed=removed, founder=founder, stillborn=stillborn))
 
@@ -262,7 +266,8 @@ class SwarmFlavor:
         if request.cluster_ends:
             return
         wanted = read_swarm(properties, self._lenient)
-        clusters, name = self._clusters_for(wanted), self._name(wanted, instance.tags)
+        clusters = self._clusters_for(wanted)
+        name = self._name(wanted, instance.tags)
         if isinstance(clusters, HostCluster) and not wanted.host and await clusters.ends_with(instance):
             clusters.forget()
             return

@@ -339,7 +339,8 @@ address_in() {
 def _init_or_join(way: JoinTarget) -> str:
     """The engine finds the address of an interface itself, but not that of a subnet."""
     address = way.advertise or (way.logical_id if way.logical_id and is_address(way.logical_id) else "")
-    word, search = shlex.quote(address), ""
+    word = shlex.quote(address)
+    search = ""
     if "/" in address:
         word, search = '"${address:-}"', f"{_ADDRESS_IN}joined || address=$(address_in {word})\n"
     if not way.managers:

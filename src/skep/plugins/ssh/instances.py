@@ -37,7 +37,10 @@ class SshInstances:
 
     def __init__(self, ssh: Ssh, engines: Engines, clock: Clock, *, is_installed: bool = False) -> None:
         """In an installation, `User` and `Hosts` are the laptop's. The server's own ssh config knows each address."""
-        self._ssh, self._engines, self._clock, self._is_installed = ssh, engines, clock, is_installed
+        self._ssh = ssh
+        self._engines = engines
+        self._clock = clock
+        self._is_installed = is_installed
 
     async def validate(self, properties: RawJson) -> None:
         _read(properties)

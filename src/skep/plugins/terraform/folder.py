@@ -18,7 +18,8 @@ from skep.ports import Clock
 from skep.system.files import try_lock, write_atomically
 from skep.system.logs import log
 
-_SUFFIX, _GOING = ".tf.json", ".tf.json.going"
+_SUFFIX = ".tf.json"
+_GOING = ".tf.json.going"
 NAME = re.compile(r"instance-[A-Za-z0-9_-]+")
 _READ = re.compile(r".*\.(tf|tofu)(\.json)?|.*\.tfvars(\.json)?|\.terraform.*|terraform\.tfstate.*|\.skep-terraform")
 """Files that Terraform reads and may run, including the folder with skep's plans."""
@@ -65,7 +66,8 @@ class TerraformFolder:
             entries = []
         except OSError as error:
             raise UnavailableError(f"could not list the machines in {self.path}: {error.strerror}") from error
-        before, self._known = self._known, {}
+        before = self._known
+        self._known = {}
         for entry in entries:
             if _is_machine(entry.name):
                 name = entry.name.removesuffix(_GOING).removesuffix(_SUFFIX)
@@ -79,7 +81,8 @@ class TerraformFolder:
         for suffix in (_SUFFIX, _GOING):
             file = f"{name}{suffix}"
             with suppress(FileNotFoundError):
-                known = self._known[file] = self._current(name, self.path / file, self._known.get(file))
+                known = self._current(name, self.path / file, self._known.get(file))
+                self._known[file] = known
                 if known.kept is not None:
                     return known.kept
         return None
@@ -259,7 +262,8 @@ def _is_open_to_group(status: os.stat_result) -> bool:
     if not status.st_mode & stat.S_IWGRP:
         return False
     with suppress(KeyError):
-        group, user = grp.getgrgid(status.st_gid), pwd.getpwuid(os.geteuid())
+        group = grp.getgrgid(status.st_gid)
+        user = pwd.getpwuid(os.geteuid())
         return group.gr_name != user.pw_name or bool(set(group.gr_mem) - {user.pw_name})
     return True
 

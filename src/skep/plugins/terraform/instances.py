@@ -71,7 +71,9 @@ class Batches:
     """Carries out jobs in one folder."""
 
     def __init__(self, folder: TerraformFolder, program: TerraformProgram, state: TerraformState) -> None:
-        self._folder, self._program, self._state = folder, program, state
+        self._folder = folder
+        self._program = program
+        self._state = state
 
     async def carry_out(self, jobs: Sequence[Job]) -> Answers:
         """Run the jobs under the folder's lock and return each result. A raised SkepError applies to all jobs."""
@@ -282,7 +284,8 @@ class TerraformInstances:
         The folder is a root module. It may contain the user's providers, backend and networks.
         """
         self._lenient = lenient
-        self._folder, self._clock = TerraformFolder(folder, clock), clock
+        self._folder = TerraformFolder(folder, clock)
+        self._clock = clock
         commands = TerraformProgram(program, folder, environ, timeouts)
         self._state = TerraformState(commands, self._folder, clock)
         self._batches = Batches(self._folder, commands, self._state)
@@ -314,7 +317,8 @@ class TerraformInstances:
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
         """List machines from the files and the state, without waiting for a running apply."""
-        kept, states = self._folder.machines(), await self._state.read()
+        kept = self._folder.machines()
+        states = await self._state.read()
         self._failures = {name: text for name, text in self._failures.items() if name in kept}
         found = [self._description(item, states.get(item.machine.address)) for item in kept.values()]
         found += [
@@ -349,7 +353,8 @@ class TerraformInstances:
 
     async def _finished(self) -> bool:
         """Resume unfinished operations, and return whether all succeeded."""
-        kept, states = self._folder.machines(), await self._state.read()
+        kept = self._folder.machines()
+        states = await self._state.read()
         undone = [name for name, item in kept.items() if name not in self._last and _is_unfinished(item, states)]
         answers = await asyncio.gather(
             *(self._submit(Job(Act.FINISH, name)) for name in undone), return_exceptions=True
@@ -362,7 +367,8 @@ class TerraformInstances:
         """Queue a job and wait for it. A repeat of the machine's latest job shares that job's result."""
         asked = self._last.get(job.name)
         if asked is None or asked.job.act is not job.act:
-            asked = self._last[job.name] = _QueuedJob(job, asyncio.get_running_loop().create_future())
+            asked = _QueuedJob(job, asyncio.get_running_loop().create_future())
+            self._last[job.name] = asked
             asked.done.add_done_callback(lambda done: done.cancelled() or done.exception())
             self._waiting.append(asked)
         if self._worker is None:

@@ -148,7 +148,9 @@ class TerraformProgram:
     """Runs commands in one folder. Their files are private to the user, because the state contains Init scripts."""
 
     def __init__(self, program: str, folder: Path, environ: Mapping[str, str], timeouts: Timeouts) -> None:
-        self._program, self._folder, self._environ = program, folder, environment(environ)
+        self._program = program
+        self._folder = folder
+        self._environ = environment(environ)
         self._timeouts = timeouts
         self.data_folder = folder / (environ.get("TF_DATA_DIR") or ".terraform")
         """Holds the backend's settings and the selected workspace."""
@@ -324,7 +326,9 @@ class TerraformState:
     """Cache of one folder's state, reread only when it may have changed."""
 
     def __init__(self, program: TerraformProgram, folder: TerraformFolder, clock: Clock) -> None:
-        self._program, self._folder, self._clock = program, folder, clock
+        self._program = program
+        self._folder = folder
+        self._clock = clock
         self._reading = asyncio.Lock()
         self._seen: dict[str, InState] = {}
         self._mark: Mark | None = None
@@ -344,9 +348,11 @@ class TerraformState:
     async def _current(self) -> States:
         async with self._reading:
             if not self._is_current():
-                mark, now_s = self._current_mark(), self._clock.monotonic_s()
+                mark = self._current_mark()
+                now_s = self._clock.monotonic_s()
                 self._seen = await self._pulled()
-                self._mark, self._seen_s = mark, now_s
+                self._mark = mark
+                self._seen_s = now_s
         return self._seen
 
     async def _initialised(self, lock: int) -> States:

@@ -15,7 +15,8 @@ from skep.model.machine import InstanceSpec
 from skep.plugins.cloud.tags import labelled, readable, unpacked
 from skep.plugins.registry import GROUP_TAG
 
-LOGICAL_ID_TAG, NAME_TAG = "LogicalID", "Name"
+LOGICAL_ID_TAG = "LogicalID"
+NAME_TAG = "Name"
 
 Fields = dict[str, msgspec.Raw]
 """An object whose values stay as they were written."""
@@ -132,7 +133,8 @@ _ADDRESSES: Mapping[str, tuple[str, ...]] = {
 
 def encoded(name: str, wanted: Wanted, spec: InstanceSpec) -> bytes:
     """Return a machine's file. Raise RejectedError if Init or tags cannot be added to the user's properties."""
-    kind, value = KINDS.get(wanted.type), dict(wanted.value)
+    kind = KINDS.get(wanted.type)
+    value = dict(wanted.value)
     tags = _all_tags(name, spec)
     note: dict[str, object] = {"Tags": dict(spec.tags), "LogicalID": spec.logical_id}
     if kind is not None:
@@ -219,7 +221,8 @@ def _get(value: Mapping[str, msgspec.Raw], path: tuple[str, ...]) -> msgspec.Raw
 
 def _set(value: Fields, path: tuple[str, ...], change: Callable[[msgspec.Raw | None], msgspec.Raw]) -> None:
     """Change the value at the path, creating missing objects. A block may be a list of one object."""
-    name, raw = path[0], value.get(path[0])
+    name = path[0]
+    raw = value.get(path[0])
     if len(path) == 1:
         value[name] = change(raw)
         return

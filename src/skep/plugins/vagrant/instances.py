@@ -202,9 +202,8 @@ class VagrantInstances:
 
     def _remove_later(self, name: str, pauses_s: Sequence[float]) -> None:
         if name not in self._removals:
-            task = self._removals[name] = asyncio.create_task(
-                self._retry_removal(name, pauses_s), name=f"remove {name}"
-            )
+            task = asyncio.create_task(self._retry_removal(name, pauses_s), name=f"remove {name}")
+            self._removals[name] = task
             task.add_done_callback(lambda _: self._removals.pop(name, None))
 
     async def _retry_removal(self, name: str, pauses_s: Sequence[float]) -> None:

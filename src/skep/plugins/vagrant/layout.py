@@ -26,7 +26,8 @@ from skep.system.files import try_lock, write_atomically
 
 # --- Properties and Vagrantfile
 
-CPUS, MEMORY_MIB = 2, 512
+CPUS = 2
+MEMORY_MIB = 512
 """InfraKit's defaults (infrakit-compat.md 5.1)."""
 
 SIZED = ("virtualbox", "libvirt", "parallels", "hyperv")
@@ -168,7 +169,10 @@ def removal_vagrantfile(machines: Iterable[str]) -> str:
 
 # --- Machine folders
 
-BOOT, TAGS, IP, VAGRANTFILE = "boot.sh", "tags", "ip", "Vagrantfile"
+BOOT = "boot.sh"
+TAGS = "tags"
+IP = "ip"
+VAGRANTFILE = "Vagrantfile"
 LOG = "vagrant.log"
 """Vagrant's output. It is removed with the machine."""
 

@@ -43,7 +43,8 @@ nothing. `destroy` runs even if recording fails, as on a full disk.
 """
 
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-_STATE, _START = 0, 19
+_STATE = 0
+_START = 19
 """Indexes of /proc/PID/stat fields after the name (proc(5): 3 and 22)."""
 
 
@@ -73,7 +74,8 @@ def forget(folder: Path) -> None:
 def _parsed(text: str) -> _Process | None:
     """Return None for an incomplete record, which means that `vagrant up` never started."""
     head, _, rest = text.rpartition(")")
-    words, fields = head.split(maxsplit=2), rest.split()
+    words = head.split(maxsplit=2)
+    fields = rest.split()
     if len(words) < 3 or not words[1].isdecimal() or len(fields) <= _START:
         return None
     return _Process(words[0], int(words[1]), fields[_START])
@@ -109,7 +111,8 @@ STOP_WITHIN_S = 5.0
 POLL_S = 0.05
 """Poll interval for an orphaned Vagrant, whose exit sends no notification."""
 
-NOTES, CHECKPOINT = "VAGRANT_DOTFILE_PATH", "VAGRANT_CHECKPOINT_DISABLE"
+NOTES = "VAGRANT_DOTFILE_PATH"
+CHECKPOINT = "VAGRANT_CHECKPOINT_DISABLE"
 
 TAIL_BYTES = 16 * 1024
 TAIL_LINES = 15
@@ -127,7 +130,8 @@ _ECHO = re.compile(r"^(?:\s*[\w.-]+: )?\s*\++ ")
 LINE_MIN = 8
 """Minimum length of a script line to filter from the output. Shorter lines would match any text."""
 
-LIST_ADDRESSES, ADDRESSES = "PATH=$PATH:/sbin ip -o -4 address show scope global", "addresses"
+LIST_ADDRESSES = "PATH=$PATH:/sbin ip -o -4 address show scope global"
+ADDRESSES = "addresses"
 """The command, and the file in the machine's folder that gets its output."""
 _ADDRESS = re.compile(r"^\d+: (?!docker|br-)(\S+)\s+inet ([\d.]+)/", re.MULTILINE)
 
@@ -148,8 +152,11 @@ class Vagrant:
         environ: Mapping[str, str] = os.environ,
         stop_within_s: float = STOP_WITHIN_S,
     ) -> None:
-        self._program, self._environ, self._stop_within_s = program, environ, stop_within_s
-        self._up_slots, self._destroy_slots = asyncio.Semaphore(simultaneous), asyncio.Semaphore(simultaneous)
+        self._program = program
+        self._environ = environ
+        self._stop_within_s = stop_within_s
+        self._up_slots = asyncio.Semaphore(simultaneous)
+        self._destroy_slots = asyncio.Semaphore(simultaneous)
         self._stops: set[asyncio.Task[None]] = set()
 
     async def up(self, folder: Path, provider: str, script: str) -> None:

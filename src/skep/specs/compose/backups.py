@@ -63,7 +63,8 @@ def _by_name(keys: set[str], namespace: Namespace) -> list[tuple[str, Section]]:
 
 def check_policies(namespace: Namespace) -> None:
     """Report the faults of volumes that span several keys. This runs on the merged files."""
-    volumes, report = namespace.project.section("volumes"), namespace.report
+    volumes = namespace.project.section("volumes")
+    report = namespace.report
     first: dict[str, str] = {}
     for key in (key for key in volumes if "backup" in volumes.section(key, EXTENSION)):
         backup = _backup(volumes, key)

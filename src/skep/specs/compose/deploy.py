@@ -36,7 +36,8 @@ def _setting(service: Section, key: str, report: Report) -> Any:
 
 def mode(service: Section, report: Report) -> JsonObject:
     """The `Mode` of a service."""
-    deploy, replicas = service.section("deploy"), _setting(service, "scale", report)
+    deploy = service.section("deploy")
+    replicas = _setting(service, "scale", report)
     match deploy.get("mode"):
         case "global" | "global-job" as name:
             if replicas is not None:
@@ -88,7 +89,8 @@ def restart_policy(service: Section, report: Report, *, must_complete: bool) -> 
     if match is None:
         report.error(service.at("restart"), "must be no, always, unless-stopped, on-failure or on-failure:N")
         return None
-    name, attempts = match[1], int(match[2] or 0)
+    name = match[1]
+    attempts = int(match[2] or 0)
     if name == "on-failure":
         return {"Condition": "on-failure", "MaxAttempts": attempts}
     if name in ("always", "unless-stopped"):

@@ -33,7 +33,8 @@ KEYS = dict.fromkeys((*_TOGETHER, "verify"), _filled)
 
 def with_commands(options: ServiceOptions, service: Section, mounted: set[str], namespace: Namespace) -> ServiceOptions:
     """Add the service's commands. `mounted` are the keys of its volumes."""
-    own, report = service.section(EXTENSION), namespace.report
+    own = service.section(EXTENSION)
+    report = namespace.report
     if not (given := [key for key in KEYS if key in own.places]):
         return options
     if not has_stack_policy(namespace):
@@ -68,7 +69,9 @@ def hides_failures(command: str) -> bool:
 def _dumped_volume(own: Section, mounted: set[str], namespace: Namespace) -> str:
     if "dump_of" not in own:
         return ""
-    key, volumes, report = own["dump_of"], namespace.project.section("volumes"), namespace.report
+    key = own["dump_of"]
+    volumes = namespace.project.section("volumes")
+    report = namespace.report
     if key not in mounted:
         report.error(own.at("dump_of"), f"must be a volume that this service mounts{report.suggest(key, mounted)}")
         return ""

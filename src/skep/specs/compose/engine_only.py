@@ -31,7 +31,8 @@ def _tmpfs_options(entry: str) -> dict[str, str]:
 
 def _tmpfs(entry: str) -> Json:
     options = _tmpfs_options(entry)
-    size, mode = scalars.size(options.get("size", "0")), int(options.get("mode", "0"), 8)
+    size = scalars.size(options.get("size", "0"))
+    mode = int(options.get("mode", "0"), 8)
     octal = mode and f"0o{mode:o}"
     return omit_empty(Type="tmpfs", Target=entry.partition(":")[0], Size=size, Mode=octal, ReadOnly="ro" in options)
 

@@ -37,7 +37,8 @@ ON_DATA = {EXTENSION: record({"encrypted": scalar(scalars.boolean)})}
 
 def service_options(service: Section, namespace: Namespace, files: Files) -> ServiceOptions:
     """The settings of a service, and of the volumes that it mounts."""
-    own, volumes = service.section(EXTENSION), namespace.project.section("volumes")
+    own = service.section(EXTENSION)
+    volumes = namespace.project.section("volumes")
     mounted = {one.get("source", "") for one in service.get("volumes", ()) if one["type"] in ("volume", "")}
     disposable = (key for key in mounted if volumes.section(key, EXTENSION).get("disposable"))
     options = ServiceOptions(

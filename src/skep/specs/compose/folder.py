@@ -53,10 +53,12 @@ def read_folder(
 
     `guard` gets the place of each stack, and surrounds its reading.
     """
-    stacks, faults = list[FolderStack](), dict[str, tuple[Fault, ...]]()
+    stacks: list[FolderStack] = []
+    faults: dict[str, tuple[Fault, ...]] = {}
     names = _entries(files, STACKS) if STACKS in _entries(files, ".") else []
     for name in names:
-        place, (stem, suffix) = f"{STACKS}/{name}", posixpath.splitext(name)
+        place = f"{STACKS}/{name}"
+        stem, suffix = posixpath.splitext(name)
         try:
             if entries := _entries(files, place, may_be_file=True):
                 with guard(place):

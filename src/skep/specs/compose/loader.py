@@ -136,7 +136,8 @@ class Loader:
 
     def _document(self, path: str, place: Place, scope: _Scope) -> Section | None:
         """A single file, validated."""
-        file, text = self._files.name(path), self._files.text(path, place)
+        file = self._files.name(path)
+        text = self._files.text(path, place)
         root = None if text is None else parse(text, file, self._report)
         if root and isinstance(root.value, dict) and "sops" in root.value and (kind := sops.encrypted_type(text or "")):
             self._report.abort(Place(file), f"is encrypted by SOPS; {sops.stack_file_advice(file, kind)}")
@@ -177,8 +178,11 @@ class Loader:
         service: Section = services[name]
         if "extends" not in service:
             return service
-        extends, chain = service["extends"], (*chain, (path, name))
-        base_name, base_path, place = extends["service"], extends.get("file", path), extends.at("service")
+        extends = service["extends"]
+        chain = (*chain, (path, name))
+        base_name = extends["service"]
+        base_path = extends.get("file", path)
+        place = extends.at("service")
         if base_path != path:
             if base_path not in scope.extended:
                 base_scope = replace(scope, directory=posixpath.dirname(base_path))

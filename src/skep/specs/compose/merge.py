@@ -102,7 +102,8 @@ class DockerMerger(ComposeMerger):
 
     def _compare_variables(self, base: Section, override: Section) -> None:
         for key, files_key in FILE_BACKED.items():
-            old, new = base.section(key), override.section(key)
+            old = base.section(key)
+            new = override.section(key)
             for name in (one for one in new if one in old and old[one] != new[one]):
                 if old.at(name).path and not new.at(name).path:
                     message = f"{name} of this {files_key} overrides the {key} of an earlier stack file"
@@ -110,8 +111,10 @@ class DockerMerger(ComposeMerger):
 
     def _compare_entries(self, key: str, old: list[Section], new: list[Section]) -> None:
         """Warn about the earlier entries that Compose keeps beside those that replace them here."""
-        identity, by_compose = _DOCKER_IDENTITY[key], _COMPOSE_IDENTITY[key,]
-        replacements, same = {one.get(identity, ""): one for one in new}, set(map(by_compose, new))
+        identity = _DOCKER_IDENTITY[key]
+        by_compose = _COMPOSE_IDENTITY[key,]
+        replacements = {one.get(identity, ""): one for one in new}
+        same = set(map(by_compose, new))
         for entry in old:
             if (later := replacements.get(entry.get(identity, ""))) and by_compose(entry) not in same:
                 earlier = f"{entry.place.file}:{entry.place.line}"

@@ -60,7 +60,8 @@ def read_mount(node: Node, place: Place, context: Context) -> Section | None:
     mount: Section | None = either(_short, _LONG)(node, place, context)
     if mount is None:
         return None
-    kind, source = mount["type"] or "volume", mount.get("source", "")
+    kind = mount["type"] or "volume"
+    source = mount.get("source", "")
     for options in ("volume", *_OPTIONS):
         if options in mount and options != kind and (options, kind) != ("bind", "npipe"):
             raise ValueError(f"{options} options can't be used with a {kind} mount")
@@ -83,7 +84,8 @@ def read_mount(node: Node, place: Place, context: Context) -> Section | None:
 
 def _note_creation(mount: Section, *, is_short: bool, is_local: bool, context: Context) -> None:
     """Compose creates a missing source. Only a relative path is looked up here, since the engine may be elsewhere."""
-    bind, report = mount.section("bind"), context.report
+    bind = mount.section("bind")
+    report = context.report
     if not bind.get("create_host_path", is_short or "bind" in mount):
         return
     is_missing = is_local and not context.exists(mount["source"])
@@ -125,7 +127,8 @@ def mount_body(mount: Section, namespace: Namespace) -> JsonObject:
     """An entry of `Mounts`."""
     body = renamed(mount, _FIELDS)
     body |= {name: renamed(mount[key], fields) for key, (name, fields) in _OPTIONS.items() if key in mount}
-    kind, source = mount["type"] or "volume", mount.get("source", "")
+    kind = mount["type"] or "volume"
+    source = mount.get("source", "")
     if kind == "cluster":
         body["ClusterOptions"] = {}
     if (kind == "volume" and source) or (kind == "cluster" and not source.startswith("group:")):

@@ -102,7 +102,8 @@ def _content(kind: str, definition: Section, files: Files, report: Report) -> by
     if len(sources) != 1:
         report.error(definition.place, f"needs exactly one of {', '.join(_SOURCES[kind])} and external")
         return None
-    source, place = sources[0], definition.at(sources[0])
+    source = sources[0]
+    place = definition.at(sources[0])
     if source == "driver" or source not in definition:
         return None
     if source == "file":

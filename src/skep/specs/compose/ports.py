@@ -74,7 +74,8 @@ def _short(node: Node, place: Place, context: Context) -> list[Section]:
     target_part, _, protocol = container_part.lower().partition("/")
     if protocol and protocol not in PROTOCOLS:
         raise ValueError("the protocol must be tcp, udp or sctp")
-    targets, published = _range(target_part), _published(host_part)
+    targets = _range(target_part)
+    published = _published(host_part)
     context.report.count(VALUES, len(targets) + len(published), place)
     if len(targets) == 1 or not host_part:
         mapped = [(target, port) for target in targets for port in published]

@@ -68,12 +68,14 @@ class Stack:
     def locate(self, fault: Fault) -> Fault:
         """Add the file and line of the fault's path, or else of its closest parent in the files."""
         fault = replace(fault, path=self._by_key(fault.path))
-        section, rest = self.project, f"{fault.path}."
+        section = self.project
+        rest = f"{fault.path}."
         while isinstance(section, Section) and (keys := [key for key in _before_dots(rest) if key in section]):
             key = max(keys, key=len)  # a name may contain dots
             place = section.at(key)
             fault = replace(fault, file=place.file, line=place.line)
-            section, rest = section[key], rest.removeprefix(f"{key}.")
+            section = section[key]
+            rest = rest.removeprefix(f"{key}.")
         return fault
 
     def _by_key(self, path: str) -> str:

@@ -64,7 +64,8 @@ class Report:
     """
 
     def __init__(self, *, as_compose: bool = False, is_folder: bool = False) -> None:
-        self.as_compose, self.is_folder = as_compose, is_folder
+        self.as_compose = as_compose
+        self.is_folder = is_folder
         self.occasional: dict[Fault, str] = {}
         self._other_reading: Report | None = None
         self._errors: dict[Fault, None] = {}
@@ -91,7 +92,8 @@ class Report:
     @contextmanager
     def errors_as_warnings(self) -> Iterator[None]:
         """Turn the errors that are recorded within the block into warnings."""
-        earlier, self._errors = self._errors, {}
+        earlier = self._errors
+        self._errors = {}
         yield
         self._warnings |= self._errors
         self._errors = earlier
@@ -115,7 +117,8 @@ class Report:
 
     def in_compose(self, place: Place, read: Callable[..., Iterable[T]], *arguments: object) -> list[T]:
         """Call `read` with a last argument that selects Compose's rules. Its errors and warnings are dropped."""
-        other = self._other_reading = self._other_reading or Report(as_compose=True)
+        other = self._other_reading or Report(as_compose=True)
+        self._other_reading = other
         other._errors.clear()
         try:
             return list(read(*arguments, other))

@@ -67,7 +67,8 @@ def ratio(text: str) -> float:
     """A number as Go writes a float32: with the fewest digits that identify it, and a whole one as an int."""
     if not _NUMBER.fullmatch(text):
         raise ValueError("must be a number such as 0.2")
-    [exact] = single = array("f", [float(text)])
+    single = array("f", [float(text)])
+    [exact] = single
     if math.isinf(exact):
         raise ValueError("is too large")
     value = next(one for digits in range(9) if array("f", [one := float(f"{exact:.{digits}e}")]) == single)

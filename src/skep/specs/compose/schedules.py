@@ -27,7 +27,8 @@ def mark_services(project: Section) -> None:
 def take_over_labels(project: Section, report: Report) -> None:
     """Move the labels into `x-skep`. The cluster never gets them, so swarm-cronjob can go on serving other stacks."""
     for service in project.section("services").values():
-        labels, own = service.section("deploy", "labels"), service.section(EXTENSION)
+        labels = service.section("deploy", "labels")
+        own = service.section(EXTENSION)
         if not service.get(_TAKES_LABELS):
             if labels.get(ENABLE) in TRUE and "schedule" in own:
                 message = "swarm-cronjob would run the service too; remove its labels, or x-skep.schedule"
@@ -44,7 +45,8 @@ def _with_labels(own: Section, labels: Section, report: Report) -> Section:
         if ENABLE not in labels:
             report.warn(labels.place, f"ignored: the labels of swarm-cronjob need {ENABLE}=true")
         return own
-    merged, name = own.without(), f"{PREFIX}schedule"
+    merged = own.without()
+    name = f"{PREFIX}schedule"
     if "schedule" in own.places and name in labels:
         report.warn(labels.at(name), "ignored: x-skep.schedule overrides it")
     elif name in labels:
@@ -116,7 +118,8 @@ def with_schedule(options: ServiceOptions, service: Section, report: Report) -> 
 
 def check_deploy(service: Section, *, restarts: bool, is_awaited: bool, report: Report) -> None:
     """Report a scheduled service that a deploy starts or waits for. `restarts`: even after exit code 0."""
-    own, deploy = service.section(EXTENSION), service.section("deploy")
+    own = service.section(EXTENSION)
+    deploy = service.section("deploy")
     if "schedule" not in own:
         return
     is_global = deploy.get("mode", "").startswith("global")

@@ -51,8 +51,10 @@ def stack_service(
     name: str, namespace: Namespace, files: Files, depends_on: tuple[Dependency, ...], *, must_complete: bool
 ) -> StackService:
     """Build a service of the project. With `must_complete`, another service waits for it to exit."""
-    service, report = namespace.project.section("services", name), namespace.report
-    settings, full_name = service.section("deploy"), f"{namespace.stack}_{name}"
+    service = namespace.project.section("services", name)
+    report = namespace.report
+    settings = service.section("deploy")
+    full_name = f"{namespace.stack}_{name}"
     if len(full_name) > NAME_MAX:
         report.error(service.place, f"the name may have at most {NAME_MAX} characters, including the stack's name")
     gpus = deploy.gpu_request(service, report)
@@ -86,8 +88,10 @@ def _container_spec(service: Section, namespace: Namespace) -> JsonObject:
     configs = _references(service, "configs", "ConfigName", namespace)
     if credentials and credentials["Config"]:
         configs.append({"Runtime": {}, "ConfigName": credentials["Config"]})
-    added, dropped = _capabilities(service.get("cap_add", [])), _capabilities(service.get("cap_drop", []))
-    environment, ulimits = service.section("environment"), service.section("ulimits")
+    added = _capabilities(service.get("cap_add", []))
+    dropped = _capabilities(service.get("cap_drop", []))
+    environment = service.section("environment")
+    ulimits = service.section("ulimits")
     if service.get("entrypoint") == []:
         namespace.report.warn(service.at("entrypoint"), "ignored: an empty entrypoint leaves the image's in place")
     return {
@@ -162,7 +166,8 @@ def _references(service: Section, kind: str, name_field: str, namespace: Namespa
     """References to configs or secrets, without IDs."""
     by_target: dict[str, JsonObject] = {}
     for entry in service.get(kind, ()):
-        key, target = entry["source"], entry.get("target") or entry["source"]
+        key = entry["source"]
+        target = entry.get("target") or entry["source"]
         if target in by_target:
             namespace.report.error(entry.place, "an earlier entry has the same target")
         owner = {"UID": entry.get("uid") or "0", "GID": entry.get("gid") or "0"}

@@ -46,13 +46,17 @@ class ServiceFiles:
 
     def _with_defaults(self, service: Section, key: str, variables: Mapping[str, str], is_enabled: bool) -> Section:
         """A copy of a mapping, with the entries of its files as defaults."""
-        written, found = service.section(key), dict[str, str]()
-        result, sources = written.without(), service.get(FILE_BACKED[key], ())
+        written = service.section(key)
+        found: dict[str, str] = {}
+        result = written.without()
+        sources = service.get(FILE_BACKED[key], ())
         own = {name: value for name, value in written.items() if value is not None and key == "environment"}
         known = {**own, **variables} if sources else {}
         for source in sources:
-            file, place = self.files.name(source["path"]), source.at("path")
-            required, is_raw = source.get("required", True) and is_enabled, source.get("format") == "raw"
+            file = self.files.name(source["path"])
+            place = source.at("path")
+            required = source.get("required", True) and is_enabled
+            is_raw = source.get("format") == "raw"
             text = self.files.text(source["path"], place, required=required, decrypt=key == "environment") or ""
             entries: Iterable[Entry] = ()
             if source["path"] in self.files.decrypted and not sops.encrypted_type(text):

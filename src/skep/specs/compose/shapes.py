@@ -39,7 +39,8 @@ class Section(dict[str, Any]):
 
     def put(self, key: str, value: Any, place: Place) -> None:
         """Set a value and its position."""
-        self[key], self.places[key] = value, place
+        self[key] = value
+        self.places[key] = place
 
     def section(self, *path: str) -> "Section":
         """The section at a path of keys. It is empty if the path does not exist."""
@@ -205,7 +206,8 @@ def record(fields: Mapping[str, Shape], *, required: tuple[str, ...] = (), lenie
     """A mapping with known keys. With `lenient`, an unknown key is only a warning, because Docker accepts it."""
 
     def read(node: Node, place: Place, context: Context) -> Section | None:
-        section, report = Section(place), context.report
+        section = Section(place)
+        report = context.report
         for key, child in context.entries(node, place):
             if key in fields:
                 if child.value is not None or child.tag == RESET:

@@ -25,7 +25,8 @@ _OCTAL = re.compile(r"(?:0o)?[0-7]{1,5}")
 
 def command(node: Node, place: Place, context: Context) -> list[str]:
     """Split a command. Neither Docker nor Compose does it as a shell or Python's shlex would."""
-    line, report = text(node, place, context), context.report
+    line = text(node, place, context)
+    report = context.report
     report.count(VALUES, sum(map(line.count, "'\"\\#")), place)
     if report.as_compose:
         return _compose_words(line, place, report)

@@ -65,7 +65,9 @@ class Variables:
                 self.report.count(CHARACTERS, len(node.value), place)
                 text = self.substitute(node.value, place)
                 node.invalid |= text is None
-                node.template, node.value, node.plain = node.value, text or "", False
+                node.template = node.value
+                node.value = text or ""
+                node.plain = False
                 continue
             children = node.value.items() if isinstance(node.value, dict) else enumerate(node.value)
             pending += reversed([(one, place.child(key, one.line)) for key, one in children if _may_refer(one)])
@@ -79,11 +81,14 @@ class Variables:
         """The pieces of the result. None stands for an error. Docker's quirks apply only at depth 0."""
         if depth > NESTING_MAX:
             self.report.abort(place, f"variables may be nested at most {NESTING_MAX} levels deep")
-        position, stray = 0, False
+        position = 0
+        stray = False
         while match := _REFERENCE.search(text, position):
             yield text[position : match.start()]
             position = match.end()
-            name, operator, argument = match["bare"] or match["braced"], match["operator"] or "", ""
+            name = match["bare"] or match["braced"]
+            operator = match["operator"] or ""
+            argument = ""
             if not name:
                 is_invalid = self.report.as_compose and text.startswith("{", position)
                 is_literal = bool(match["escape"] or (depth and not is_invalid))
@@ -102,9 +107,12 @@ class Variables:
                     self.report.error(place, "a variable reference lacks its closing }")
                     yield None
                     return
-                argument, position = text[position:end], end + 1
+                argument = text[position:end]
+                position = end + 1
             elif match["bare"] and not depth and (tail := _BARE_OPERATOR.match(text, position)):
-                operator, argument, position = tail[1], tail[2].replace("$", "$$"), tail.end()
+                operator = tail[1]
+                argument = tail[2].replace("$", "$$")
+                position = tail.end()
                 self.report.warn(
                     place,
                     f"$NAME{operator}… means ${{NAME{operator}…}}, as in Docker but not with --compose; add braces",

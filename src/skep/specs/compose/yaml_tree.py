@@ -20,7 +20,8 @@ from skep.specs.yaml_reader import quoting_hint
 DEPTH_MAX = 32
 """The deepest key of the Compose format is at level 9."""
 KEY_MAX = 1024
-RESET, OVERRIDE = "!reset", "!override"
+RESET = "!reset"
+OVERRIDE = "!override"
 
 _TOO_DEEP = f"a stack file may have at most {DEPTH_MAX} levels"
 _STANDARD_TAG = "tag:yaml.org,2002:"
@@ -61,12 +62,15 @@ def parse(text: str, file: str, report: Report) -> Node | None:
     report.count(YAML_CHARACTERS, len(text), Place(file))
     report.count(YAML_LINES, sum(map(text.count, _BREAKS)), Place(file))
     yaml = _Yaml(typ="safe", pure=True)
-    yaml.Reader, yaml.Scanner, yaml.Parser = _TabReader, _Scanner, _Parser
+    yaml.Reader = _TabReader
+    yaml.Scanner = _Scanner
+    yaml.Parser = _Parser
     try:
         return _TreeBuilder(yaml.parse(text), file, report).document()
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
-        line, space_line = mark.line + 1 if mark else 0, no_break_line(text)
+        line = mark.line + 1 if mark else 0
+        space_line = no_break_line(text)
         if not is_next_to(text, space_line, line):
             report.error(Place(file, line), f"invalid YAML: {_problem(error)}{quoting_hint(text, line)}")
         if space_line:
@@ -138,9 +142,11 @@ class _Scanner(Scanner):
     # ruamel makes several calls for each character and word. These methods take a line at a time.
 
     def scan_plain(self) -> Any:
-        reader, indent = self.reader, self.indent + 1
+        reader = self.reader
+        indent = self.indent + 1
         pattern = _FLOW_PLAIN if self.flow_context else _BLOCK_PLAIN
-        start, parts = reader.get_mark(), []
+        start = reader.get_mark()
+        parts = []
         folded: list[str] | None = None
         while line := reader.take(pattern):
             self.allow_simple_key = False
@@ -173,7 +179,8 @@ class _Scanner(Scanner):
 
     def scan_block_scalar_indentation(self) -> tuple[list[str], int, Any]:
         # Unlike ruamel, accept a first line that has only a few spaces.
-        breaks, indent = [], 0
+        breaks = []
+        indent = 0
         while (character := self.reader.peek()) in " \r\n":
             if character == " ":
                 self.reader.forward()

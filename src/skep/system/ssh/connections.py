@@ -66,7 +66,9 @@ SSH_FAILED = 255
 
 _FOLDER_BYTES_MAX = 60
 """A socket's path has at most 107 bytes, and skep and ssh add 37 to the temporary directory."""
-_NO_SESSION, _BEGIN, _OWN_255 = "skep-no-session", "skep-script-begins", "skep-script-exits-255"
+_NO_SESSION = "skep-no-session"
+_BEGIN = "skep-script-begins"
+_OWN_255 = "skep-script-exits-255"
 
 _NO_LOGIN = ("-o", "ControlMaster=no", "-o", f"ProxyCommand=sh -c 'echo {_NO_SESSION} 3>&1 >&2'")
 """If its master refuses, ssh would log in by itself. This proxy command prevents that, and leaves a mark. It keeps its
@@ -134,7 +136,9 @@ class _Output:
     """The end of all that arrives on a socket."""
 
     def __init__(self, bytes_max: int) -> None:
-        self._data, self._bytes_max, self._is_cut = bytearray(), bytes_max, False
+        self._data = bytearray()
+        self._bytes_max = bytes_max
+        self._is_cut = False
 
     async def read(self, source: socket.socket) -> None:
         with contextlib.suppress(ConnectionError):
@@ -152,7 +156,8 @@ class _Child:
     """A local process and its stderr. `ended` is done once both have ended."""
 
     def __init__(self, process: Process, stderr: socket.socket) -> None:
-        self.process, self.stderr = process, _Output(LOG_BYTES_MAX)
+        self.process = process
+        self.stderr = _Output(LOG_BYTES_MAX)
         self.ended = asyncio.create_task(self._wait(stderr))
 
     async def _wait(self, stderr: socket.socket) -> None:
@@ -189,7 +194,8 @@ class Session:
     """One remote command. `ended` is done once its local process has ended."""
 
     def __init__(self, child: _Child) -> None:
-        self._child, self.ended = child, child.ended
+        self._child = child
+        self.ended = child.ended
 
     @property
     def code(self) -> int | None:
@@ -216,7 +222,8 @@ class _Master:
         self.control = _private_folder() / "s"
         self.arguments = ["-S", str(self.control)]
         """Selects the master. Empty for a master of the user's, which ssh's config names."""
-        self.used, self.limit = 0, SESSIONS_MAX
+        self.used = 0
+        self.limit = SESSIONS_MAX
         self.child: _Child | None = None
         self._lifeline, self._theirs = socket.socketpair()
         self._idle: asyncio.TimerHandle | None = None
@@ -253,7 +260,8 @@ class _Master:
         ssh = [*command, "-v", "-N", "-M", *self.arguments, *options, *_destination(target)]
         keeper = ["/bin/sh", "-c", _KEEPER, "skep-ssh", str(self.control.parent), *ssh]
         with self._theirs:
-            self.child = child = await _spawn(keeper, self._theirs.fileno(), DEVNULL)
+            child = await _spawn(keeper, self._theirs.fileno(), DEVNULL)
+            self.child = child
         child.ended.add_done_callback(lambda _: self.stop())
         pause_s = 0.005
         while not self.control.exists():
@@ -327,7 +335,9 @@ class Ssh:
         `keys` are used for the targets that name a machine, and for no others.
         `is_installed`: `skep install` has set up the logins, and so mends them.
         """
-        self._command, self._fence, self._keys = tuple(command), fence, keys
+        self._command = tuple(command)
+        self._fence = fence
+        self._keys = keys
         self._login_error = installed_login_error if is_installed else login_error
         self._hosts: dict[SshTarget, _Host] = {}
         self._running: set[asyncio.Task[None]] = set()
@@ -509,7 +519,8 @@ class SshLogins:
     """Implements ports.MachineLogins."""
 
     def __init__(self, ssh: Ssh, keys: MachineKeys) -> None:
-        self._ssh, self._keys = ssh, keys
+        self._ssh = ssh
+        self._keys = keys
 
     def fault(self) -> str:
         return self._ssh.fault()
@@ -537,7 +548,8 @@ async def _run_script(
             await asyncio.shield(session.ended)
     except TimeoutError:
         raise SshError(SshCause.TIMEOUT, f"a command on {target.host} did not end within {timeout_s:g} s") from None
-    code, stderr = session.code or 0, session.stderr
+    code = session.code or 0
+    stderr = session.stderr
     if code < 0 or (code == SSH_FAILED and _OWN_255 not in stderr):
         raise SshError(SshCause.UNREACHABLE, f"the connection to {target.host} broke: {one_line(stderr)}")
     # A login script may have printed something first.

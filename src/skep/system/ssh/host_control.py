@@ -212,7 +212,8 @@ class SshHostControl:
         return EngineVersions(*(found[1] if found else "" for found in map(_VERSION.match, lines[:2])))
 
     async def try_ports(self, endpoint: str, address: str, ports: Collection[int]) -> Mapping[int, PortReply]:
-        replies, ordered = dict.fromkeys(ports, PortReply.NONE), sorted(ports)
+        replies = dict.fromkeys(ports, PortReply.NONE)
+        ordered = sorted(ports)
         for batch in (ordered[first : first + PORTS_AT_ONCE] for first in range(0, len(ordered), PORTS_AT_ONCE)):
             if endpoint:
                 script = shlex.join(("perl", "-MIO::Socket::IP", "-e", _TRY_PORTS, "--", address, *map(str, batch)))

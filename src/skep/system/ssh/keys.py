@@ -17,7 +17,8 @@ class MachineKeys:
 
     def __init__(self, store: Store, seed: bytes) -> None:
         """The login key is derived from the 32 secret bytes of `seed`, and is stored nowhere."""
-        self._store, self._seed = store, seed
+        self._store = store
+        self._seed = seed
 
     @cached_property
     def _pair(self) -> tuple[bytes, bytes]:

@@ -32,7 +32,8 @@ class SshError(UnavailableError):
 
     def __init__(self, cause: SshCause, message: str, locked_key: str = "") -> None:
         super().__init__(message)
-        self.cause, self.locked_key = cause, locked_key
+        self.cause = cause
+        self.locked_key = locked_key
 
 
 def one_line(log: str) -> str:

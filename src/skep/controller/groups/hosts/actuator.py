@@ -18,7 +18,8 @@ from skep.planner import hosts
 from skep.planner.hosts import HostSight
 from skep.ports import Advance
 
-WELL_S, TROUBLED_S = 60.0, 5.0
+WELL_S = 60.0
+TROUBLED_S = 5.0
 """Pauses between two logins to a healthy host, and to any other."""
 
 
@@ -41,14 +42,22 @@ class HostActuator:
         adopts: bool,
         ends: bool,
     ) -> None:
-        self._group, self._parts, self._listed, self._listed_now = group, parts, listed, listed_now
-        self._drain_wait_s, self._adopts, self._ends = drain_wait_s, adopts, ends
-        self._cluster, self._is_dry_run = group.cluster, True
-        self._labelling, self._labelled = asyncio.Lock(), set[str]()
+        self._group = group
+        self._parts = parts
+        self._listed = listed
+        self._listed_now = listed_now
+        self._drain_wait_s = drain_wait_s
+        self._adopts = adopts
+        self._ends = ends
+        self._cluster = group.cluster
+        self._is_dry_run = True
+        self._labelling = asyncio.Lock()
+        self._labelled: set[str] = set()
 
     async def prepare(self) -> None:
         """Precedes the observation of a reconcile. Stores changed logins, and takes in the workers that move here."""
-        group, roster = self._group, self._parts.roster
+        group = self._group
+        roster = self._parts.roster
         self._is_dry_run, now = False, await self._listed_now()
         others = {address: name for address, name in now.items() if name != group.spec.id}
         self._listed = others | dict.fromkeys(group.hosts, group.spec.id)
@@ -69,7 +78,8 @@ class HostActuator:
         parts = self._parts
         nodes, unreachable = (None, "") if desired.frees or self._ends else await self._nodes()
         sight = await parts.sight(self._group, self._listed, nodes, unreachable)
-        observed, endpoints = hosts.observe(sight), endpoints_of(self._group, sight.records)
+        observed = hosts.observe(sight)
+        endpoints = endpoints_of(self._group, sight.records)
         for member in () if desired.removed else observed.members:
             endpoint = endpoints[member.id]
             pause_s = WELL_S if member.healthy and not parts.logins.last(endpoint).error else TROUBLED_S
@@ -129,7 +139,8 @@ class HostActuator:
             return spec_ms_of(node.labels) >= desired.spec_ms
 
         async with self._labelling:
-            swarm, label = self._parts.swarm(self._cluster), time_label(desired.spec_ms)
+            swarm = self._parts.swarm(self._cluster)
+            label = time_label(desired.spec_ms)
             for address, record in (await self._parts.roster.of(self._cluster)).items():
                 node = self._parts.nodes.get(self._cluster, {}).get(record.node_id)
                 if node and address in self._group.hosts and address not in self._labelled and not has_time(node):

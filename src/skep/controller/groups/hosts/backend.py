@@ -27,8 +27,11 @@ class HostGroups:
     """Finds the groups of hosts among specs. `applying` is held while one request stores its groups."""
 
     def __init__(self, catalog: SpecCatalog, topology: Topology, parts: HostParts) -> None:
-        self._catalog, self.topology, self.parts = catalog, topology, parts
-        self.applying, self._released = asyncio.Lock(), asyncio.Event()
+        self._catalog = catalog
+        self.topology = topology
+        self.parts = parts
+        self.applying = asyncio.Lock()
+        self._released = asyncio.Event()
 
     async def stored(self, request: Iterable[Spec] = ()) -> list[SpecDocument]:
         """The groups' documents, as they will be once the request is stored."""
@@ -156,14 +159,20 @@ class HostBackend:
     def __init__(
         self, groups: HostGroups, machines: Backend, limits: Limits, drain_wait_s: float, poll_s: float
     ) -> None:
-        self._groups, self._machines, self._parts = groups, machines, groups.parts
-        self._limits, self._drain_wait_s, self._poll_s = limits, drain_wait_s, poll_s
+        self._groups = groups
+        self._machines = machines
+        self._parts = groups.parts
+        self._limits = limits
+        self._drain_wait_s = drain_wait_s
+        self._poll_s = poll_s
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
-        topology, parts = self._groups.topology, self._parts
+        topology = self._groups.topology
+        parts = self._parts
         if topology.lender(spec_of(document.spec)) is None:
             return await self._machines.resolve(document, record, world)
-        groups, places = self._groups.among(world), topology.places(world)
+        groups = self._groups.among(world)
+        places = topology.places(world)
         place = next(one for one in places if one.key == document.key)
         if (group := groups.get(document.key)) is None:
             raise BugError(f"{document.key} holds hosts that join no Swarm")

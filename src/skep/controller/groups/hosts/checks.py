@@ -59,7 +59,8 @@ class HostChecks:
     """Logs in to the hosts of a request. Changes nothing."""
 
     def __init__(self, groups: HostGroups) -> None:
-        self._groups, self._parts = groups, groups.parts
+        self._groups = groups
+        self._parts = groups.parts
 
     async def check(self, parsed: Sequence[ParsedSpec], *, adopt: bool) -> Mapping[Key, tuple[str, ...]]:
         """Return the notes for each group. Raises InvalidError with all faults."""
@@ -68,7 +69,8 @@ class HostChecks:
             return {}
         await self._groups.forget_unused()
         documents = await self._groups.stored(one.spec for one in parsed)
-        after, before = self._groups.among(documents), self._groups.among(await self._groups.stored())
+        after = self._groups.among(documents)
+        before = self._groups.among(await self._groups.stored())
         groups = [after[key] for key in sources]
         checked = await self._log_in(groups, before)
         faults: list[Fault] = []
@@ -88,7 +90,8 @@ class HostChecks:
                 networks = await self._network_notes(group, own, swarm, listed_by(after.values(), name))
                 notes[group.spec.key] = [*networks, *_installs(group, checked)]
             for one in own:
-                key, index = one.group.spec.key, list(one.group.hosts).index(one.host.address)
+                key = one.group.spec.key
+                index = list(one.group.hosts).index(one.host.address)
                 found = list(_faults_of(one, own, swarm, adopt=adopt))
                 place = f"Properties.Allocation.LogicalIDs[{index}]"
                 faults += [_fault(sources[key], place, text) for text in found if one.is_added]
@@ -128,7 +131,8 @@ class HostChecks:
     async def _swarm(self, name: str, checked: Sequence[_Checked]) -> _Swarm:
         """Find the cluster's Swarm. If skep knows none, it is the one that most of the listed managers lead."""
         parts = self._parts
-        records, known = await parts.roster.of(name), await parts.swarm_id(name) if name else ""
+        records = await parts.roster.of(name)
+        known = await parts.swarm_id(name) if name else ""
         leading = {
             one.host.endpoint: one.facts.engine.cluster_id
             for one in checked
@@ -144,7 +148,8 @@ class HostChecks:
                     nodes = await parts.read_nodes(name)
                     return _Swarm(name, records, id, nodes, manager=await parts.clusters.manager(name))
                 manager = parts.engines.engine(next(endpoint for endpoint, found in leading.items() if found == id))
-                nodes = parts.nodes[name] = {node.id: node for node in await manager.nodes()}
+                nodes = {node.id: node for node in await manager.nodes()}
+                parts.nodes[name] = nodes
                 return _Swarm(name, records, id, nodes, manager=manager)
         except (SkepError, TimeoutError) as error:
             return _Swarm(name, records, id, error=str(error) or f"no response within {LIST_S:g} s")
@@ -180,7 +185,8 @@ def _fault(source: ParsedSpec, path: str, message: str) -> Fault:
 
 
 def _faults_of(one: _Checked, all: Sequence[_Checked], swarm: _Swarm, *, adopt: bool) -> Iterator[str]:
-    address, facts = one.host.address, one.facts
+    address = one.host.address
+    facts = one.facts
     if facts is None:
         yield f"{address}: {one.error}"
         return
@@ -204,7 +210,8 @@ def _namesakes(one: _Checked, facts: HostFacts, all: Sequence[_Checked], swarm: 
 
 
 def _membership_fault(one: _Checked, facts: HostFacts, swarm: _Swarm, *, adopt: bool) -> str:
-    address, record = one.host.address, swarm.records.get(one.host.address)
+    address = one.host.address
+    record = swarm.records.get(one.host.address)
     if record is not None and (record.node_id in ("", facts.node_id) or not facts.node_id):
         return ""
     if swarm.error:
@@ -222,7 +229,9 @@ def _membership_fault(one: _Checked, facts: HostFacts, swarm: _Swarm, *, adopt: 
 
 async def _evictions(one: _Checked, swarm: _Swarm) -> list[str]:
     """Warn of the containers that the host's new role or labels drive off its node."""
-    group, address, record = one.group, one.host.address, swarm.records.get(one.host.address)
+    group = one.group
+    address = one.host.address
+    record = swarm.records.get(one.host.address)
     node = (swarm.nodes or {}).get(record.node_id if record else one.facts.node_id if one.facts else "")
     if swarm.manager is None or node is None:
         return []

@@ -56,9 +56,14 @@ class HostParts:
         random: Random,
         wake: Callable[[Key], None],
     ) -> None:
-        self.clusters, self.engines, self.events = clusters, engines, events
-        self.clock, self.random, self.wake = clock, random, wake
-        self.roster, self.logins = roster, HostLogins(clock)
+        self.clusters = clusters
+        self.engines = engines
+        self.events = events
+        self.clock = clock
+        self.random = random
+        self.wake = wake
+        self.roster = roster
+        self.logins = HostLogins(clock)
         self.nodes: dict[str, Mapping[str, Node]] = {}
         """The last list of each cluster's nodes, by ID."""
 

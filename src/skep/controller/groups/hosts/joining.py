@@ -30,16 +30,22 @@ class Joining:
     def __init__(self, group: HostGroup, parts: HostParts, address: str, request: str, *, adopts: bool) -> None:
         if address not in group.hosts:
             raise RejectedError(f"the group no longer lists {address}")
-        self._group, self._parts, self._host = group, parts, group.hosts[address]
-        self._request, self._adopts, self._cluster = request, adopts, group.cluster
-        self._is_manager, self._swarm = group.role is Role.MANAGER, parts.swarm(group.cluster)
+        self._group = group
+        self._parts = parts
+        self._host = group.hosts[address]
+        self._request = request
+        self._adopts = adopts
+        self._cluster = group.cluster
+        self._is_manager = group.role is Role.MANAGER
+        self._swarm = parts.swarm(group.cluster)
 
     async def join(self, advance: Advance, listed: Collection[str]) -> None:
         """Install Docker while the Swarm forms, then found or join it. A worker in a managers' group is promoted.
 
         `listed` has the addresses of all hosts of the cluster.
         """
-        facts, is_retry = await self._checked(self._host), await self._record() is not None
+        facts = await self._checked(self._host)
+        is_retry = await self._record() is not None
         if not facts.in_swarm:
             await self._claim()
         if not facts.has_docker:
@@ -77,7 +83,9 @@ class Joining:
 
     async def _claim(self, node_id: str = "", machine_id: str = "") -> None:
         """Store the host as a member of this group. A new node needs a test, unless its Swarm is being adopted."""
-        group, host, swarm_id = self._group, self._host, await self._parts.swarm_id(self._cluster)
+        group = self._group
+        host = self._host
+        swarm_id = await self._parts.swarm_id(self._cluster)
         record = HostRecord(host.address, group.spec.id, group.role, host.endpoint, self._request)
         record = replace(record, node_id=node_id, swarm_id=swarm_id, machine_id=machine_id)
 
@@ -107,7 +115,9 @@ class Joining:
 
     async def _install(self) -> HostFacts:
         """Managers join a running Swarm one at a time, so the first installs Docker on those that wait."""
-        plugin, host, records = self._group.plugin, self._host, await self._parts.roster.of(self._cluster)
+        plugin = self._group.plugin
+        host = self._host
+        records = await self._parts.roster.of(self._cluster)
         are_queued = self._is_manager and await self._parts.swarm_id(self._cluster)
         waiting = [one for one in self._group.hosts.values() if are_queued and one.address not in records]
         await asyncio.gather(plugin.install(host), *map(self._install_ahead, waiting))
@@ -132,8 +142,10 @@ class Joining:
 
     async def _enter(self, facts: HostFacts, advance: Advance, listed: Collection[str]) -> HostFacts:
         """Found or join the Swarm, and return the facts after that."""
-        host, logins = self._host, self._parts.logins
-        engine, founds = self._parts.engines.engine(host.endpoint), await self._await_turn()
+        host = self._host
+        logins = self._parts.logins
+        engine = self._parts.engines.engine(host.endpoint)
+        founds = await self._await_turn()
         await advance(Phase.JOIN)
         pool = self._parts.address_pool(self._group, listed) if founds else ""
         # A login from before the join would make the new node look like one that the host has lost.
@@ -159,7 +171,8 @@ class Joining:
 
     async def _is_founder(self) -> bool:
         """The first manager that is ready founds the Swarm, if all others were seen outside of any Swarm (N9)."""
-        parts, address = self._parts, self._host.address
+        parts = self._parts
+        address = self._host.address
         records = await parts.roster.of(self._cluster)
         if parts.clusters.is_static(self._cluster) or any(record.node_id for record in records.values()):
             return False
@@ -170,7 +183,8 @@ class Joining:
                 raise NotReadyError(f"manager {other.address} may be in a Swarm already: {error}") from error
             if not facts.outside_swarms:
                 return False
-        founder, records = await parts.founder(self._cluster), await parts.roster.of(self._cluster)
+        founder = await parts.founder(self._cluster)
+        records = await parts.roster.of(self._cluster)
         if address not in records:
             return False
         state = await parts.clusters.claim_bootstrap(self._cluster, address, "" if founder in records else founder)
@@ -178,7 +192,8 @@ class Joining:
 
     async def _join_swarm(self) -> None:
         """The token goes from the manager's engine to the host's in the body of a request."""
-        manager, host = await self._swarm.manager(), self._host
+        manager = await self._swarm.manager()
+        host = self._host
         tokens, managers = await asyncio.gather(manager.join_tokens(), manager.nodes(MANAGERS))
         through = min((n for n in managers if n.reachability == "reachable"), key=lambda n: not n.leader, default=None)
         if through is None:
@@ -191,7 +206,9 @@ class Joining:
 
     async def _node(self, facts: HostFacts) -> Node:
         """Return the node of a host that is in a Swarm. The first manager makes its Swarm the cluster's."""
-        parts, host, info = self._parts, self._host, facts.engine
+        parts = self._parts
+        host = self._host
+        info = facts.engine
         if info and info.control and self._is_manager and not await parts.swarm_id(self._cluster):
             founder = await parts.founder(self._cluster)
             if founder != host.address and (founder or not self._adopts):

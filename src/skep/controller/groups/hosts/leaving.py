@@ -37,9 +37,15 @@ class Leaving:
         *,
         ends: bool,
     ) -> None:
-        self._group, self._parts, self._entry, self._address = group, parts, entry, entry.member
-        self._is_listed, self._drain_wait_s, self._ends = is_listed, drain_wait_s, ends
-        self._cluster, self._swarm = group.cluster, parts.swarm(group.cluster)
+        self._group = group
+        self._parts = parts
+        self._entry = entry
+        self._address = entry.member
+        self._is_listed = is_listed
+        self._drain_wait_s = drain_wait_s
+        self._ends = ends
+        self._cluster = group.cluster
+        self._swarm = parts.swarm(group.cluster)
 
     async def run(self, advance: Advance) -> None:
         change = self._entry.host
@@ -73,7 +79,8 @@ class Leaving:
     async def _removable_node(self) -> Node | None:
         """The host's node. The planner counts only the group's managers, so the quorum is checked here again."""
         sight = await self._sight()
-        node, voters = sight.node_of(self._address), [n for n in (sight.nodes or {}).values() if n.reachability]
+        node = sight.node_of(self._address)
+        voters = [n for n in (sight.nodes or {}).values() if n.reachability]
         others = sum(one.reachability == "reachable" and one is not node for one in voters)
         if node and node.reachability and not may_remove_unreachable(others, len(voters)):
             raise RejectedError(
@@ -100,7 +107,8 @@ class Leaving:
 
     async def _leave(self, record: HostRecord, advance: Advance) -> None:
         """Drain, demote and remove the node, then let the host leave. A dead host does not hold up its removal."""
-        parts, node_id = self._parts, record.node_id
+        parts = self._parts
+        node_id = record.node_id
         if not node_id:  # it may have joined just before a crash, and only a login can tell
             with suppress(RejectedError):
                 await parts.logins.facts(self._group.plugin, record.endpoint, age_max_s=0)
@@ -134,7 +142,8 @@ class Leaving:
 
     async def _leave_on_host(self, record: HostRecord, node_id: str) -> None:
         """Leave only as this node, or after an unfinished join. Any other Swarm is not skep's."""
-        engine, facts = self._parts.engines.engine(record.endpoint), self._parts.logins.last(record.endpoint).facts
+        engine = self._parts.engines.engine(record.endpoint)
+        facts = self._parts.logins.last(record.endpoint).facts
         if not node_id and facts is not None and facts.outside_swarms:
             return
         try:

@@ -44,7 +44,8 @@ class HostLogins:
     ) -> asyncio.Task[None] | None:
         """Start a login unless the last one is recent, and return the one that runs. Calls `changed` if it has news."""
         if endpoint not in self._running and self._clock.monotonic_s() - self.last(endpoint).ended_s >= age_max_s:
-            task = self._running[endpoint] = asyncio.create_task(self._log_in(plugin, endpoint, changed))
+            task = asyncio.create_task(self._log_in(plugin, endpoint, changed))
+            self._running[endpoint] = task
             task.add_done_callback(lambda _: self._running.pop(endpoint))
         return self._running.get(endpoint)
 
@@ -72,7 +73,9 @@ class HostLogins:
             task.cancel()
 
     async def _log_in(self, plugin: LendsHosts, endpoint: str, changed: Callable[[], None] | None) -> None:
-        began_s, facts, error = self._clock.monotonic_s(), None, ""
+        began_s = self._clock.monotonic_s()
+        facts = None
+        error = ""
         try:
             facts = await plugin.examine(endpoint)
         except SkepError as caught:

@@ -21,7 +21,9 @@ class Roster:
     """One record for each host, so that a host changes its group with one write. A record ends with its group."""
 
     def __init__(self, store: LeaderStore, catalog: SpecCatalog, clusters: ClusterRegistry) -> None:
-        self._store, self._catalog, self._clusters = store, catalog, clusters
+        self._store = store
+        self._catalog = catalog
+        self._clusters = clusters
         self._writing = asyncio.Lock()
         self.listeners: list[Callable[[], object]] = []
         """Called after each attempt to change a record: a write without a response may have succeeded."""
@@ -46,7 +48,8 @@ class Roster:
     async def update(self, cluster: str, address: str, change: Change) -> HostRecord | None:
         """Apply `change` to the current record, and return the result. Raises RejectedError for a freed group."""
         async with self._changing():
-            path, before = host_path(cluster, address), (await self.of(cluster)).get(address)
+            path = host_path(cluster, address)
+            before = (await self.of(cluster)).get(address)
             after = change(before)
             if after is not None and not await self._exists(after.group):
                 raise RejectedError(f"group {after.group} was freed")

@@ -50,7 +50,8 @@ class LogConnections:
     def __init__(
         self, engine_of: Callable[[Replica], Awaitable[Engine]], manager_of: Callable[[str], Awaitable[Engine]]
     ) -> None:
-        self._engine_of, self._manager_of = engine_of, manager_of
+        self._engine_of = engine_of
+        self._manager_of = manager_of
         self._queues: WeakValueDictionary[tuple[str, str], _NodeQueue] = WeakValueDictionary()
         self._open = 0
 
@@ -75,9 +76,11 @@ class LogConnections:
 
     async def _connect(self, replica: Replica, options: LogOptions) -> AsyncGenerator[list[LogLine]]:
         try:
-            engine, task = await self._engine_of(replica), False
+            engine = await self._engine_of(replica)
+            task = False
         except NoNodeEndpointError:
-            engine, task = await self._manager_of(replica.cluster), True
+            engine = await self._manager_of(replica.cluster)
+            task = True
         if not can(engine, StreamsLogs):
             raise RejectedError(f"node {replica.node_name} does not provide logs")
         if self._open >= CONNECTIONS_MAX:

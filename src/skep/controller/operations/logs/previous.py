@@ -53,7 +53,8 @@ class PreviousLogs:
             return
         try:
             async with self._writing:
-                old, read_again = _decoded(await files.read(document.uid)), set(new.sources)
+                old = _decoded(await files.read(document.uid))
+                read_again = set(new.sources)
                 lines = [*(entry for entry in old.lines if entry[0] not in read_again), *new.lines]
                 data = msgspec.msgpack.encode(SavedOutput(last_lines(lines, LINES), new.warnings))
                 await files.write(document.uid, data, {stored.uid for stored in await self.catalog.list(Kind.WORKLOAD)})
@@ -62,7 +63,8 @@ class PreviousLogs:
 
     async def _read(self, key: Key) -> SavedOutput:
         """A stopped container of a plain Engine keeps its log."""
-        batches, warnings = list[LogBatch](), list[LogWarning]()
+        batches: list[LogBatch] = []
+        warnings: list[LogWarning] = []
         try:
             async with asyncio.timeout(READ_S):
                 tasks = [replica for replica in await self.replicas.of_workload(key) if replica.task]

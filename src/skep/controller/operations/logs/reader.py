@@ -77,14 +77,21 @@ class LogReader:
         """If `start` is None, reading starts at the requested tail."""
         self.source = LogSource(replica.name, replica.node_name, replica.id[:12])
         self.lines: deque[LogLine] = deque()
-        self.in_backlog, self.unreadable = in_backlog, False
-        self._context, self._replica = context, replica
+        self.in_backlog = in_backlog
+        self.unreadable = False
+        self._context = context
+        self._replica = replica
         self._located = start is not None
-        self._read_to, self._taken_to = copy(start or Position()), copy(start or Position())
-        self._bytes, self._has_room = 0, asyncio.Event()
-        self._listed, self._at_end, self._has_warned = True, self._read_to.finished, False
+        self._read_to = copy(start or Position())
+        self._taken_to = copy(start or Position())
+        self._bytes = 0
+        self._has_room = asyncio.Event()
+        self._listed = True
+        self._at_end = self._read_to.finished
+        self._has_warned = False
         self._following: asyncio.Timeout | None = None
-        self._active_s = self._poll_until_s = 0.0
+        self._active_s = 0.0
+        self._poll_until_s = 0.0
         self._expected_lines = 0
         self.task = asyncio.create_task(self._run(), name=f"log of {replica.name}")
         self.task.add_done_callback(lambda _: self._leave_backlog())
@@ -117,7 +124,8 @@ class LogReader:
 
         Interrupts the wait for a replica that does not run: a manager or a failed node would never end the response.
         """
-        self._replica, self._listed = replica or self._replica, replica is not None
+        self._replica = replica or self._replica
+        self._listed = replica is not None
         is_idle = self._context.clock.monotonic_s() - self._active_s >= IDLE_S
         if self._following and not self._following.expired() and is_idle and not (replica and replica.running):
             self._following.reschedule(0)
@@ -153,11 +161,13 @@ class LogReader:
             has_exited = self._replica.state in EXITED
             is_last = has_exited or not self._listed or not self._context.options.follow
             size = await self._catch_up(unfinished=is_last)
-            self._read_to.finished, self._has_warned = has_exited, False
+            self._read_to.finished = has_exited
+            self._has_warned = False
             if is_last:
                 return
             if size > BUSY_BYTES_PER_S * POLL_S / 2:
-                self._poll_until_s, self._at_end = clock.monotonic_s() + IDLE_S, False
+                self._poll_until_s = clock.monotonic_s() + IDLE_S
+                self._at_end = False
             self._leave_backlog()
             if clock.monotonic_s() < self._poll_until_s:
                 await clock.sleep(POLL_S)
@@ -167,7 +177,8 @@ class LogReader:
 
     async def _catch_up(self, *, unfinished: bool) -> int:
         """Read up to the current end of the log, and return the size of the new lines."""
-        count = size = 0
+        count = 0
+        size = 0
         async with aclosing(self._resume(follow=False) if self._located else self._tail()) as log:
             async for lines in log:
                 await self._wait_for_room()
@@ -180,13 +191,16 @@ class LogReader:
 
     async def _follow(self) -> bool:
         """Follow the log, and return True at its end. Return False if it gets busy or may be repeating itself."""
-        clock, recent_bytes = self._context.clock, 0.0
-        self._active_s, self._at_end = clock.monotonic_s(), False
+        clock = self._context.clock
+        recent_bytes = 0.0
+        self._active_s = clock.monotonic_s()
+        self._at_end = False
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(None) as self._following, aclosing(self._resume(follow=True)) as log:
                     async for lines in log:
-                        idle_s, self._active_s = clock.monotonic_s() - self._active_s, clock.monotonic_s()
+                        idle_s = clock.monotonic_s() - self._active_s
+                        self._active_s = clock.monotonic_s()
                         recent_bytes = max(0, recent_bytes - idle_s * BUSY_BYTES_PER_S) + sum(map(size_of, lines))
                         if recent_bytes > BUSY_BYTES_PER_S / 2 or self._bytes >= BUFFER_BYTES:
                             return False
@@ -232,7 +246,8 @@ class LogReader:
     async def _short_tail(self, count: int) -> list[LogLine] | None:
         """Return exactly the last `count` lines, or None if they do not fit into the buffer."""
         kept: deque[LogLine] = deque()
-        start, size = None, 0
+        start = None
+        size = 0
         async with self._open(LogOptions(count + SPARE_ENTRIES)) as log:
             async for lines in log:
                 start = start or Position.before(lines[0].time_ns)
@@ -286,7 +301,8 @@ class LogReader:
 
 def _after(start: Position) -> Callable[[LogLine], bool]:
     """A filter that drops the lines up to `start`. It then keeps all lines, even if the node's clock is set back."""
-    skipped, passed = Position(), set[bool]()
+    skipped = Position()
+    passed: set[bool] = set()
 
     def is_new(line: LogLine) -> bool:
         if line.stderr in passed:

@@ -22,7 +22,9 @@ class RunLogs:
     """A stream that follows a run waits for its containers, and ends with it."""
 
     def __init__(self, runs: Runs, connections: LogConnections, clock: Clock) -> None:
-        self._runs, self._connections, self._clock = runs, connections, clock
+        self._runs = runs
+        self._connections = connections
+        self._clock = clock
 
     async def open(self, workload: str, name: str, options: LogOptions, cursor: str = "") -> MergedLog:
         positions = decode_cursor(cursor) if cursor else None

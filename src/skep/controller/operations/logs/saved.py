@@ -34,7 +34,8 @@ class SavedOutput:
 
 def last_lines(lines: Lines, count: int) -> Lines:
     """The last lines of each replica."""
-    left, kept = Counter(source.replica for source, _ in lines), []
+    left = Counter(source.replica for source, _ in lines)
+    kept = []
     for source, line in lines:
         if left[source.replica] <= count:
             kept.append((source, line))

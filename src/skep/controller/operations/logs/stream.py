@@ -27,7 +27,9 @@ GATHER_S = 0.05
 UNLISTED_MAX = 100
 """Positions kept for containers that are no longer listed. The containers of a lost engine may return."""
 
-CANARY_LINES, CANARY_LINE_LENGTH, CANARIES_MAX = 20, 1000, 100
+CANARY_LINES = 20
+CANARY_LINE_LENGTH = 1000
+CANARIES_MAX = 100
 """Limits of the output that is kept of failed canaries."""
 CANARY_TIMEOUT_S = 3.0
 
@@ -41,7 +43,9 @@ class _Listing:
     """The replicas that a name selects. All streams of that name share it, to limit the load on the managers."""
 
     def __init__(self, replicas: Replicas, clock: Clock, name: str) -> None:
-        self._replicas, self._clock, self._name = replicas, clock, name
+        self._replicas = replicas
+        self._clock = clock
+        self._name = name
         self._lock = asyncio.Lock()
         self._found: Sequence[Replica] = ()
         self._found_s = float("-inf")
@@ -87,7 +91,9 @@ class WorkloadLogs:
     """Opens the log streams of a server."""
 
     def __init__(self, replicas: Replicas, connections: LogConnections, clock: Clock) -> None:
-        self._replicas, self._connections, self._clock = replicas, connections, clock
+        self._replicas = replicas
+        self._connections = connections
+        self._clock = clock
         self._listings: WeakValueDictionary[str, _Listing] = WeakValueDictionary()
         self._canaries: dict[str, SavedLog] = {}
         self._rolled_back: dict[str, SavedLog] = {}
@@ -186,7 +192,8 @@ class MergedLog:
         """Start reading the replicas. `positions` are those of a cursor, or None for a new stream."""
         if positions is None:
             positions = {} if options.tail is None else dict.fromkeys(_with_logs(replicas))
-        self._clock, self._options = clock, options
+        self._clock = clock
+        self._options = options
         self._changed = asyncio.Event()
         self._context = ReaderContext(connections, clock, options, self._changed.set, self._warn)
         self._readers: dict[bytes, LogReader] = {}
@@ -194,7 +201,8 @@ class MergedLog:
         """The positions of containers that have no reader."""
         self._warnings: dict[str, list[str]] = {}
         self._watcher: asyncio.Task[None] | None = None
-        self._cursor, self._next_batch_s = "", 0.0
+        self._cursor = ""
+        self._next_batch_s = 0.0
         for key in self._positions.keys() - _with_logs(replicas).keys():
             if (position := self._positions[key]) and not (position.finished or position.unlisted):
                 self._warn("", REMOVED)
@@ -286,14 +294,16 @@ class MergedLog:
         if not (lines or self._warnings or last or cursor != self._cursor):
             return None
         warnings = [LogWarning(tuple(names), message) for message, names in self._warnings.items()]
-        self._warnings, self._cursor = {}, cursor
+        self._warnings = {}
+        self._cursor = cursor
         return LogBatch(lines, warnings, cursor, last)
 
 
 def _merge(readers: Sequence[LogReader]) -> list[tuple[LogSource, LogLine]]:
     """Take lines in order of time, until the batch is full or a reader must fetch more of its backlog."""
     heads = sorted((reader.lines[0].time_ns, index) for index, reader in enumerate(readers) if reader.lines)
-    merged, size = [], 0
+    merged = []
+    size = 0
     while heads and size < BUFFER_BYTES:
         _, index = heapq.heappop(heads)
         reader = readers[index]

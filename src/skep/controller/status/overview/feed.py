@@ -28,7 +28,8 @@ class Feed:
     """Changes are staged, and become visible together. `epoch` tells this server's versions from earlier ones."""
 
     def __init__(self, epoch: str) -> None:
-        self._epoch, self._number = epoch, 0
+        self._epoch = epoch
+        self._number = 0
         self._lists: dict[str, dict[str, Any]] = {name: {} for name in LISTS}
         self._staged: dict[tuple[str, str], Item | None] = {}
         self._log: deque[tuple[tuple[str, str], ...]] = deque()
@@ -63,7 +64,8 @@ class Feed:
         self._log.append(tuple(self._staged))
         self._logged += len(self._staged)
         self._number += 1
-        self._staged, self._messages = {}, {}
+        self._staged = {}
+        self._messages = {}
         self._published.set()
         self._published = asyncio.Event()
 

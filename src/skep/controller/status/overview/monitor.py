@@ -50,7 +50,8 @@ OVERVIEW = "the overview"
 WATCHED_DELAY_S = 0.05
 """How long changes are collected before an update for watchers."""
 
-REST_FACTOR, REST_MAX_S = 20, 10.0
+REST_FACTOR = 20
+REST_MAX_S = 10.0
 """Without watchers, the pause after an update is this many times its length, so that reconciles keep their speed."""
 
 TICK_S = 1.0
@@ -82,11 +83,19 @@ class Monitor:
         wake: Callable[[Key], None],
         unmanaged: UnmanagedStacks,
     ) -> None:
-        self._sources, self._changes, self._event_log, self._clock = sources, changes, event_log, sources.clock
-        self._store, self._state_of, self._observations, self._wake = store, state_of, observations, wake
-        self._feed, self._events = Feed(f"{int(self._clock.wall_s() * 1000):x}"), ProblemEvents()
+        self._sources = sources
+        self._changes = changes
+        self._event_log = event_log
+        self._clock = sources.clock
+        self._store = store
+        self._state_of = state_of
+        self._observations = observations
+        self._wake = wake
+        self._feed = Feed(f"{int(self._clock.wall_s() * 1000):x}")
+        self._events = ProblemEvents()
         self._updating = asyncio.Lock()
-        self._watched_until_s, self._rest_s = -math.inf, TICK_S
+        self._watched_until_s = -math.inf
+        self._rest_s = TICK_S
         self._readers: dict[str, ClusterReader] = {}
         self._initial: Iterable[Key] = ()
         self._is_passive = False
@@ -103,7 +112,8 @@ class Monitor:
         self._problems: dict[str, ProblemView] = {}
         self._unmanaged = unmanaged
         self._unmanaged_stacks: tuple[UnmanagedStackView, ...] = ()
-        self._supervisor = supervisor = sources.supervisor
+        supervisor = sources.supervisor
+        self._supervisor = supervisor
         supervisor.listeners.append(lambda: self.set_problems("supervisor", [*supervisor.problems.values()]))
         self._unseen: set[Key] = set()
         self._has_looked = False
@@ -280,7 +290,8 @@ class Monitor:
 
     async def _check_unchanged(self) -> None:
         """A reconcile that found the same counts may have found other tasks."""
-        keys, self._changes.rechecked = self._changes.rechecked, {}
+        keys = self._changes.rechecked
+        self._changes.rechecked = {}
         async for key in self._paced(keys):
             if str(key) in self._supervisor.failing(OVERVIEW):
                 self._changes.keys[key] = None
@@ -349,7 +360,8 @@ class Monitor:
         except asyncio.CancelledError:
             self._changes.keys[key] = None
             raise
-        old, new = self._objects.get(key) or ObjectSummary(), ObjectSummary()
+        old = self._objects.get(key) or ObjectSummary()
+        new = ObjectSummary()
         if state is not None:
             new = summarise(state, old, replicas, state.view.cluster in clusters, self._now())
         self._unseen.discard(key)
@@ -391,7 +403,8 @@ class Monitor:
                 Incident(f.node, problem, f.is_maintained) for f in facts.values() if (problem := node_problem(f))
             ]
             self._down = {f"node/{id}": one.volumes for id, one in facts.items() if one.node.state in DOWN}
-            self._nodes, self._readings = nodes, readings
+            self._nodes = nodes
+            self._readings = readings
         clusters = [cluster_summary(reader, self._nodes) for reader in readers]
         self._feed.stage("clusters", self._clusters, clusters)
         self._clusters = clusters
@@ -430,7 +443,8 @@ class Monitor:
         async for key, summary in self._paced(self._objects.items() if stale else ()):
             if summary.cluster in stale and not summary.symptom:
                 causes.add(Symptom(key.kind, key.name, summary.cluster, None))
-        found, caused = [*map(self.advise, found)], map(self.advise, causes.problems())
+        found = [*map(self.advise, found)]
+        caused = map(self.advise, causes.problems())
         found += (self._with_backups(with_rounds(problem, others), wall_s) for problem in caused)
         problems = {p.id: with_routine(aged(p, self.previous(p), wall_s)) async for p in self._paced(found)}
         self._feed.stage("problems", self._problems.values(), problems.values())

@@ -93,19 +93,23 @@ def _swarm_node(reader: ClusterReader, node: Node) -> NodeFacts:
 
 
 def _engines(reader: ClusterReader, sight: ClusterSnapshot, static: StaticClusters, now: Now) -> Iterator[NodeFacts]:
-    names, silences, losses = names_of(sight), static.silences(sight.name), static.losses(sight.name)
+    names = names_of(sight)
+    silences = static.silences(sight.name)
+    losses = static.losses(sight.name)
     for engine in sight.engines:
         source = engine.source
         if engine.kind is ClusterKind.CLASSIC:
             for name, is_up in engine.nodes:
                 yield NodeFacts(_node(reader, name, name, NodeState.READY if is_up else NodeState.DOWN, NO_COMPUTE))
             continue
-        state, step = NodeState.READY if engine.answers else NodeState.UNKNOWN, NO_STEP
+        state = NodeState.READY if engine.answers else NodeState.UNKNOWN
+        step = NO_STEP
         if engine.lost:
             state = NodeState.LOST
         elif engine.error:
             lost_s = wall_time_s(losses.get(source, 0.0), now)
-            state, step = NodeState.DOWN, Step("skep declares it lost and replaces its containers", lost_s)
+            state = NodeState.DOWN
+            step = Step("skep declares it lost and replaces its containers", lost_s)
         node = _node(reader, source, names.get(source, source), state, engine.capacity)
         node = replace(node, address=urlsplit(engine.endpoint).hostname or "")
         yield NodeFacts(node, error=engine.error, since_s=now.wall_s - silences.get(source, 0.0), step=step)
@@ -122,14 +126,16 @@ def group_nodes(
     `before` is the previous result. It matches machines to nodes while the plugin or the Swarm is unreachable, and
     after a machine has vanished.
     """
-    seen, view = group.seen, group.view
+    seen = group.seen
+    view = group.view
     if seen is None or EVERYTHING in seen.observed.silent:
         for old in before:
             facts = nodes.get(old.id) or NodeFacts(replace(old, state=NodeState.UNKNOWN, disk=None))
             yield replace(facts, node=replace(facts.node, group=old.group, machine=old.machine), life=Life.UNKNOWN)
         return
     forecast = outlook_of(seen, group.record.ledger, now)
-    by_machine, left = {old.machine: old for old in before}, {old.id: old for old in before}
+    by_machine = {old.machine: old for old in before}
+    left = {old.id: old for old in before}
     for member in seen.observed.members:
         id = _id_of(member, view.cluster, by_machine.get(member.id)) or f"{view.key}/{member.id}"
         previous = left.pop(id, None)
@@ -178,8 +184,10 @@ def _machine_state(member: Member, forecast: Forecast, node: NodeSummary, previo
 def _with_steps(facts: NodeFacts, member: Member, forecast: Forecast, now: Now) -> NodeFacts:
     """Add the next steps for a machine that is not ready."""
     desired = forecast.desired
-    coming, entry = forecast.of(member), forecast.entry_of(member)
-    step, then = Step(coming.text, wall_time_s(coming.at_s, now)), NO_STEP
+    coming = forecast.of(member)
+    entry = forecast.entry_of(member)
+    step = Step(coming.text, wall_time_s(coming.at_s, now))
+    then = NO_STEP
     life = Life.STOPPED if entry and entry.kind is ActionKind.START else member.life
     unknown_s = RETRYING_S if desired.hosts else UNKNOWN_S
     patience_s = {NodeState.JOINING: desired.limits.startup_s / 2, NodeState.UNKNOWN: unknown_s}
@@ -192,7 +200,8 @@ def _with_steps(facts: NodeFacts, member: Member, forecast: Forecast, now: Now) 
         if desired.role is not Role.MANAGER and not member.volumes:
             then = Step(f"skep replaces it after {desired.limits.start_attempts} failed starts")
     elif life is Life.RUNNING and _was_just_restarted(member, forecast):
-        life, step = Life.STOPPED, Step("skep waits for it to become healthy after the restart")
+        life = Life.STOPPED
+        step = Step("skep waits for it to become healthy after the restart")
     return replace(
         facts,
         node=replace(facts.node, cpus_used=None, memory_used=None) if facts.node.state in DOWN else facts.node,

@@ -66,7 +66,9 @@ def summarise(
     state: ObjectState, before: ObjectSummary, replicas: list[ReplicaFacts], has_cluster: bool, now: Now
 ) -> ObjectSummary:
     """Summarise an object. While its members cannot be listed, it keeps the replicas and counts of `before`."""
-    view, seen, spec = state.view, state.seen, spec_of(state.document.spec)
+    view = state.view
+    seen = state.seen
+    spec = spec_of(state.document.spec)
     summary = ObjectSummary(view.cluster, bool(seen and seen.observed.silent), view.generation, tasks=tasks_of(seen))
     shortfalls: tuple[Shortfall, ...] = ()
     is_unlisted = view.kind != Kind.STACK and (seen is None or EVERYTHING in seen.observed.silent)
@@ -79,9 +81,11 @@ def summarise(
     elif isinstance(spec, WorkloadSpec) and (must_not_run(state.document) or (seen and seen.desired.halted)):
         summary.services = (_service(state, spec, ()),)
     elif isinstance(spec, WorkloadSpec) and is_unlisted and before.services:
-        service, known = _service(state, spec, before.replicas), before.services[0]
+        service = _service(state, spec, before.replicas)
+        known = before.services[0]
         desired = known.desired if spec.mode == "global" else service.desired
-        summary.services, summary.replicas = (replace(service, desired=desired, ready=known.ready),), before.replicas
+        summary.services = (replace(service, desired=desired, ready=known.ready),)
+        summary.replicas = before.replicas
     elif isinstance(spec, WorkloadSpec):
         replicas = replicas + unplaced(
             view, spec, replicas, ReplicaState.UNKNOWN if is_unlisted else ReplicaState.WAITING
@@ -102,7 +106,8 @@ def summarise(
 
 
 def _service(state: ObjectState, spec: WorkloadSpec, replicas: Sequence[ReplicaSummary]) -> ServiceSummary:
-    view, previous = state.view, state.record.settled_image_spec
+    view = state.view
+    previous = state.record.settled_image_spec
     has_old = not same_image(previous, view.image) and any(replica.state is ReplicaState.OLD for replica in replicas)
     return ServiceSummary(
         id=view.name,
@@ -128,7 +133,9 @@ def _service(state: ObjectState, spec: WorkloadSpec, replicas: Sequence[ReplicaS
 
 
 def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: bool, now: Now) -> ObjectFacts:
-    document, record, seen = state.document, state.record, state.seen
+    document = state.document
+    record = state.record
+    seen = state.seen
     retries = [failure.retry_s for failure in record.ledger.failures if failure.retry_s > now.monotonic_s]
     unchanged_s = seen.rested_s + now.monotonic_s - seen.at_s if seen else 0.0
     is_homeless = document.key.kind is not Kind.GROUP and not has_cluster
@@ -164,7 +171,8 @@ def _awaits_user(seen: LastReconcile) -> bool:
 
 def _deadline(state: ObjectState, now: Now) -> Step:
     """Return skep's response to a rollout that misses its progress deadline (W46, W47)."""
-    seen, ledger = state.seen, state.record.ledger
+    seen = state.seen
+    ledger = state.record.ledger
     if seen is None or not seen.desired.limits.failure_action or not (ledger.progress and ledger.progress.to_replace):
         return NO_STEP
     left_s = take(seen.desired, seen.observed, ledger).late_in_s(seen.at_s)

@@ -16,7 +16,8 @@ SETTLE_S = 5.0
 REDISCOVERY_S = 60.0
 """After a restart, the server has this long to find a reported problem again before it counts as changed."""
 
-BURST, WINDOW_S = 20, 60.0
+BURST = 20
+WINDOW_S = 60.0
 """At most BURST changes in a window get their own events. The others wait, or are summarised if they are many."""
 
 ROUTINE = frozenset(
@@ -70,7 +71,8 @@ class ProblemEvents:
     def __init__(self) -> None:
         self._reported: dict[str, tuple[str, ProblemView]] = {}
         self._pending: dict[str, float] = {}
-        self._window_s, self._left = -math.inf, BURST
+        self._window_s = -math.inf
+        self._left = BURST
         self._restored: dict[str, ProblemView] = {}
         self._restored_s = 0.0
 
@@ -80,7 +82,8 @@ class ProblemEvents:
     def restore(self, stored: ReportedProblems, now_s: float) -> None:
         """Continue with the problems that the previous server reported."""
         self._reported = {problem.id: (key, problem) for key, problem in stored.problems}
-        self._restored, self._restored_s = {problem.id: problem for _, problem in stored.problems}, now_s
+        self._restored = {problem.id: problem for _, problem in stored.problems}
+        self._restored_s = now_s
 
     def before_restart(self, problem: ProblemView) -> ProblemView | None:
         """Return the previous server's report of this problem, until it has been found again."""
@@ -110,11 +113,13 @@ class ProblemEvents:
         self._pending = {id: self._pending.get(id, now_s) for id in changed if id not in self._restored}
         settled = [id for id, since_s in self._pending.items() if now_s - since_s >= SETTLE_S]
         if now_s - self._window_s >= WINDOW_S:
-            self._window_s, self._left = now_s, BURST
+            self._window_s = now_s
+            self._left = BURST
         if not self._left:
             return []
         events = [self._report(id, problems.get(id), groups) for id in settled]
-        single, rest = events[: self._left], events[self._left :]
+        single = events[: self._left]
+        rest = events[self._left :]
         self._left -= len(single)
         return single + _summaries(rest)
 

@@ -36,7 +36,8 @@ ANSWER_S = 3.0
 NODES_PER_LISTING = 20
 """Tasks are listed for this many nodes at a time. Decoding 30,000 at once would block the event loop."""
 
-NODES_MEASURED, CONTAINERS_MEASURED = 8, 24
+NODES_MEASURED = 8
+CONTAINERS_MEASURED = 24
 """Concurrent measurements in a cluster."""
 
 READINGS = "the reading of clusters"
@@ -88,17 +89,24 @@ class ClusterReader:
         changed: Callable[[], None],
         listed: Callable[[str, RunningTasks], Awaitable[None]],
     ) -> None:
-        self.name, self._sources, self._changed, self._listed = name, sources, changed, listed
-        self._clock, self._unmanaged = sources.clock, unmanaged
+        self.name = name
+        self._sources = sources
+        self._changed = changed
+        self._listed = listed
+        self._clock = sources.clock
+        self._unmanaged = unmanaged
         self.kind = ClusterKind.UNKNOWN
         self.sight: ClusterSnapshot | None = None
         self.nodes: Sequence[Node] = ()
         self.reserved: dict[str, Compute] = {}
         self.used: Measurements = {}
-        self.observed_s, self.error = 0.0, ""
+        self.observed_s = 0.0
+        self.error = ""
         self.complete = asyncio.Event()
         """Set once the reservations have been read for the current watchers, or the cluster is stale."""
-        self._watched, self._due, self._nodes_read = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._watched = asyncio.Event()
+        self._due = asyncio.Event()
+        self._nodes_read = asyncio.Event()
         self._reservations: dict[str, dict[str, Compute]] = {}
 
     def read_soon(self) -> None:
@@ -164,7 +172,8 @@ class ClusterReader:
                 self.nodes = await self._list_nodes()
             elif self.sight is not None:
                 _require_most_engines(self.sight)
-            self.observed_s, self.error = self._clock.wall_s(), ""
+            self.observed_s = self._clock.wall_s()
+            self.error = ""
         except SkepError as error:
             self.error = str(error)
         finally:
@@ -213,7 +222,8 @@ class ClusterReader:
         return [e.source for e in self.sight.engines if e.answers] if self.sight and self.kind in CONTAINERS else []
 
     async def _read_tasks(self) -> None:
-        manager, nodes = await self._sources.clusters.manager(self.name), [node.id for node in self.nodes]
+        manager = await self._sources.clusters.manager(self.name)
+        nodes = [node.id for node in self.nodes]
         reserved: dict[str, Compute] = {}
         running: dict[str, set[str]] = {}
         for at in range(0, len(nodes), NODES_PER_LISTING):
@@ -229,7 +239,8 @@ class ClusterReader:
 
     async def _read_containers(self, source: str) -> None:
         """Sum up an engine's reservations. Listings omit them, so each container is inspected once."""
-        engine, known = self._sources.static.engine(self.name, source), self._reservations.setdefault(source, {})
+        engine = self._sources.static.engine(self.name, source)
+        known = self._reservations.setdefault(source, {})
         with suppress(SkepError):
             running = await _running(engine)
             for container in running:
@@ -255,7 +266,8 @@ class ClusterReader:
 
     async def _read_use(self) -> None:
         nodes = {node.id: node for node in self.nodes} if self.kind is ClusterKind.SWARM else {}
-        names, limit = iter([*nodes, *self._engine_sources()]), asyncio.Semaphore(CONTAINERS_MEASURED)
+        names = iter([*nodes, *self._engine_sources()])
+        limit = asyncio.Semaphore(CONTAINERS_MEASURED)
 
         async def measure_nodes() -> None:
             for name in names:
@@ -266,7 +278,8 @@ class ClusterReader:
         await asyncio.gather(*(measure_nodes() for _ in range(NODES_MEASURED)))
 
     async def _measure(self, name: str, node: Node | None, limit: asyncio.Semaphore) -> None:
-        sources, found = self._sources, {}
+        sources = self._sources
+        found = {}
         with suppress(SkepError):
             engine = await sources.engine_of(self.name, node) if node else sources.static.engine(self.name, name)
             running = await _running(engine)

@@ -16,10 +16,12 @@ from skep.store.documents import SpecDocument, is_readable, spec_of
 
 def is_scaling(state: ObjectState) -> bool:
     """Whether the generations after the last complete one have changed the count, and nothing else."""
-    document, record = state.document, state.record
+    document = state.document
+    record = state.record
     if document.key.kind is Kind.STACK or not 0 < record.settled < document.generation or has_tag_moved(record):
         return False
-    settled, alike = revision_at(document.history, record.settled), _newest_alike(document)
+    settled = revision_at(document.history, record.settled)
+    alike = _newest_alike(document)
     return settled in alike and len({_count(one) for one in alike[: alike.index(settled) + 1]}) > 1
 
 
@@ -56,8 +58,10 @@ def undoable_release(state: ObjectState) -> Release | None:
 
     A template that was complete before is not a suspect: undoing a rollback would bring the failed release back.
     """
-    document, record = state.document, state.record
-    alike, target = _newest_alike(document), restored_by_rollback(state)
+    document = state.document
+    record = state.record
+    alike = _newest_alike(document)
+    target = restored_by_rollback(state)
     if not alike or target is None:
         return None
     is_new_image = state.stack is not None and has_tag_moved(record)

@@ -112,7 +112,8 @@ class _SwarmReplicas:
 
     def of(self, tasks: Sequence[Task]) -> Iterator[ReplicaFacts]:
         """A replica without a live task is included only while the count is short. Others were scaled down."""
-        live, ended = 0, []
+        live = 0
+        ended = []
         for _, history in sorted(tasks_by_replica(tasks).items()):
             if wanted := [task for task in history if task.desired_state in LIVE]:
                 live += 1
@@ -192,9 +193,12 @@ def _containers(view: KeyView, forecast: Forecast, actuator: ContainerActuator, 
     best = {m.slot or "": (m, state) for m, state in sorted(states, key=lambda s: (_RANK[s[1]], s[0].created_s))}
 
     def replica(slot: str, place: str, state: ReplicaState, since_s: float, coming: Next, id: str = "") -> ReplicaFacts:
-        name, exits = f"{view.name}.{slot}", forecast.restarts(slot) if forecast.ledger.failures else None
-        error, node = coming.error or (exits.message if exits else ""), node_id(view.cluster, place)
-        restarts, step = exits.count if exits else 0, step_of(name, coming, now)
+        name = f"{view.name}.{slot}"
+        exits = forecast.restarts(slot) if forecast.ledger.failures else None
+        error = coming.error or (exits.message if exits else "")
+        node = node_id(view.cluster, place)
+        restarts = exits.count if exits else 0
+        step = step_of(name, coming, now)
         summary = ReplicaSummary(name, view.name, node, state, since_s, restarts, error, coming.text, step.at_s)
         return ReplicaFacts(summary, step, container=id)
 
@@ -208,11 +212,14 @@ def _containers(view: KeyView, forecast: Forecast, actuator: ContainerActuator, 
     )
     for opening in () if view.converged else forecast.openings:
         if opening.entry:
-            place, state = opening.entry.source, ReplicaState.MISSING if opening.next.error else ReplicaState.STARTING
+            place = opening.entry.source
+            state = ReplicaState.MISSING if opening.next.error else ReplicaState.STARTING
         elif opening.slot in best:
-            place, state = places.get(best[opening.slot][0].id, ""), ReplicaState.DEAD
+            place = places.get(best[opening.slot][0].id, "")
+            state = ReplicaState.DEAD
         else:
-            place, state = "", ReplicaState.MISSING if opening.next.error else ReplicaState.WAITING
+            place = ""
+            state = ReplicaState.MISSING if opening.next.error else ReplicaState.WAITING
         if opening.slot not in shown:
             yield replica(opening.slot, place, state, 0.0, opening.next)
 

@@ -38,7 +38,10 @@ class UnmanagedStacks:
     def __init__(
         self, catalog: SpecCatalog, observations: Observations, clusters: ClusterRegistry, clock: Clock
     ) -> None:
-        self._catalog, self._observations, self._clusters, self._clock = catalog, observations, clusters, clock
+        self._catalog = catalog
+        self._observations = observations
+        self._clusters = clusters
+        self._clock = clock
         self._listings: defaultdict[str, _Listing] = defaultdict(_Listing)
 
     async def current(self) -> tuple[UnmanagedStackView, ...]:

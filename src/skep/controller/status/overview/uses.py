@@ -28,7 +28,8 @@ def use_of(service: str, places: Sequence[Place], measurements: Measurements) ->
     if not (uses := [use for use in found if use and use.memory_bytes]):
         return ()
     whole = total(uses)
-    cpus_max, memory_max = cores(max(use.nano_cpus for use in uses)), max(use.memory_bytes for use in uses)
+    cpus_max = cores(max(use.nano_cpus for use in uses))
+    memory_max = max(use.memory_bytes for use in uses)
     return (
         ServiceUse(service, len(places), len(uses), cores(whole.nano_cpus), cpus_max, whole.memory_bytes, memory_max),
     )

@@ -89,7 +89,9 @@ class ContainerActuator:
         self, workload: ContainerWorkload, book: StaticClusters, listings: ContainerInventory, adoptions: Adoptions
     ) -> None:
         self.workload = self._workload = workload
-        self._book, self._listings, self._adoptions = book, listings, adoptions
+        self._book = book
+        self._listings = listings
+        self._adoptions = adoptions
         self.found: tuple[Found, ...] = ()
         self.foreign: tuple[Found, ...] = ()
         self._orphan_ids: frozenset[str] = frozenset()
@@ -103,7 +105,8 @@ class ContainerActuator:
         """Compare workloads and observations, so that the reconciler can reuse the older actuator."""
         if not isinstance(other, ContainerActuator) or self._listings is not other._listings:
             return False
-        seen, known = (self.found, self.foreign, self._vanished), (other.found, other.foreign, other._vanished)
+        seen = (self.found, self.foreign, self._vanished)
+        known = (other.found, other.foreign, other._vanished)
         return seen == known and self._workload == other._workload
 
     def sight(self) -> ClusterSnapshot:
@@ -217,7 +220,9 @@ class ContainerActuator:
 
     async def _fingerprint_of(self, desired: Desired, found: Found) -> str:
         """Return the current fingerprint if the container matches the spec, or "". A moved tag is ignored (W40)."""
-        engine, workload, labels = self._engine(found.source), self._workload, found.container.labels
+        engine = self._engine(found.source)
+        workload = self._workload
+        labels = found.container.labels
         name = str(workload.rendered["Image"])
         try:
             image = await engine.image(name)
@@ -255,7 +260,8 @@ class ContainerActuator:
         """Return the adopted containers that no longer exist. Empty unless every engine was listed."""
         if not adopted or listing.silent or listing.unlisted or listing.lost:
             return frozenset()
-        sources, there = {e.source for e in self.sight().engines}, {f.container.id for f in listing.found}
+        sources = {e.source for e in self.sight().engines}
+        there = {f.container.id for f in listing.found}
         return frozenset(a.id for a in adopted.values() if a.source in sources and a.id not in there)
 
     def _observed(self, listing: Listing, members: Iterable[Member], unsure: frozenset[str], beside: str) -> Observed:
@@ -281,7 +287,8 @@ class ContainerActuator:
 
         An exited container stays exited while its engine is unreachable, since only skep would restart it (W7).
         """
-        container, workload = found.container, self._workload
+        container = found.container
+        workload = self._workload
         fits = marks.uid == workload.uid and found.source in workload.sources
         life = container_spec.life_of(container)
         if found.stale and life is not Life.DEAD:
@@ -309,7 +316,8 @@ class ContainerActuator:
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
         """Create and start a container. A retry finds the earlier attempt's container by its name (W26)."""
         self._refuse_beside_others()
-        engine, resumed = self._engine(entry.source), entry.phase is not Phase.BEGUN
+        engine = self._engine(entry.source)
+        resumed = entry.phase is not Phase.BEGUN
         await advance(Phase.PROVISION)
         container = await self._found(engine, entry) if resumed else None
         if container is None and resumed and self._listings.hidden.may_be_done(entry.request):
@@ -368,7 +376,8 @@ class ContainerActuator:
     def _body(self, desired: Desired, entry: Entry) -> dict[str, Json]:
         """Build the create request from the template that the entry was planned with."""
         rendered, fingerprint = self._template(desired, entry)
-        uid, slot = self._workload.uid, entry.slot or ""
+        uid = self._workload.uid
+        slot = entry.slot or ""
         return container_spec.labelled(rendered, uid, slot, entry.request, fingerprint, desired.spec_ms)
 
     def _template(self, desired: Desired, planned: Entry | Member) -> tuple[JsonObject, str]:
@@ -432,7 +441,8 @@ class ContainerActuator:
 
     async def start(self, desired: Desired, member: Member) -> None:
         """A stopped container is renamed last: without its suffix, its exit would count as a crash or completion."""
-        engine, name = self._engine(member.source), self._name_of(member)
+        engine = self._engine(member.source)
+        name = self._name_of(member)
         if not name.endswith(STOPPED_SUFFIX):
             await connect_networks(engine, member.id, self._template(desired, member)[0])
         await self._start(engine, member.source, member.id)
@@ -486,7 +496,8 @@ class ContainerActuator:
     async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         """Remove a container, after a graceful stop for DRAIN. A missing container counts as removed (W12, W29)."""
         source = member.source or entry.source
-        engine, keeps_volumes = self._engine(source), self._workload.spec.stack is not None
+        engine = self._engine(source)
+        keeps_volumes = self._workload.spec.stack is not None
         if keeps_volumes and (container := await engine.container(member.id)):
             await self._listings.volumes.release(engine, container)
         if entry.kind is ActionKind.DRAIN and entry.phase is not Phase.DESTROYED:
@@ -528,7 +539,9 @@ async def _ensure_image(engine: Engine, image: str) -> None:
 
 
 def _marks_of(container: Container, adopted: Mapping[str, Adopted]) -> _Identity:
-    known, labels, keeper = adopted.get(container.id), container.labels, keeper_of(container.name)
+    known = adopted.get(container.id)
+    labels = container.labels
+    keeper = keeper_of(container.name)
     if known is not None and keeper in ("", known.uid):
         return _Identity(known.slot, known.uid, known.fingerprint)
     return _Identity(

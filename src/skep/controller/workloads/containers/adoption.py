@@ -83,7 +83,8 @@ class Adopter:
 
     async def check(self, source: str, id: str) -> None:
         """Check a chosen container again. Raises RejectedError on a mismatch, and NotReadyError if inspecting fails."""
-        found, image = await self.engine(source).container(id), await self._image(source)
+        found = await self.engine(source).container(id)
+        image = await self._image(source)
         if found is None or image is None:
             raise NotReadyError(f"container {id[:12]} can't be adopted: inspecting it on {source} failed")
         if why := mismatch(self.spec, found, image):
@@ -122,7 +123,8 @@ def place_of(
     seen = {m.request for m in members if m.request}
     making = [e for e in entries if e.kind is ActionKind.CREATE and e.request not in seen]
     alive = [m for m in members if m.life not in ENDED]
-    there, most = Counter([*(m.source for m in alive), *(e.source for e in making)]), desired.per_source_max
+    there = Counter([*(m.source for m in alive), *(e.source for e in making)])
+    most = desired.per_source_max
     return Place(
         room=desired.size - len(alive) - len(making),
         room_on={source: most - there[source] for source in desired.sources} if most else None,
@@ -139,7 +141,8 @@ def choose(place: Place, unowned: Iterable[Found], mismatches: Mapping[str, str]
     free = (str(n) for n in count(1) if str(n) not in place.taken)
     held = Counter(f.source for f in offered if f.container.id in slots)
     for found in offered:
-        id, source = found.container.id, found.source
+        id = found.container.id
+        source = found.source
         if id in slots:
             continue
         full = place.room_on is not None and held[source] >= place.room_on.get(source, 0)
@@ -200,7 +203,9 @@ class Adoptions:
 
     def __init__(self, store: Store, term: int | None, owner_probes: OwnerProbes | None = None) -> None:
         """Without `owner_probes`, every foreign container is assumed to have a running owner."""
-        self._store, self._term, self.owner_probes = store, term, owner_probes
+        self._store = store
+        self._term = term
+        self.owner_probes = owner_probes
         self._turns: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
 
     async def of(self, key: Key) -> Mapping[str, Adopted]:

@@ -73,8 +73,13 @@ class ContainerBackend:
         classic_age_s: float = CLASSIC_AGE_S,
     ) -> None:
         """`call_limit`: concurrent calls per engine. `classic_age_s`: maximum age of a classic Swarm's cache."""
-        self._book, self._adoptions, self._secrets, self._controller = book, adoptions, secrets, controller
-        self._limits, self._call_limit, self._classic_age_s = limits, call_limit, classic_age_s
+        self._book = book
+        self._adoptions = adoptions
+        self._secrets = secrets
+        self._controller = controller
+        self._limits = limits
+        self._call_limit = call_limit
+        self._classic_age_s = classic_age_s
         self._listings: dict[Key, ContainerInventory] = {}
         self._clusters = {name: ClusterEngines(book, name) for name in book.names()}
 
@@ -82,11 +87,13 @@ class ContainerBackend:
         self, document: SpecDocument, record: Record, sight: ClusterSnapshot, refusal: str = ""
     ) -> Resolved:
         """Resolve a workload. `refusal` says why the cluster accepts no new containers, regardless of the spec."""
-        asked, document = document, as_settled(document)
+        asked = document
+        document = as_settled(document)
         spec = spec_of(document.spec)
         if not isinstance(spec, WorkloadSpec):
             raise BugError(f"{document.key} holds no workload")
-        spec, unfixed = with_restart(spec) if spec.stack else spec, ""
+        spec = with_restart(spec) if spec.stack else spec
+        unfixed = ""
         if not document.removed:
             record = pin_settled(asked, record, spec.image) or record
             record, unfixed = await self._fixed(asked, spec, record, sight)
@@ -175,7 +182,8 @@ class ContainerBackend:
         self, document: SpecDocument, workload: ContainerWorkload, settled: str, sight: ClusterSnapshot
     ) -> Desired:
         """Build the desired state. `settled` is the settled template's fingerprint, or "" if that is not used."""
-        spec, per_engine = workload.spec, container_spec.per_engine_max(workload.spec)
+        spec = workload.spec
+        per_engine = container_spec.per_engine_max(workload.spec)
         spec = service_spec.rolling_back(spec) if is_automatic(document) else spec
         choices = self._choices(sight)
         there = len(workload.sources) - sum(source in workload.sources for source in choices.lost)
@@ -265,7 +273,8 @@ class ContainerBackend:
         held, error = await self._ask_all(sight, answering, lambda engine: engine.image(spec.image), LISTING_S)
         if not held:
             return record, error
-        is_new, insist = not same_image(record.image_spec, spec.image), was_provided(record.image, spec.image)
+        is_new = not same_image(record.image_spec, spec.image)
+        insist = was_provided(record.image, spec.image)
         if is_new:
             held = await self._confirmed(sight, spec.image, held)
         images = [i for i in held.values() if i is not None]

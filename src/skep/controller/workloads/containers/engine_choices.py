@@ -45,7 +45,9 @@ class EngineChoices:
             if len(self._fitting) >= CHOICES_MAX:
                 self._fitting.clear()
                 self._places.clear()
-            fitting, samples, sorts = [], [], Counter[object]()
+            fitting = []
+            samples = []
+            sorts = Counter[object]()
             for engine in self.sight.engines:
                 if fits := container_spec.fits(spec, engine):
                     fitting.append(engine)

@@ -26,7 +26,8 @@ class PatientCalls:
     """
 
     def __init__(self, book: StaticClusters, cluster: str) -> None:
-        self._book, self._cluster = book, cluster
+        self._book = book
+        self._cluster = cluster
         self._late: dict[str, asyncio.Task[bool]] = {}
         self._slow: set[str] = set()
         """Engines whose listing took longer than PATIENCE_S."""
@@ -76,7 +77,9 @@ class EngineListings:
     """Lists all workloads' containers with one call for each engine of a cluster, and updates their locations."""
 
     def __init__(self, book: StaticClusters, cluster: str) -> None:
-        self._book, self._cluster, self._calls = book, cluster, PatientCalls(book, cluster)
+        self._book = book
+        self._cluster = cluster
+        self._calls = PatientCalls(book, cluster)
         self._locations = book.locations(cluster)
         self._catching_up = asyncio.Lock()
 

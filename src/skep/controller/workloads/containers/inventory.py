@@ -59,7 +59,8 @@ class DownNodes:
             for node in sorted(unreached)
         ]
         loss = judge(silences, len(nodes.keys() | unreached), self._brake, now_s)
-        self._lost, self._brake = loss.lost, loss.brake
+        self._lost = loss.lost
+        self._brake = loss.brake
         return Away(frozenset(self._since_s) - loss.lost, loss.lost, loss.partitioned)
 
 
@@ -81,7 +82,8 @@ class UnlistedContainers:
 
     def __init__(self, age_s: float, now_s: Callable[[], float], *, unknown_before: bool) -> None:
         self.is_possible = age_s > 0
-        self._age_s, self._now_s = age_s, now_s
+        self._age_s = age_s
+        self._now_s = now_s
         self._since_start_s = now_s() + age_s if unknown_before else now_s()
         self._made: dict[str, float] = {}
         self._unanswered: dict[str, float] = {}
@@ -212,18 +214,24 @@ class ContainerInventory:
         shared: ClusterEngines | None = None,
     ) -> None:
         """`labels` distinguish this skep's containers from others with the workload's name."""
-        self.cluster, self.hidden, self.volumes = cluster, hidden, KeptVolumes(workload)
-        self._book, self._workload, self._labels = book, workload, labels
+        self.cluster = cluster
+        self.hidden = hidden
+        self.volumes = KeptVolumes(workload)
+        self._book = book
+        self._workload = workload
+        self._labels = labels
         self._down = DownNodes(book.now_s)
         self._caches: dict[str, _EngineCache] = {}
-        self._calls, self._shared = PatientCalls(book, cluster), shared or ClusterEngines(book, cluster)
+        self._calls = PatientCalls(book, cluster)
+        self._shared = shared or ClusterEngines(book, cluster)
 
     async def take(self, sight: ClusterSnapshot, busy: Collection[str] = ()) -> Listing:
         """List the reachable engines concurrently. Unreachable and late engines keep their last known containers.
 
         In a large cluster, only the engines that may hold a container are listed. `busy` have actions in flight.
         """
-        round, is_large = rounds.current(), self._book.is_large(self.cluster)
+        round = rounds.current()
+        is_large = self._book.is_large(self.cluster)
         shares = round is not None and (is_large or len(round.page(self._workload)) > 1)
         whole = await self._shared.listings.of_round(round) if round and shares else NO_LISTING
         late = whole.silent | await self._shared.listings.catch_up() if is_large else whole.silent
@@ -262,7 +270,8 @@ class ContainerInventory:
 
     async def _answers(self, sources: Sequence[str], whole: WholeListing) -> Mapping[str, bool]:
         """Update the inventory, and return whether each engine responded in time."""
-        answers, calls = {}, {}
+        answers = {}
+        calls = {}
         for source in sources:
             shared = whole.containers[source].get(self._workload, ()) if source in whole.containers else None
             if shared is not None and self._accepts(source, shared):

@@ -20,7 +20,8 @@ class KeptVolumes:
     """The anonymous volumes of one workload. No two containers that may run ever get the same ones."""
 
     def __init__(self, workload: str) -> None:
-        self._workload, self._lock = workload, asyncio.Lock()
+        self._workload = workload
+        self._lock = asyncio.Lock()
         self._released = 0
         """The set of the running container that was removed last. After a scale-down, lower sets may be older."""
 

@@ -136,13 +136,16 @@ class ServiceActuator:
         results: LastResults | None = None,
     ) -> None:
         """`timers` and `results` are shared between reconciles."""
-        self._timers, self._results = timers or Timers(), results or LastResults()
+        self._timers = timers or Timers()
+        self._results = results or LastResults()
         self._keep_log = keep_log
         self.workload = self._workload = workload
         self._clusters = clusters
-        self._clock, self._rng = clock, rng
+        self._clock = clock
+        self._rng = rng
         self._canary: Service | None = None
-        self._expects_canary = self._is_leaving = False
+        self._expects_canary = False
+        self._is_leaving = False
         self._observed: Service | None = None
         self._live: tuple[Service, Sequence[Task]] | None = None
         self.tasks: tuple[Task, ...] = ()
@@ -150,7 +153,8 @@ class ServiceActuator:
         self.pins = ServicePins()
 
     async def observe(self, desired: Desired) -> Observed:
-        observed, workload = await self._observe_on_any_manager(desired), self._workload
+        observed = await self._observe_on_any_manager(desired)
+        workload = self._workload
         if workload.engine and observed.complete and not (desired.removed or observed.deployed_elsewhere):
             observed = self._with_request(observed)
             observed = self._with_outside_changes(observed, desired) if observed.members else self._vanished(desired)
@@ -197,8 +201,11 @@ class ServiceActuator:
 
     def _with_outside_changes(self, observed: Observed, desired: Desired) -> Observed:
         """Withhold the repairs that would run a completed service again, and report what other tools keep changing."""
-        workload, found, [member] = self._workload, self._observed, observed.members
-        spec, fingerprint = workload.spec, desired.fingerprint
+        workload = self._workload
+        found = self._observed
+        [member] = observed.members
+        spec = workload.spec
+        fingerprint = desired.fingerprint
         if found is None or member.foreign or not fingerprint or member.fingerprint != fingerprint:
             return observed
         if "replicas" in workload.left(found, fingerprint):
@@ -208,7 +215,8 @@ class ServiceActuator:
             observed = service_completions.unrepaired(member, found, self.tasks, spec.count, repairs=repairs)
         if observed.drifted or workload.returning_drift is None:
             return observed
-        now_s, has_drift = self._clock.monotonic_s(), bool(member.drift)
+        now_s = self._clock.monotonic_s()
+        has_drift = bool(member.drift)
         notice = workload.returning_drift.notice(spec, desired.generation, now_s, has_drift=has_drift)
         return replace(observed, drifted=notice)
 
@@ -216,11 +224,14 @@ class ServiceActuator:
         workload = self._workload
         if member.trouble is not NoteKind.IMAGE_PULL_FAILED or workload.group_images is None:
             return member
-        images, cluster, image = workload.group_images, workload.cluster, workload.spec.image
+        images = workload.group_images
+        cluster = workload.cluster
+        image = workload.spec.image
         cause, first = await images.pull_advice(cluster, image)
         references = {service_spec.image_of(spec) for spec in workload.rendered.values()}
         if any(map(is_id, references)) and not (is_id(image) or workload.spec.stack or cause):
-            cause, first = Cause.LOST_BUILD, _LOST_BUILD.format(image=image)
+            cause = Cause.LOST_BUILD
+            first = _LOST_BUILD.format(image=image)
         advice = [first]
         if any(reference.startswith(ALIAS_PREFIX) for reference in references):
             with contextlib.suppress(SkepError):
@@ -265,7 +276,8 @@ class ServiceActuator:
         nodes = await service_pages.nodes_of(engine, found) if found and needs_nodes else ()
         interrupted = found is not None and service_status.is_interrupted(found, tasks, nodes)
         needs_undo = found is not None and not interrupted and await self._needs_undo(engine, found, tasks)
-        self.tasks, self.template = tuple(tasks), found.template if found else ""
+        self.tasks = tuple(tasks)
+        self.template = found.template if found else ""
         if found is None:
             return Observed()
         last = workload.last_complete
@@ -322,7 +334,8 @@ class ServiceActuator:
         if workload.is_server:
             reason = partial(service_status.exit_reason, workload.spec)
             tasks = [replace(task, error=reason(task)) if task.state == "complete" else task for task in tasks]
-        kills, limited = workload.memory_kills, bool(workload.spec.resources.limit_memory_bytes)
+        kills = workload.memory_kills
+        limited = bool(workload.spec.resources.limit_memory_bytes)
         return await kills.explained(workload.cluster, engine, tasks, limited=limited) if kills else tasks
 
     async def _needs_undo(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> bool:
@@ -366,7 +379,8 @@ class ServiceActuator:
 
     async def _undo_target(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> JsonObject | None:
         """The spec to restore. Swarm's own copy comes first: it matches the old replicas exactly, so none restarts."""
-        known, last = await engine.earlier_specs(found.id), self._workload.last_complete
+        known = await engine.earlier_specs(found.id)
+        last = self._workload.last_complete
         if last is not None and self._is_incomplete(found):
             own = self._own(found)
             spec = _merged_with_live(own.spec, last.spec_for(own, ""), is_forced=False)
@@ -448,7 +462,8 @@ class ServiceActuator:
         await self._create(with_platforms({}, spec, workload.platforms), advance)
 
     async def _create(self, spec: JsonObject, advance: Advance) -> None:
-        (workload, engine), login = self._ready(), self._login(None)
+        workload, engine = self._ready()
+        login = self._login(None)
         await advance(Phase.PROVISION)
         if service_spec.writes_to_data(workload.spec):
             await until_stopped(engine, workload.spec.name, self._clock)
@@ -597,10 +612,8 @@ class ServiceActuator:
         if UNDONE_LABEL not in found.labels and is_unfit and (before := await self._undo_target(engine, found, tasks)):
             explained = await self._explained(engine, tasks)
             counted = service_status.counted(self._workload.spec, found, explained, (), self._clock.wall_s())
-            why, stops_first = (
-                counted.trouble.text or found.update_message,
-                not service_undo.serves_in_part(found, tasks),
-            )
+            why = counted.trouble.text or found.update_message
+            stops_first = not service_undo.serves_in_part(found, tasks)
             spec = service_undo.undo_spec(found.spec, before, why, stops_first=stops_first, one_by_one=is_stalled)
             with contextlib.suppress(ConflictError):
                 await self._send(found, tasks, await self._pinned_again(found, spec), advance)
@@ -633,8 +646,10 @@ class ServiceActuator:
     ) -> None:
         workload, engine = self._ready()
         await self._remove_canary(engine)
-        drained, own = await drained_nodes(engine, found), self._own(found)
-        spec, changed = workload.spec_for(own, fingerprint), workload.changed(own, fingerprint)
+        drained = await drained_nodes(engine, found)
+        own = self._own(found)
+        spec = workload.spec_for(own, fingerprint)
+        changed = workload.changed(own, fingerprint)
         is_same = not any(path.startswith("TaskTemplate") for path in changed)
         tasks = await engine.tasks({"service": [found.id]})
         is_forced = is_retry or bool(self._request(found, tasks)) or (is_same and service_undo.is_mixed(found, tasks))
@@ -692,7 +707,8 @@ class ServiceActuator:
             return
         if is_sent and is_repair and workload.returning_drift:
             undone = stack_service.field_views(stack_service.differences(found.spec, spec, {}))
-            generation, now_s = workload.owner.generation, self._clock.monotonic_s()
+            generation = workload.owner.generation
+            now_s = self._clock.monotonic_s()
             workload.returning_drift.repaired(workload.spec.key, generation, undone, now_s)
 
     def _may_remove(self, found: Service) -> bool:
@@ -790,7 +806,8 @@ def _merged_with_live(live: JsonObject, ours: JsonObject, is_forced: bool, serve
 
     `is_forced` raises the counter, which replaces all tasks. `served` is the template that all replicas run.
     """
-    template, force = object_at(ours, "TaskTemplate"), value_at(live, "TaskTemplate", "ForceUpdate") or 0
+    template = object_at(ours, "TaskTemplate")
+    force = value_at(live, "TaskTemplate", "ForceUpdate") or 0
     force = force + is_forced if isinstance(force, int) else force
     labels = service_spec.merged_labels(live.get("Labels"), ours["Labels"])
     labels.pop(UNDONE_LABEL, None)

@@ -116,12 +116,24 @@ class ServiceBackend:
         pins: Pins | None = None,
     ) -> None:
         """`owner_probes` detects services that another running skep manages."""
-        self._surroundings, self._mark_of_login, self._owner_probes = surroundings, mark_of_login, owner_probes
-        self._topology, self._clusters, self._secrets = topology, clusters, secrets
-        self._clock, self._rng, self._controller, self._limits = clock, rng, controller, limits
-        self._prepare_stack_service, self._pins = prepare_stack_service, pins
-        self._timers, self._results, self._returning_drift = timers, LastResults(), ReturningDrift()
-        self._keep_log, self._group_images, self._memory_kills = keep_log, group_images, memory_kills
+        self._surroundings = surroundings
+        self._mark_of_login = mark_of_login
+        self._owner_probes = owner_probes
+        self._topology = topology
+        self._clusters = clusters
+        self._secrets = secrets
+        self._clock = clock
+        self._rng = rng
+        self._controller = controller
+        self._limits = limits
+        self._prepare_stack_service = prepare_stack_service
+        self._pins = pins
+        self._timers = timers
+        self._results = LastResults()
+        self._returning_drift = ReturningDrift()
+        self._keep_log = keep_log
+        self._group_images = group_images
+        self._memory_kills = memory_kills
 
     async def resolve(
         self,
@@ -133,7 +145,8 @@ class ServiceBackend:
         static: bool = False,
     ) -> Resolved:
         """`static`: the cluster is defined in the settings, so it exists even while unreachable."""
-        asked, document = document, as_begun(document)
+        asked = document
+        document = as_begun(document)
         spec = spec_of(document.spec)
         if not isinstance(spec, WorkloadSpec):
             raise BugError(f"{document.key} holds no workload")
@@ -170,7 +183,9 @@ class ServiceBackend:
         )
         prepare = self._prepare_stack_service if spec.stack else self._prepare
         prepared = await prepare(asked, record, workload, self._desired(document, spec))
-        record, actuator, missing = _record_of(prepared), prepared.actuator, prepared.missing
+        record = _record_of(prepared)
+        actuator = prepared.actuator
+        missing = prepared.missing
         refusal = "" if document.removed else prepared.refusal or (missing if engine is not None else "")
         nowhere = self._unknown_cluster(document, record, workload, world)
         hold = prepared.desired.hold or refusal or nowhere or hold or missing or loading
@@ -180,7 +195,8 @@ class ServiceBackend:
         desired = replace(prepared.desired, hold="" if document.removed else hold or moves, refused=bool(refusal))
         waits = is_awaited(asked, record)
         desired = apply_pause(replace(desired, withheld=waits and workload.awaits_image), asked, document, waits=waits)
-        poll_s, refusal = MOVES_POLL_S if moves or missing or loading else None, refusal or nowhere
+        poll_s = MOVES_POLL_S if moves or missing or loading else None
+        refusal = refusal or nowhere
         resolved = Resolved(desired, record, actuator, cluster, poll_s, refusal, discard_canary=actuator.discard_canary)
         return await self._with_pins(document, resolved, actuator)
 
@@ -193,7 +209,9 @@ class ServiceBackend:
 
     async def _with_pins(self, document: SpecDocument, resolved: Resolved, actuator: "ServiceActuator") -> Resolved:
         """Find the nodes of the workload's volumes. This comes last: no node is chosen while machines come and go."""
-        workload, desired, record = actuator.workload, resolved.desired, resolved.record
+        workload = actuator.workload
+        desired = resolved.desired
+        record = resolved.record
         if document.removed:
             return await _lingering(resolved, workload)
         if self._pins is None or not workload.spec.mounts:
@@ -214,7 +232,8 @@ class ServiceBackend:
             was_deployed={volume for one in earlier if isinstance(one, WorkloadSpec) for volume in kept_volumes(one)},
         )
         plan = await self._pins.plan(user)
-        actuator.pins = pins = plan.pins
+        pins = plan.pins
+        actuator.pins = pins
         return replace(
             resolved,
             desired=replace(desired, hold=desired.hold or pins.hold, volume_trouble=pins.trouble),
@@ -224,7 +243,9 @@ class ServiceBackend:
 
     async def _prepare(self, asked: SpecDocument, record: Record, workload: Workload, desired: Desired) -> Prepared:
         """Implements Prepare for a workload that belongs to no stack."""
-        document, spec, engine = as_begun(asked), workload.spec, workload.engine
+        document = as_begun(asked)
+        spec = workload.spec
+        engine = workload.engine
         names, missing = await _names_of(spec, engine)
         is_taken = document.adopt and not record.settled
         if engine is not None and (is_taken or is_due(asked, record, spec.image)):
@@ -269,7 +290,8 @@ class ServiceBackend:
         if missing:
             return None
         rendered = {f: service_spec.render(spec, settled_image(record), self._controller, names, f) for f in FORMATS}
-        then, now = rendered[FORMAT], workload.rendered[FORMAT]
+        then = rendered[FORMAT]
+        now = workload.rendered[FORMAT]
         if spec.mode == workload.spec.mode and then["TaskTemplate"] == now["TaskTemplate"]:
             return None
         return replace(workload, spec=spec, rendered=rendered, drops_grace=False, platforms=record.settled_platforms)
@@ -353,7 +375,8 @@ async def _with_live_image(
     left = await service_named(manager, spec.name)
     if left is None or owner.owns(left) or not (document.adopt or await owner.inherits(left, manager)):
         return record
-    live, held = service_spec.image_of(left.spec), await manager.image(spec.image)
+    live = service_spec.image_of(left.spec)
+    held = await manager.image(spec.image)
     id = live if held and held.id == live else ""
     return (
         replace(record, image=live, image_spec=spec.image, image_id=id, resolved=document.resolve, platforms=())
@@ -384,7 +407,8 @@ async def _version_refusal(workload: Workload) -> str:
 
 
 async def _names_of(spec: WorkloadSpec, engine: Engine | None) -> tuple[Names, str]:
-    secrets, configs = [ref.source for ref in spec.secrets], service_spec.config_names(spec)
+    secrets = [ref.source for ref in spec.secrets]
+    configs = service_spec.config_names(spec)
     names, missing = await look_up_names(engine, secrets, configs, spec.networks)
     used = ((names.secrets, secrets), (names.configs, configs), (names.networks, spec.networks))
     return Names(*({name: ids[name] for name in wanted if name in ids} for ids, wanted in used)), missing
@@ -396,10 +420,8 @@ async def look_up_names(
     """The IDs of secrets, configs and networks, and a message that lists the missing ones."""
     if engine is None:
         return NO_NAMES, ("the cluster is unreachable" if secrets or configs or networks else "")
-    secret_ids, config_ids = (
-        await _ids(secrets, engine, engine.secret_ids),
-        await _ids(configs, engine, engine.config_ids),
-    )
+    secret_ids = await _ids(secrets, engine, engine.secret_ids)
+    config_ids = await _ids(configs, engine, engine.config_ids)
     named = await _ids(networks, engine, engine.network_ids)
     network_ids = {**{id: id for id in named.values()}, **named}
     wanted = (("secret", secrets, secret_ids), ("config", configs, config_ids), ("network", networks, network_ids))

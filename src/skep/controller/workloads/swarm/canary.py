@@ -19,8 +19,10 @@ KeepLog = Callable[[str, str, Task, Node | None], Awaitable[None]]
 
 def spec_of(service: JsonObject) -> JsonObject:
     """One replica of the service's template. It has no ports, aliases or user labels, so it receives no traffic."""
-    labels, template = object_at(service, "Labels"), object_at(service, "TaskTemplate")
-    networks, container = template.get("Networks"), object_at(template, "ContainerSpec")
+    labels = object_at(service, "Labels")
+    template = object_at(service, "TaskTemplate")
+    networks = template.get("Networks")
+    container = object_at(template, "ContainerSpec")
     named = {
         key: _with_name(container[key], str(service["Name"]))
         for key in ("Env", "Mounts", "Hostname")

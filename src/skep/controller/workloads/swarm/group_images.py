@@ -34,7 +34,10 @@ class GroupImages:
     """Reads `Images` of the stored groups."""
 
     def __init__(self, catalog: SpecCatalog, topology: Topology, plugins: Plugins, observations: Observations) -> None:
-        self._catalog, self._topology, self._plugins, self._observations = catalog, topology, plugins, observations
+        self._catalog = catalog
+        self._topology = topology
+        self._plugins = plugins
+        self._observations = observations
 
     async def is_outdated(
         self, group: GroupSpec, image: str, leaving: Collection[str], healthy: Collection[str]

@@ -59,8 +59,11 @@ class GroupReadiness:
         images: GroupImages | None = None,
         wake: Callable[[Key], None] = lambda key: None,
     ) -> None:
-        self._topology, self._observations, self._clock = topology, observations, clock
-        self._images, self._wake = images, wake
+        self._topology = topology
+        self._observations = observations
+        self._clock = clock
+        self._images = images
+        self._wake = wake
         self._idle: dict[Key, tuple[int, float]] = {}
 
     async def pending_image(self, cluster: str, image: str, world: Sequence[SpecDocument], *, pins: bool) -> str:

@@ -61,7 +61,10 @@ class StackRemovals:
 
     def __init__(self, catalog: SpecCatalog, clusters: ClusterRegistry, clock: Clock, timers: Timers) -> None:
         """`timers` are shared between reconciles."""
-        self._catalog, self._clusters, self._clock, self._timers = catalog, clusters, clock, timers
+        self._catalog = catalog
+        self._clusters = clusters
+        self._clock = clock
+        self._timers = timers
 
     async def check(
         self, stack: SpecDocument, workload: Workload, record: Record, *, is_expected: bool
@@ -82,7 +85,8 @@ class StackRemovals:
 
     async def _may_be_renamed(self, stack: SpecDocument, workload: Workload) -> bool:
         """Whether a deploy that the store does not know may have given the missing service's data to another one."""
-        engine, spec = workload.engine, workload.spec
+        engine = workload.engine
+        spec = workload.spec
         if engine is None or not writes_to_data(spec) or await service_named(engine, spec.name):
             return False
         return await has_newer_service(self._catalog, stack, await _labelled(stack, engine))
@@ -90,7 +94,8 @@ class StackRemovals:
     async def _check(
         self, stack: SpecDocument, workload: Workload, record: Record, is_expected: bool
     ) -> tuple[Record, str]:
-        engine, generation = workload.engine, workload.owner.generation
+        engine = workload.engine
+        generation = workload.owner.generation
         if engine is None or not (is_expected or (workload.is_asked_anew and record.seen_on)):
             return record, ""
         swarm = (await self._clusters.state(workload.cluster)).id

@@ -94,7 +94,8 @@ class RecentImages:
     """The images that recent plans chose. Registries limit requests, and an editor asks for a plan after every edit."""
 
     def __init__(self, clock: Clock, group_images: GroupImages) -> None:
-        self._clock, self._group_images = clock, group_images
+        self._clock = clock
+        self._group_images = group_images
         self._chosen: dict[object, tuple[float, PinnedImage]] = {}
 
     async def choose(
@@ -109,7 +110,8 @@ class RecentImages:
         reuse: bool,
     ) -> PinnedImage:
         """Like `choose_image`. With `reuse`, repeats a recent choice if the service has not changed since."""
-        now_s, origin = self._clock.monotonic_s(), origin_of(spec)
+        now_s = self._clock.monotonic_s()
+        origin = origin_of(spec)
         service = (live.id, live.version) if live else cluster
         key = (service, hash(login), image_of(origin.body), origin.resolve_image, resolve)
         for old in [*takewhile(lambda one: now_s - self._chosen[one][0] >= RECENT_IMAGE_S, self._chosen)]:
@@ -208,7 +210,8 @@ class StackServices:
 
     async def prepare(self, document: SpecDocument, record: Record, workload: Workload, desired: Desired) -> Prepared:
         """Implements services.Prepare."""
-        spec, engine = workload.spec, workload.engine
+        spec = workload.spec
+        engine = workload.engine
         record = await self._pin(document, _with_ownership(record), workload)
         image = PinnedImage(pinned(record, spec.image), record.platforms)
         service = stack_service.desired_spec(spec, image)
@@ -232,10 +235,8 @@ class StackServices:
         )
         hold = "another tool has deployed the stack" if deploy.yielded else ""
         if stack and not (deploy.yielded or deploy.orphaned or document.removed):
-            removals, is_expected = (
-                StackRemovals(self.catalog, self.clusters, self.clock, self.timers),
-                deploy.delivered or deploy.settled,
-            )
+            removals = StackRemovals(self.catalog, self.clusters, self.clock, self.timers)
+            is_expected = deploy.delivered or deploy.settled
             record, hold = await removals.check(stack, workload, record, is_expected=is_expected)
             deploy = replace(deploy, was_seen=is_expected and bool(record.seen_on) and not hold)
         if stack and document.owner and await _was_removed(workload, deploy, record, lacks_objects=bool(missing)):
@@ -268,7 +269,8 @@ class StackServices:
 
     async def _pin(self, document: SpecDocument, record: Record, workload: Workload) -> Record:
         """Pin the image once for each deploy. An adoption keeps the running image, even if its tag has moved."""
-        spec, engine = workload.spec, workload.engine
+        spec = workload.spec
+        engine = workload.engine
         if engine is None or document.removed:
             return record
         if document.owner and document.owner.image and not is_due(document, record, spec.image):
@@ -280,7 +282,8 @@ class StackServices:
         live = await service_named(engine, spec.name)
         if workload.awaits_image and not (live and stack_service.running_image(live.spec, origin_of(spec).body)):
             return record
-        resolve, login = record.claimed and is_awaited(document, record), self.client_logins.of(spec)
+        resolve = record.claimed and is_awaited(document, record)
+        login = self.client_logins.of(spec)
         image = await choose_image(engine, spec, live, workload.image_alias, resolve=resolve, login=login)
         record = replace(record, image_spec=spec.image, resolved=document.resolve, unresolved=image.unresolved)
         return replace(record, image=image.reference, platforms=image.platforms)
@@ -358,7 +361,8 @@ class StackServiceActuator(ServiceActuator):
             return Observed(deployed_elsewhere=self._notice("removed", ()) if self._deploy.yielded else "")
         found, tasks = await self._with_tasks(engine, found)
         spec = stack_service.with_mode_of(self._workload.spec, found.spec)
-        self.tasks, self.template = service_status.shown_tasks(spec, tasks), found.template
+        self.tasks = service_status.shown_tasks(spec, tasks)
+        self.template = found.template
         nodes = await service_pages.nodes_of(engine, found) if service_status.needs_nodes(spec, found, tasks) else ()
         counts = service_status.counted(
             spec, found, tasks, nodes, self._clock.wall_s(), is_server=self._workload.is_server
@@ -420,7 +424,8 @@ class StackServiceActuator(ServiceActuator):
 
     def _differences(self, found: Service, fingerprint: str) -> Sequence[Difference]:
         """Once a spec has been sent, fields that an engine may have dropped are not drift, even after its upgrade."""
-        deploy, was_sent = self._deploy, found.labels.get(FINGERPRINT_LABEL) == fingerprint
+        deploy = self._deploy
+        was_sent = found.labels.get(FINGERPRINT_LABEL) == fingerprint
         api_version = stack_service.OLDEST_API if was_sent else deploy.api_version
         desired = left_fields.with_left(deploy.spec, found.spec, self._workload.left(found, fingerprint))
         return stack_service.differences(found.spec, desired, deploy.networks, api_version)
@@ -457,7 +462,8 @@ class StackServiceActuator(ServiceActuator):
 
     def _labelled(self, fingerprint: str) -> JsonObject:
         workload, _ = self._ready()
-        spec, owner = workload.rendered[FORMAT], workload.owner
+        spec = workload.rendered[FORMAT]
+        owner = workload.owner
         own = {CONTROLLER_LABEL: owner.controller, WORKLOAD_LABEL: workload.spec.name, UID_LABEL: owner.uid}
         own |= time_label(workload.spec_ms)
         return {**spec, "Labels": {**object_at(spec, "Labels"), **own, FINGERPRINT_LABEL: fingerprint}}

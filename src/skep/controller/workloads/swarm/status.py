@@ -99,7 +99,8 @@ def _error_since_last_run(tasks: Sequence[Task]) -> str:
 
 def _replica_trouble(tasks: Sequence[Task], wall_s: float, window_s: float) -> Trouble:
     """The error of one replica. Ages are absolute values, because clocks can differ in either direction."""
-    last, failed = tasks[-1], [t for t in tasks if t.state in FAILED and abs(wall_s - t.since_s) < window_s]
+    last = tasks[-1]
+    failed = [t for t in tasks if t.state in FAILED and abs(wall_s - t.since_s) < window_s]
     if last.state == "pending" and last.error:
         return Trouble(NoteKind.UNPLACEABLE, last.error)
     if not failed or _has_outlived(last, failed[-1], wall_s):
@@ -171,7 +172,8 @@ Last = Mapping[Place, Task]
 EXITED = "exited with code 0"
 EXITED_UNHEALTHY = "exited with code 0, or was stopped because its health check failed"
 
-INTERVAL_S, RETRIES = 30.0, 3
+INTERVAL_S = 30.0
+RETRIES = 3
 """Docker's defaults for a health check."""
 
 STOPPED = "the Swarm stopped it; its node may be drained, down or removed"
@@ -235,7 +237,8 @@ def counted(
     completed = 0 if is_server else len(exited)
     was_stopped = any(t.state not in EXITED_STATES for t in given_up)
     stranded = was_stopped and spec.mode != "global" and spec.restart.policy != "none"
-    running, wanted = sum(t.runs for t in tasks), _wanted(spec, service, tasks, nodes, len(exited) + len(given_up))
+    running = sum(t.runs for t in tasks)
+    wanted = _wanted(spec, service, tasks, nodes, len(exited) + len(given_up))
     has_older = any(t.runs and _is_outdated(service, t, last[place_of(t)]) for t in tasks)
     is_left = any(
         place_of(t) not in live or not _starts_first(service) for t in running_on(tasks, nodes) if _is_stopping(t)
@@ -284,7 +287,8 @@ def update_state(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) ->
         return "updating"
     if service.update_state != "paused" or not spec.restart.may_complete:
         return service.update_state
-    culprit, last = _culprit(service, tasks), [t for t in _last(tasks).values() if t.desired_state != "remove"]
+    culprit = _culprit(service, tasks)
+    last = [t for t in _last(tasks).values() if t.desired_state != "remove"]
     is_done = culprit is not None and culprit.state == "complete" and all(_is_current(service, t) for t in last)
     return "completed" if is_done else "paused"
 

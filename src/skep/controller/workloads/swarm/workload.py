@@ -87,7 +87,8 @@ class Workload:
 
     async def image_alias(self) -> str:
         """Implements image_digests.FindAlias."""
-        images, manager = self.group_images, self.engine
+        images = self.group_images
+        manager = self.engine
         return await images.alias_on(self.cluster, self.spec, manager) if images and manager else ""
 
     def left(self, found: Service, fingerprint: str) -> frozenset[LeftField]:
@@ -131,7 +132,8 @@ class Workload:
 def with_platforms(live: JsonObject, ours: JsonObject, platforms: Collection[str]) -> JsonObject:
     """Add the image's platforms to the placement. They change only with the image, so they never move a task."""
     template = object_at(ours, "TaskTemplate")
-    placement, known = object_at(template, "Placement"), object_at(live, "TaskTemplate", "Placement")
+    placement = object_at(template, "Placement")
+    known = object_at(live, "TaskTemplate", "Placement")
     told: Json = [{"Architecture": architecture, "OS": os_type} for os_type, architecture in hosts_for(platforms)]
     told = known.get("Platforms") if service_spec.image_of(live) == service_spec.image_of(ours) else told
     rest = {name: part for name, part in placement.items() if name != "Platforms"}
