@@ -209,7 +209,7 @@ class FrontDouble:
         self.containers = LogCluster()
         self.volumes, self.transfers = VolumesDouble(), TransfersDouble()
         self.urls = SimpleNamespace(probe=self.probe_urls)
-        self.stack_transfers = StackTransfersDouble()
+        self.sets = StackTransfersDouble()
         self.doctor, self.checkup = SimpleNamespace(examine=self.examine), Checkup("managers", 0.0, True, ())
         self.disks, self.cleaned = SimpleNamespace(clean=self.clean), tuple[NodeCleaningView, ...]()
         self.maintenance, self.source = MaintenanceDouble(), SourceDouble()

@@ -82,7 +82,7 @@ def test_a_viewer_reads_the_history_of_backups_without_starting_a_job(tmp_path: 
             assert bool(json.loads(server.ask(pair, "GET", "/v1/stacks/shop/backups").body)["notes"]) == (
                 role == "viewer"
             )
-    assert front.transfers.read_only_the_store == front.stack_transfers.read_only_the_store == [True, False]
+    assert front.transfers.read_only_the_store == front.sets.read_only_the_store == [True, False]
 
 
 def test_a_viewer_sees_neither_the_command_of_a_run_nor_its_output(tmp_path: Path) -> None:

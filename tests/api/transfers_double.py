@@ -1,9 +1,9 @@
-"""Stands in for the parts `transfers` and `stack_transfers` of a control plane."""
+"""Stands in for the parts `transfers` and `sets` of a control plane."""
 
 from collections import deque
 
 from skep.model.errors import SkepError
-from skep.model.stack_transfers import (
+from skep.model.sets import (
     StackBackupsView,
     StackTransfer,
     StackTransferKind,

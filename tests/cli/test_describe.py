@@ -63,7 +63,7 @@ async def _view(scene: Scene) -> KeyView:
     if scene.paused:
         older = document_of(replace(scene.spec, env=(("A", "1"),)))
         document = replace(document, paused=_pause(scene, older, record))
-    resolved = await lab.level.resolve(document, record, await lab.book.sight("lab"), scene.hold)
+    resolved = await lab.level.resolve(document, record, await lab.book.snapshot("lab"), scene.hold)
     observed = await resolved.actuator.observe(resolved.desired)
     observed = replace(observed, members=tuple(replace(m, well_s=60.0 * m.healthy) for m in observed.members))
     made = plan(resolved.desired, observed, books, now_s)

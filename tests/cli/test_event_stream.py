@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from skep.cli.client import Client
-from skep.cli.errors import ConnectionLost, NoServer, Refusal
+from skep.cli.errors import ConnectionLostError, NoServerError, ServerRefusalError
 from skep.cli.event_stream import EventStream
 from skep.system import blocking_http
 from tests.api.running import Running
@@ -52,7 +52,7 @@ def test_a_broken_stream_resumes_after_the_last_whole_event(tmp_path: Path) -> N
     with scripted(tmp_path / "s", broken, rest) as requests:
         events = iter(stream)
         assert next(events) == ("message", 1)
-        with pytest.raises(ConnectionLost):
+        with pytest.raises(ConnectionLostError):
             next(events)
         assert list(stream) == [("end", 2)]
     assert b"Last-Event-ID" not in requests[0]
@@ -66,9 +66,9 @@ def test_a_stream_may_exceed_the_size_limit_of_responses(tmp_path: Path, monkeyp
 
 
 def test_errors_are_those_of_other_requests(server: Running, tmp_path: Path) -> None:
-    with pytest.raises(Refusal, match="since"):
+    with pytest.raises(ServerRefusalError, match="since"):
         list(EventStream(Client(server.path), "/v1/events/stream?since=-1"))
-    with pytest.raises(NoServer):
+    with pytest.raises(NoServerError):
         list(EventStream(Client(tmp_path / "none"), "/v1/events/stream"))
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.spec_files import read_files
 from tests.cli.shell import PROGRAM, Shell
 from tests.other_user import as_somebody_else
@@ -33,26 +33,26 @@ def test_a_file_that_is_named_is_read_whatever_its_name_and_once(tmp_path: Path)
 
 
 def test_all_that_is_missing_is_told_at_once(tmp_path: Path) -> None:
-    with pytest.raises(Failure, match=f"no such file or directory: {tmp_path}/a, {tmp_path}/b"):
+    with pytest.raises(CommandError, match=f"no such file or directory: {tmp_path}/a, {tmp_path}/b"):
         read_files([f"{tmp_path}/a", str(tmp_path), f"{tmp_path}/b"])
 
 
 def test_a_folder_without_specs_is_a_mistake(tmp_path: Path) -> None:
-    with pytest.raises(Failure, match=r"contains no spec files \(\*\.yaml"):
+    with pytest.raises(CommandError, match=r"contains no spec files \(\*\.yaml"):
         read_files([str(tmp_path)])
 
 
 def test_a_folder_that_we_may_not_read_is_told() -> None:
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
         Path(name).chmod(0o700 if os.geteuid() == 0 else 0o000)
-        with as_somebody_else(), pytest.raises(Failure, match=f"can't read {name}: Permission denied"):
+        with as_somebody_else(), pytest.raises(CommandError, match=f"can't read {name}: Permission denied"):
             read_files([name])
 
 
 def test_what_can_not_be_looked_at_in_a_folder_is_told_with_its_name(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text("a")
     (tmp_path / "b.yaml").symlink_to("b.yaml")
-    with pytest.raises(Failure, match=f"can't read {tmp_path}/b.yaml: Too many levels"):
+    with pytest.raises(CommandError, match=f"can't read {tmp_path}/b.yaml: Too many levels"):
         read_files([str(tmp_path)])
 
 
@@ -68,5 +68,5 @@ def test_standard_input_that_is_closed_is_told(shell: Shell) -> None:
 
 def test_what_is_no_text_is_told(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_bytes(b"abc\xff")
-    with pytest.raises(Failure, match=r"is not UTF-8 text.*byte 3"):
+    with pytest.raises(CommandError, match=r"is not UTF-8 text.*byte 3"):
         read_files([str(tmp_path)])

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import NotReadyError
-from skep.model.maintenance import NodeProgress, RoundState, Step, Work
+from skep.model.maintenance import NodeProgress, RoundState, RoundStep, Work
 from tests.api.front_double import FrontDouble
 from tests.api.maintenance_double import NODES, PLAN, ROUND
 from tests.cli.shell import Shell, check_golden
@@ -25,8 +25,8 @@ CANCELLED = replace(ROUND, state=RoundState.CANCELLED, cancelled_by="by bob")
 
 
 def test_a_round_is_followed_through_the_reboot_of_the_server(shell: Shell, front: FrontDouble) -> None:
-    rebooting = replace(ROUND, node_id="n1", step=Step.REBOOT, message="rebooting node manager-1")
-    testing = replace(SECOND, step=Step.TEST)
+    rebooting = replace(ROUND, node_id="n1", step=RoundStep.REBOOT, message="rebooting node manager-1")
+    testing = replace(SECOND, step=RoundStep.TEST)
     front.maintenance.states = deque([rebooting, rebooting, NotReadyError("no server leads"), testing, SUCCEEDED])
     words = ("--run", "apt-get -y upgrade", "--reboot", "always", "--ignore", "node/worker-2", "--timeout", "2h")
     result = shell.skep("maintain", "prod", *words)
@@ -47,7 +47,7 @@ def test_a_stopped_round_shows_the_last_output_and_the_ways_on(shell: Shell, fro
     assert (result.code, front.maintenance.calls) == (1, [])
     check_golden("maintain-stopped", result.out + result.err)
     assert json.loads(shell.skep("maintain", "prod", "-o", "json").out)["nodeId"] == "n2"
-    front.maintenance.states = deque([replace(STOPPED, step=Step.TEST)])
+    front.maintenance.states = deque([replace(STOPPED, step=RoundStep.TEST)])
     assert "--resume --force" in shell.skep("maintain", "prod").err
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.errors import Failure, texts_of
+from skep.cli.errors import CommandError, texts_of
 from skep.cli.find_server import socket_path
 from skep.cli.output import Table, age, localised, moment
 from skep.cli.tables import READY, REPLICAS
@@ -139,7 +139,7 @@ def test_the_socket_is_that_of_the_settings(tmp_path: Path) -> None:
 
 def test_settings_that_nobody_can_read_are_told(tmp_path: Path) -> None:
     (tmp_path / "skep.toml").write_text("socket = \n")
-    with pytest.raises(Failure, match="is not TOML"):
+    with pytest.raises(CommandError, match="is not TOML"):
         socket_path(None, str(tmp_path), {})
 
 

@@ -7,9 +7,9 @@ import pytest
 
 from skep.cli import polling
 from skep.cli.client import Client
-from skep.cli.errors import ConnectionLost, Failure, NoServer, Refusal
+from skep.cli.errors import CommandError, ConnectionLostError, NoServerError, ServerRefusalError
 
-DOWN, STALE = NoServer("down"), "stale"
+DOWN, STALE = NoServerError("down"), "stale"
 
 
 class Server:
@@ -28,7 +28,7 @@ class Server:
 
     def read(self) -> object:
         response = self.responses[min(self.now_s, len(self.responses) - 1)]
-        if isinstance(response, Failure):
+        if isinstance(response, CommandError):
             raise response
         self.client.note_headers({"skep-stale": "5"} if response == STALE else {})
         return response
@@ -38,7 +38,7 @@ class Server:
 
 
 def test_each_outage_gets_the_whole_limit_and_one_message(monkeypatch: pytest.MonkeyPatch) -> None:
-    server = Server(monkeypatch, 1, DOWN, ConnectionLost("cut"), DOWN, 2, DOWN, DOWN, STALE, 3)
+    server = Server(monkeypatch, 1, DOWN, ConnectionLostError("cut"), DOWN, 2, DOWN, DOWN, STALE, 3)
     assert [*server.poll(deadline_s=9)] == [1, 2, 3, 3]
     unreachable = "cannot reach the server at skep.sock: waiting for it"
     assert server.said == [unreachable, unreachable, "no server leads: waiting for a leader"]
@@ -46,20 +46,26 @@ def test_each_outage_gets_the_whole_limit_and_one_message(monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize(
     ("response", "deadline_s", "ends_s"),
-    [(DOWN, 60, 3), (DOWN, 2, 2), (Refusal(503, {}), 60, 3), (STALE, 60, 60), (Refusal(403, {}), 60, 0)],
+    [
+        (DOWN, 60, 3),
+        (DOWN, 2, 2),
+        (ServerRefusalError(503, {}), 60, 3),
+        (STALE, 60, 60),
+        (ServerRefusalError(403, {}), 60, 0),
+    ],
 )
 def test_a_wait_without_a_result_ends_with_its_advice(
     monkeypatch: pytest.MonkeyPatch, response: object, deadline_s: int, ends_s: int
 ) -> None:
     server = Server(monkeypatch, response)
-    with pytest.raises(Failure, match=r"\nOnly the wait has ended\. Look\.$"):
+    with pytest.raises(CommandError, match=r"\nOnly the wait has ended\. Look\.$"):
         next(server.poll(deadline_s))
     assert server.now_s == ends_s
 
 
 def test_work_that_is_gone_is_not_said_to_continue(monkeypatch: pytest.MonkeyPatch) -> None:
-    with pytest.raises(Refusal, match=r"^gone$"):
-        next(Server(monkeypatch, Refusal(404, {"error": "gone"})).poll())
+    with pytest.raises(ServerRefusalError, match=r"^gone$"):
+        next(Server(monkeypatch, ServerRefusalError(404, {"error": "gone"})).poll())
 
 
 def test_a_past_deadline_allows_one_read(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,7 +16,7 @@ from skep.api import gateway
 from skep.cli import event_polls, polling, server_list, wait
 from skep.cli.client import UNKNOWN_OUTCOME
 from skep.cli.commands import workload_logs
-from skep.cli.errors import ConnectionLost, Failure
+from skep.cli.errors import CommandError, ConnectionLostError
 from skep.cli.event_stream import EventStream
 from skep.cli.find_server import find_client
 from skep.cli.top.feed import Feed
@@ -217,7 +217,7 @@ def test_a_stream_leaves_a_server_that_freezes(tmp_path: Path, monkeypatch: pyte
         assert next(events) == ("message", 1)
         monkeypatch.setattr(server_list, "QUIET_S", 0.01)
         monkeypatch.setattr(server_list, "HEAD_START_S", 0.01)
-        with pytest.raises(ConnectionLost, match="/a: it stopped responding"):
+        with pytest.raises(ConnectionLostError, match="/a: it stopped responding"):
             next(events)
         assert list(stream) == [("message", 2)]
 
@@ -244,7 +244,7 @@ def test_the_warning_names_an_unreachable_leader(tmp_path: Path) -> None:
 def test_a_slow_response_is_announced_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     told, lines = threading.Event(), list[str]()
 
-    def show(failure: Failure) -> None:
+    def show(failure: CommandError) -> None:
         lines.append(str(failure))
         told.set()
 
@@ -254,7 +254,7 @@ def test_a_slow_response_is_announced_once(tmp_path: Path, monkeypatch: pytest.M
 
     client = find_client({"socket": f"{tmp_path}/s"})
     monkeypatch.setattr("skep.cli.client.NOTICE_S", 0)
-    monkeypatch.setattr(Failure, "show", show)
+    monkeypatch.setattr(CommandError, "show", show)
     monkeypatch.setattr(client, "_exchange", respond)
     assert (client.get("/v1/groups"), client.get("/v1/stacks")) == ([], [])
     assert [line.partition(",")[0] for line in lines] == [f"still waiting for the server at {tmp_path}/s"]

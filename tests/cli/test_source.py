@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from skep.cli.client import Client
-from skep.cli.errors import Refusal
+from skep.cli.errors import ServerRefusalError
 from skep.model.commit import CommitInfo
 from skep.model.errors import NotReadyError, SkepError, UnavailableError
 from skep.model.source import (
@@ -134,7 +134,7 @@ def test_the_texts_of_a_commit_stay_text(shell: Shell, front: FrontDouble) -> No
 def test_a_viewer_of_an_older_server_gets_no_source_line(shell: Shell, front: FrontDouble, monkeypatch) -> None:
     def forbidding(client: Client, path: str, get=Client.get) -> object:
         if path == "/v1/source":
-            raise Refusal(403, {"error": "this route requires skep:admin"})
+            raise ServerRefusalError(403, {"error": "this route requires skep:admin"})
         return get(client, path)
 
     monkeypatch.setattr(Client, "get", forbidding)

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from skep.cli import ssh_client
-from skep.cli.errors import Failure, NoServer
+from skep.cli.errors import CommandError, NoServerError
 from skep.cli.find_server import find_client
 from skep.model.state import Event
 from tests.api.front_double import FrontDouble
@@ -152,9 +152,9 @@ def test_a_login_that_cannot_relay_is_explained(url: str, host: SshHost, login: 
 )
 def test_a_refused_login_ends_a_wait_with_the_words_of_ssh(url: str, host: SshHost, client: str, error: str) -> None:
     shutil.copy(host.folder / client, host.folder / "client")
-    with closing(find_client({"server": url})) as connection, pytest.raises(Failure) as raised:
+    with closing(find_client({"server": url})) as connection, pytest.raises(CommandError) as raised:
         connection.get("/v1/status")
-    assert (error in str(raised.value), isinstance(raised.value, NoServer)) == (True, False)
+    assert (error in str(raised.value), isinstance(raised.value, NoServerError)) == (True, False)
 
 
 def test_a_login_that_hangs_is_ended_with_its_proxy(url: str, host: SshHost, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -191,7 +191,7 @@ def test_a_restart_of_the_server_needs_no_new_login(host: SshHost, front: FrontD
         for _ in range(2):
             with running(front, tmp_path / "s"):
                 assert client.get("/v1/status")
-            with pytest.raises(NoServer):
+            with pytest.raises(NoServerError):
                 client.get("/v1/status")
     assert host.logins == 1
 
@@ -212,7 +212,7 @@ def test_a_silent_link_is_given_up(url: str, host: SshHost, monkeypatch: pytest.
         session = int(Path(f"/proc/{relay}/stat").read_text().split()[3])
         os.kill(session, signal.SIGSTOP)
         try:
-            with pytest.raises(NoServer, match=r"ssh ended: Timeout, server 127\.0\.0\.1 not responding"):
+            with pytest.raises(NoServerError, match=r"ssh ended: Timeout, server 127\.0\.0\.1 not responding"):
                 client.get("/v1/status")
         finally:
             os.kill(session, signal.SIGCONT)
@@ -224,7 +224,7 @@ def test_failed_logins_are_not_repeated_at_once(url: str, host: SshHost, monkeyp
     host.on_login("exit 1")
     with closing(find_client({"server": url})) as client:
         for _ in range(3):
-            with pytest.raises(Failure, match="exit code 1"):
+            with pytest.raises(CommandError, match="exit code 1"):
                 client.get("/v1/status")
     assert host.logins == 1
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.stack_files import is_stack_file
 from skep.cli.stack_reader import load_stack
 from tests.cli.shell import PROGRAM, Result
@@ -41,12 +41,12 @@ def test_render_lists_errors_without_terminal_escapes(tmp_path: Path) -> None:
 
 def test_directory_stands_for_one_stack_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "prometheus.yml").write_text("global: {}")
-    with pytest.raises(Failure, match="no stack file"):
+    with pytest.raises(CommandError, match="no stack file"):
         load_stack([str(tmp_path)], "st")
     (tmp_path / "a.yml").write_text(web("user: a"))
     assert container(load_stack([str(tmp_path)], "st"))["User"] == "a"
     (tmp_path / "compose.override.yaml").write_text(web("user: b"))
-    with pytest.raises(Failure, match="several stack files"):
+    with pytest.raises(CommandError, match="several stack files"):
         load_stack([str(tmp_path)], "st")
     (tmp_path / "compose.yaml").write_text(web("user: c"))
     assert container(load_stack([str(tmp_path)], "st"))["User"] == "c"

@@ -11,7 +11,15 @@ import pytest
 from skep.cli.completion import offered
 from skep.cli.values import restore_point
 from skep.model.errors import NotReadyError
-from skep.model.transfers import OldCopy, SnapshotView, Step, Transfer, TransferKind, TransferState, VolumeHistoryView
+from skep.model.transfers import (
+    OldCopy,
+    SnapshotView,
+    Transfer,
+    TransferKind,
+    TransferState,
+    TransferStep,
+    VolumeHistoryView,
+)
 from skep.model.volume_views import VolumeListView
 from tests.api.front_double import WORKLOAD, FrontDouble
 from tests.api.running import Running
@@ -21,7 +29,7 @@ from tests.cli.test_volumes import DATA
 
 MIB = 2**20
 SNAPSHOT, SAVED = "4bba301e" + "0" * 56, "77c0ffee" + "0" * 56
-MOVED = replace(MOVE, state=TransferState.SUCCEEDED, step=Step.DONE, ended_s=MOVE.created_s + 75, outage_s=4.24)
+MOVED = replace(MOVE, state=TransferState.SUCCEEDED, step=TransferStep.DONE, ended_s=MOVE.created_s + 75, outage_s=4.24)
 BACKED_UP = replace(MOVED, kind=TransferKind.BACKUP, target="", target_id="", snapshot=SNAPSHOT, size_bytes=100 * MIB)
 RESTORED = replace(MOVED, kind=TransferKind.RESTORE, snapshot=SNAPSHOT, snapshot_s=MOVE.created_s - 3600)
 FAILED = replace(MOVED, state=TransferState.FAILED, error="the disk of worker-2 is full")
@@ -38,7 +46,9 @@ HISTORY = VolumeHistoryView(
 
 
 def copying(percent: int) -> Transfer:
-    return replace(MOVE, step=Step.FIRST_BACKUP, message="copying", bytes_done=percent * MIB, bytes_total=100 * MIB)
+    return replace(
+        MOVE, step=TransferStep.FIRST_BACKUP, message="copying", bytes_done=percent * MIB, bytes_total=100 * MIB
+    )
 
 
 def progress(err: str) -> list[str]:

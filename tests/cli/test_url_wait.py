@@ -7,7 +7,7 @@ import pytest
 
 from skep.cli import tables
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Stale
+from skep.cli.errors import CommandError, StaleAnswerError
 from skep.cli.wait import Goal, wait_for
 from skep.model.urls import UrlState, UrlView
 from skep.model.views import KeyView, MemberView
@@ -23,14 +23,14 @@ SHOP = replace(DONE, key="stack/shop", kind="stack", name="shop", members=(Membe
 class Leader(Client):
     """Gives each of `probes` once."""
 
-    def __init__(self, *probes: list[UrlView] | Failure, web: KeyView = WEB, shop: KeyView = SHOP) -> None:
+    def __init__(self, *probes: list[UrlView] | CommandError, web: KeyView = WEB, shop: KeyView = SHOP) -> None:
         self.probes, self.stale_cause = list(probes), "no leader"
         self.status = {"groups": [], "stacks": [as_json(shop)], "workloads": [as_json(web)]}
 
     def get(self, path: str, timeout_s: float = 0) -> Any:
         if path != "/v1/urls?service=web":
             return self.status
-        if isinstance(result := self.probes.pop(0), Failure):
+        if isinstance(result := self.probes.pop(0), CommandError):
             raise result
         return [as_json(url) for url in result]
 
@@ -40,7 +40,7 @@ def wait(leader: Leader, timeout_s: float = 600) -> None:
 
 
 def test_only_a_new_and_confirmed_answer_ends_the_wait(capsys: pytest.CaptureFixture[str]) -> None:
-    leader = Leader([replace(GOOD, confirmed=False)], Stale("no leader"), [], [BAD], [GOOD])
+    leader = Leader([replace(GOOD, confirmed=False)], StaleAnswerError("no leader"), [], [BAD], [GOOD])
     wait(leader)
     assert leader.probes == []
     assert "Waiting: https://shop.test/ does not answer: HTTP 502 (for up to 2m)" in capsys.readouterr().err
@@ -48,18 +48,18 @@ def test_only_a_new_and_confirmed_answer_ends_the_wait(capsys: pytest.CaptureFix
 
 def test_the_limit_fails_the_wait_with_cause_and_advice(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("skep.cli.url_wait.ANSWER_S", 0)
-    with pytest.raises(Failure, match=r"does not answer: HTTP 502\. Check the port\.\nNothing was rolled back"):
+    with pytest.raises(CommandError, match=r"does not answer: HTTP 502\. Check the port\.\nNothing was rolled back"):
         wait(Leader([BAD]))
 
 
 def test_a_shorter_timeout_names_the_url() -> None:
-    with pytest.raises(Failure, match=r"not done after .* HTTP 502"):
+    with pytest.raises(CommandError, match=r"not done after .* HTTP 502"):
         wait(Leader([BAD]), 0)
 
 
 def test_no_probe_is_asked_for_during_the_rollout() -> None:
     leader = Leader([GOOD], shop=replace(SHOP, converged=False))
-    with pytest.raises(Failure, match="not done"):
+    with pytest.raises(CommandError, match="not done"):
         wait(leader, 0)
     assert leader.probes
 

@@ -14,7 +14,7 @@ import pytest
 
 from skep.cli.client import Client
 from skep.cli.commands.wait import wait
-from skep.cli.errors import Failure, NoServer
+from skep.cli.errors import CommandError, NoServerError
 from skep.cli.values import duration
 from skep.cli.wait import Goal, judge, rival, wait_for
 from skep.model.durations import duration_text
@@ -285,7 +285,7 @@ class _Starting(Client):
     def get(self, path: str, timeout_s: float = 0.0) -> Any:
         if self.absent:
             self.absent -= 1
-            raise NoServer("no server answers")
+            raise NoServerError("no server answers")
         return {"groups": [], "workloads": [as_json(DONE)]}
 
 
@@ -331,7 +331,7 @@ def test_a_server_that_ends_while_it_answers_is_waited_for(
 
 @pytest.mark.parametrize(("gone", "command"), [(False, "skep wait stack/shop"), (True, "skep wait stack/shop --gone")])
 def test_a_wait_without_a_server_says_that_the_change_goes_on(gone: bool, command: str) -> None:
-    with pytest.raises(Failure, match=rf"no server answers\nOnly the wait has ended\..* goes on .*`{command}`"):
+    with pytest.raises(CommandError, match=rf"no server answers\nOnly the wait has ended\..* goes on .*`{command}`"):
         wait_for(_Starting("s.sock"), [Goal("stack/shop", 2, gone)], timeout_s=0.0)
 
 
@@ -341,7 +341,7 @@ def test_a_timeout_is_reported_exactly(text: str) -> None:
 
 
 def test_without_time_a_server_that_is_away_is_not_waited_for() -> None:
-    with pytest.raises(NoServer):
+    with pytest.raises(NoServerError):
         wait(_Starting("s.sock"), ("web",), gone=False, timeout_s=0.0)
 
 

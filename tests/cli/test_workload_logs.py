@@ -15,7 +15,7 @@ import pytest
 
 from skep.cli.client import Client
 from skep.cli.commands import workload_logs
-from skep.cli.errors import Refusal
+from skep.cli.errors import ServerRefusalError
 from skep.cli.event_stream import EventStream
 from skep.cli.values import log_start
 from skep.model.errors import UnavailableError
@@ -106,7 +106,7 @@ def test_missing_replicas_are_named_and_fail_the_command(shell: Shell, first: Lo
 
 def test_the_route_rejects_invalid_queries(shell: Shell) -> None:
     for query in ("tail=-1", "since=10m", "failed=1&follow=1", "tial=1"):
-        with pytest.raises(Refusal, match=query.partition("=")[0]):
+        with pytest.raises(ServerRefusalError, match=query.partition("=")[0]):
             list(EventStream(Client(shell.socket), f"/v1/workloads/web/logs?{query}"))
 
 
@@ -235,5 +235,5 @@ def test_a_workload_without_started_containers_is_reported(shell: Shell, front: 
 
 
 def test_the_route_explains_the_format_of_since(shell: Shell) -> None:
-    with pytest.raises(Refusal, match="must be a Unix time in seconds"):
+    with pytest.raises(ServerRefusalError, match="must be a Unix time in seconds"):
         list(EventStream(Client(shell.socket), "/v1/workloads/web/logs?since=10m"))

@@ -27,8 +27,8 @@ from skep.model.restic import (
     Action,
     Cause,
     Done,
-    Failure,
     Init,
+    JobFailure,
     JobState,
     Listing,
     Order,
@@ -70,7 +70,7 @@ class Bed(ABC):
 
     async def begin(self) -> None:
         self.path, node_id = name(), (await self.engine.info()).node_id
-        self.node, self.is_swarm = node_id or (await self._static.sight(CLUSTER)).engines[0].source, bool(node_id)
+        self.node, self.is_swarm = node_id or (await self._static.snapshot(CLUSTER)).engines[0].source, bool(node_id)
         self.add("offsite", f"{self._server}/{self.path}")
         self.add("wrong", f"{self._server}/{self.path}", RESTIC_PASSWORD_FILE="other")
         self.add("cut", f"{self._server}1/{self.path}")
@@ -149,7 +149,7 @@ class Bed(ABC):
 
 
 def cause(outcome: Outcome | None) -> Cause:
-    assert isinstance(outcome, Failure), outcome
+    assert isinstance(outcome, JobFailure), outcome
     return outcome.cause
 
 

@@ -55,7 +55,7 @@ async def create(host_engine: HostEngine) -> AsyncIterator[Create]:
         """Nobody writes it down."""
 
     async def one(spec: WorkloadSpec) -> Member:
-        sight = await book.sight("real")
+        sight = await book.snapshot("real")
         resolved = await level.resolve(document_of(spec), Record(spec.key), sight)
         entry = creation(source=sight.engines[0].source, request=token_hex(8))
         assert resolved.desired.hold == ""

@@ -26,8 +26,8 @@ from skep.model.restic import (
     CopyVolume,
     Discard,
     Done,
-    Failure,
     Init,
+    JobFailure,
     Listing,
     ListSnapshots,
     Measure,
@@ -182,7 +182,7 @@ async def each_trouble_has_its_cause(bed: Bed) -> None:
 
 async def an_unreachable_repository_is_not_named(bed: Bed) -> None:
     failure = await bed.run(Init(), "cut")
-    assert isinstance(failure, Failure)
+    assert isinstance(failure, JobFailure)
     assert (failure.cause, "connection refused" in failure.message) == (Cause.UNREACHABLE, True), failure
     assert not [part for part in (bed.path, "8001", "10.", "backups.test") if part in failure.message], failure
 
@@ -254,7 +254,7 @@ async def missing_settings_are_named(bed: Bed) -> None:
     good = bed.repositories["offsite"]
     bed.repositories["offsite"] = replace(good, secrets={"RESTIC_PASSWORD_FILE": "gone"}, files={}, network="far")
     failure = await bed.run(Init())
-    assert isinstance(failure, Failure)
+    assert isinstance(failure, JobFailure)
     assert failure.cause is Cause.NOT_STARTED
     assert ("needs secret gone and network far" if bed.is_swarm else "add `files`") in failure.message
 
@@ -410,7 +410,7 @@ async def a_login_comes_from_secrets_and_stays_text(bed: RealBed) -> None:
         assert (bed.server.folder / url.rpartition("/")[2] / "config").exists()
         bed.add("offsite", url, RESTIC_REST_USERNAME="user", RESTIC_REST_PASSWORD="other")
         failure = await bed.run(ListSnapshots())
-        assert isinstance(failure, Failure)
+        assert isinstance(failure, JobFailure)
         assert ("401" in failure.message, NAME_SERVER in failure.message) == (True, False), failure
 
 

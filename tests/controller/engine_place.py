@@ -38,18 +38,18 @@ class Place:
     def engine(self, endpoint: str) -> "Asked":
         return Asked(self, endpoint)
 
-    async def sight(self) -> ClusterSnapshot:
-        return await self.book.sight("lab")
+    async def snapshot(self) -> ClusterSnapshot:
+        return await self.book.snapshot("lab")
 
     async def states(self) -> dict[str, EngineState]:
-        return {e.source: e for e in (await self.sight()).engines}
+        return {e.source: e for e in (await self.snapshot()).engines}
 
     async def watched(self, seconds: float) -> ClusterSnapshot:
         """As turns that look each second do."""
         for _ in range(int(seconds)):
-            await self.sight()
+            await self.snapshot()
             await self.clock.sleep(1.0)
-        return await self.sight()
+        return await self.snapshot()
 
 
 class Asked:

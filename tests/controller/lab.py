@@ -74,7 +74,7 @@ class Lab:
         self, spec: WorkloadSpec = WEB, record: Record | None = None, *, refusal: str = "", **more: object
     ) -> Resolved:
         document = document_of(spec, **more)
-        return await self.level.resolve(document, record or Record(spec.key), await self.book.sight("lab"), refusal)
+        return await self.level.resolve(document, record or Record(spec.key), await self.book.snapshot("lab"), refusal)
 
     async def actuator(self, spec: WorkloadSpec = WEB, **more: object) -> ContainerActuator:
         found = (await self.resolve(spec, **more)).actuator

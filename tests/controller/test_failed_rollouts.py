@@ -9,7 +9,7 @@ from skep.controller.repository.records import RecordRepository
 from skep.controller.repository.revisions import as_settled
 from skep.model.errors import StaleTermError, UnavailableError
 from skep.model.plan import ActionKind
-from skep.model.state import Desired, Failure, Ledger, Limits, Record
+from skep.model.state import ActionFailure, Desired, Ledger, Limits, Record
 from skep.store.documents import SpecDocument
 from skep.store.memory import MemoryStore
 from tests.controller.commands.test_commands import at_a_desk
@@ -18,7 +18,7 @@ from tests.controller.values import WEB
 from tests.sim.controller import workload
 from tests.sim.loop import SimClock
 
-ENDED = Failure("1", ActionKind.START, 3, 300.0, "exit 1", "m1")
+ENDED = ActionFailure("1", ActionKind.START, 3, 300.0, "exit 1", "m1")
 SETTLED = Record(WEB, observed_generation=2, ledger=Ledger(failures=(ENDED,)), begun=2, settled=1)
 
 

@@ -3,7 +3,7 @@
 from skep.controller.repository.ledger import Observation, Outcome
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import Key, Kind
-from skep.model.state import Desired, Entry, Failure, Health, Ledger, Life, Member, Observed
+from skep.model.state import ActionFailure, Desired, Entry, Health, Ledger, Life, Member, Observed
 
 WORKERS = Key(Kind.GROUP, "workers")
 WEB = Key(Kind.WORKLOAD, "web")
@@ -26,11 +26,13 @@ def member(id: str = "m1", request: str = "", healthy: bool = True, **more: obje
     return Member(id, fingerprint="f1", life=more.pop("life", Life.RUNNING), health=health, request=request, **more)  # type: ignore[arg-type]
 
 
-def failure(kind: ActionKind = ActionKind.CREATE, subject: str = "", count: int = 1, retry_s: float = 50.0) -> Failure:
-    return Failure(subject, kind, count, retry_s, "no")
+def failure(
+    kind: ActionKind = ActionKind.CREATE, subject: str = "", count: int = 1, retry_s: float = 50.0
+) -> ActionFailure:
+    return ActionFailure(subject, kind, count, retry_s, "no")
 
 
-def ledger(*entries: Entry, failures: tuple[Failure, ...] = ()) -> Ledger:
+def ledger(*entries: Entry, failures: tuple[ActionFailure, ...] = ()) -> Ledger:
     return Ledger(entries, failures)
 
 

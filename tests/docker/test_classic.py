@@ -49,7 +49,7 @@ async def test_it_is_shown_as_a_classic_swarm(tmp_path: Path) -> None:
     async with manager(tmp_path / "s") as behind:
         engines = DockerEngines()
         book = StaticClusters([StaticCluster("old", (behind.url,))], engines, SystemClock(), lambda name: None)
-        view = static_view(await book.sight("old"))
+        view = static_view(await book.snapshot("old"))
         assert (view.kind, view.engines[0].state) == (ClusterKind.CLASSIC, "answering")
         assert (view.engines[0].version, view.engines[0].api_version) == ("swarm/1.2.9", "1.40")
         await engines.close()

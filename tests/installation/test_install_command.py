@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import Rebuilder
@@ -70,7 +70,7 @@ def test_only_a_yes_on_a_terminal_confirms(monkeypatch: pytest.MonkeyPatch) -> N
         monkeypatch.setattr(sys, "stdin", stdin)
         for answer in (b"\n", b"no\n", b"\xff\n", b"\x04"):
             keys.write(answer)
-            with pytest.raises(Failure, match="nothing was changed"):
+            with pytest.raises(CommandError, match="nothing was changed"):
                 Terminal(is_confirmed=False).confirm()
         keys.write(b" Yes\n")
         Terminal(is_confirmed=False).confirm()
@@ -124,7 +124,7 @@ class Server(Client):
 
     def _call(self, method: str, path: str, body: Any, timeout_s: float) -> Any:
         if path == "/v1/source":
-            raise Refusal(404, {})
+            raise ServerRefusalError(404, {})
         if path == "/v1/apply":
             self.sent = [json.loads(file["text"]) for file in body["files"]]
         return self.responses[path]
@@ -152,7 +152,7 @@ def test_only_skipped_hosts_may_stay_unhealthy(machines: Machines) -> None:
     assert machines.unready(server, [B, C]) == []
     assert machines.unready(server, [B]) == ["group/workers is Progressing: a host is down"]
     assert machines.late(server) == machines.unready(server, [])
-    with pytest.raises(Failure, match="a host is down"):
+    with pytest.raises(CommandError, match="a host is down"):
         machines.apply(server, [B], [])
 
 
@@ -191,7 +191,7 @@ def test_an_adoption_waits_for_its_names_or_ends(
     leader = ApiLeader(
         machines, FolderSettings("prod", {}, {}, {}, {}), [], "build", True, _clients={frozenset(servers): server}
     )
-    with pytest.raises((RefusedError, Failure), match=told):
+    with pytest.raises((RefusedError, CommandError), match=told):
         leader.preview(servers, [], [A], is_final=False)
         assert not servers, "a running server would be replaced before its names are known"
         leader.apply_machines([], [], [])
@@ -239,7 +239,7 @@ def test_a_stack_waits_until_its_repository_has_opened(
         "local": Repository("local", "/b", network="backups_default"),
     }
     settings, stacks = FolderSettings("prod", repositories, {}, {}, {}), read_stacks(folder, Secrets.unlock(folder))
-    with pytest.raises(Failure, match=told) if told else nullcontext():
+    with pytest.raises(CommandError, match=told) if told else nullcontext():
         ApiLeader(machines, settings, stacks, "build", False, _clients={frozenset(): server}).deliver(
             [], [], {}, lambda: None
         )

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from skep.cli.commands.uninstall import open_work
-from skep.cli.errors import Refusal
+from skep.cli.errors import ServerRefusalError
 from skep.cli.main import main
 from skep.model.transfers import Transfer, TransferKind
 from skep.model.views import RecoveryView
@@ -59,7 +59,12 @@ def test_a_recovery_prints_the_fields_of_the_api(capsys: pytest.CaptureFixture[s
 
 @pytest.mark.parametrize(
     ("round", "more"),
-    [(Refusal(404, {}), 0), ({"state": "succeeded"}, 0), ({"state": "stopped"}, 1), (Refusal(503, {}), 1)],
+    [
+        (ServerRefusalError(404, {}), 0),
+        ({"state": "succeeded"}, 0),
+        ({"state": "stopped"}, 1),
+        (ServerRefusalError(503, {}), 1),
+    ],
 )
 def test_open_work_is_named(round: object, more: int) -> None:
     volumes = [{"transfer": None}, {"transfer": as_json(Transfer("1", TransferKind.MOVE, "data", "prod", "offsite"))}]

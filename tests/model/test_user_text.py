@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.find_server import socket_path
 from skep.cli.spec_files import read_files
 from skep.cli.stack_reader import load_stack
@@ -46,7 +46,7 @@ def test_submit_takes_utf_16(tmp_path: Path) -> None:
 
 def test_a_truncated_utf_16_file_is_refused_as_such(tmp_path: Path) -> None:
     (tmp_path / "web.json").write_bytes(SPEC.encode("utf-16")[:-1])
-    with pytest.raises(Failure, match="is not UTF-16 text: truncated"):
+    with pytest.raises(CommandError, match="is not UTF-16 text: truncated"):
         read_files([str(tmp_path / "web.json")])
 
 
@@ -67,7 +67,7 @@ def test_a_misplaced_no_break_space_is_named_with_its_line(tmp_path: Path, name:
     with pytest.raises(InvalidError, match=named):
         parse([SourceFile(name, text)])
     (tmp_path / name).write_text(text)
-    with pytest.raises(log.Failure, match=named):
+    with pytest.raises(log.FatalError, match=named):
         read_document(str(tmp_path / name))
 
 
@@ -84,9 +84,9 @@ def test_a_no_break_space_that_breaks_yaml_is_the_only_error(tmp_path: Path, tex
         parse([SourceFile("a.yaml", text)])
     assert [str(fault) for fault in caught.value.faults] == [f"a.yaml:{told}"]
     (tmp_path / "a.yaml").write_text(text)
-    with pytest.raises(log.Failure, match=f"^[^;]*{told}$"):
+    with pytest.raises(log.FatalError, match=f"^[^;]*{told}$"):
         read_document(str(tmp_path / "a.yaml"))
-    with pytest.raises((Failure, InvalidError), match=f"^.*a.yaml:{told}$"):
+    with pytest.raises((CommandError, InvalidError), match=f"^.*a.yaml:{told}$"):
         load_stack([str(tmp_path / "a.yaml")], "shop")
 
 
@@ -105,7 +105,7 @@ def test_settings_name_a_no_break_space(tmp_path: Path) -> None:
     (tmp_path / "skep.toml").write_text('# a\xa0\nsocket\xa0= "/run/s"\n')
     with pytest.raises(InvalidError, match="in line 2, replace the no-break space"):
         load({"state_dir": str(tmp_path)}, {})
-    with pytest.raises(Failure, match="in line 2, replace the no-break space"):
+    with pytest.raises(CommandError, match="in line 2, replace the no-break space"):
         socket_path(None, str(tmp_path), {})
 
 
@@ -114,5 +114,5 @@ def test_stack_files_name_a_no_break_space_and_dotenv_skips_it(tmp_path: Path) -
     (tmp_path / "stack.yml").write_text(STACK)
     assert image_of_stack(tmp_path) == "web:7"
     (tmp_path / "stack.yml").write_text(STACK + "    environment:\n      \xa0\xa0A: b\n")
-    with pytest.raises((Failure, InvalidError), match=r"stack.yml:5: replace the no-break space"):
+    with pytest.raises((CommandError, InvalidError), match=r"stack.yml:5: replace the no-break space"):
         load_stack([str(tmp_path)], "shop")

@@ -26,9 +26,9 @@ from skep.model.spec import Key, Kind
 from skep.model.state import (
     EVERYTHING,
     HEALTH,
+    ActionFailure,
     Desired,
     Entry,
-    Failure,
     Health,
     Ledger,
     Life,
@@ -36,8 +36,8 @@ from skep.model.state import (
     Member,
     Observed,
     Phase,
-    Progress,
     Role,
+    RolloutProgress,
     Setbacks,
 )
 
@@ -108,10 +108,10 @@ def ledger(text: str, applied: str = "") -> Ledger:
     return Ledger(entries, failures, applied, streak, progress=progress, setbacks=setbacks)
 
 
-def _progress(words: list[str]) -> Progress:
+def _progress(words: list[str]) -> RolloutProgress:
     """Of the generation that is wanted; with a fifth word it is complete."""
     updated, outdated, available = map(int, words[:3])
-    return Progress(1, updated, outdated, available, float(words[3]), complete=len(words) > 4)
+    return RolloutProgress(1, updated, outdated, available, float(words[3]), complete=len(words) > 4)
 
 
 def _entry(words: list[str]) -> Entry:
@@ -126,14 +126,14 @@ def _entry(words: list[str]) -> Entry:
     return Entry(request, kind, Reason.SURPLUS, 1, member=subject or "")
 
 
-def _failure(words: list[str]) -> Failure:
+def _failure(words: list[str]) -> ActionFailure:
     settled, refused, words = "~" in words, "!" in words, [w for w in words if w not in ("~", "!")]
     kind, subject, count, retry_s = words[:4]
     if kind == "pull":
-        failed = Failure(subject, ActionKind.CREATE, int(count), float(retry_s), "manifest unknown", pull=True)
+        failed = ActionFailure(subject, ActionKind.CREATE, int(count), float(retry_s), "manifest unknown", pull=True)
         return replace(failed, settled=settled)
     counted = words[4] if len(words) > 4 else ""
-    failed = Failure(
+    failed = ActionFailure(
         "" if subject == "any" else subject, ActionKind(kind), int(count), float(retry_s), "refused", counted
     )
     return replace(failed, settled=settled, refused=refused)

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from skep.model.plan import ActionKind
 from skep.model.spec import Key, Kind
-from skep.model.state import Desired, Failure, Health, Ledger, Life, Member, Observed
+from skep.model.state import ActionFailure, Desired, Health, Ledger, Life, Member, Observed
 from skep.planner.members import first_to_go, keep_order, take
 
 EXAMPLES = int(os.environ.get("SKEP_EXAMPLES", "300"))
@@ -87,7 +87,9 @@ def containers(draw: st.DrawFn) -> list[Member]:
 
 
 def order(members: Sequence[Member], restarts: dict[str, int]) -> list[str]:
-    ended = tuple(Failure(slot, ActionKind.START, count, 0.0, "", "x") for slot, count in restarts.items() if count)
+    ended = tuple(
+        ActionFailure(slot, ActionKind.START, count, 0.0, "", "x") for slot, count in restarts.items() if count
+    )
     census = take(DESIRED, Observed(tuple(members)), Ledger((), ended))
     return [m.id for m in first_to_go(census, census.staying)]
 

@@ -9,9 +9,9 @@ from skep.model.spec import Key, Kind
 from skep.model.state import (
     EVERYTHING,
     HEALTH,
+    ActionFailure,
     Desired,
     Entry,
-    Failure,
     Health,
     Ledger,
     Life,
@@ -118,10 +118,10 @@ def ledgers(draw: st.DrawFn, desired: Desired, there: tuple[Member, ...]) -> Led
 
 
 @st.composite
-def _failure(draw: st.DrawFn, subjects: list[str]) -> Failure:
+def _failure(draw: st.DrawFn, subjects: list[str]) -> ActionFailure:
     retry_s = draw(st.sampled_from([NOW_S - 1, NOW_S + 10]))
     kind = draw(st.sampled_from(list(ActionKind)))
-    return Failure(draw(st.sampled_from(subjects)), kind, draw(st.integers(1, 4)), retry_s, "refused")
+    return ActionFailure(draw(st.sampled_from(subjects)), kind, draw(st.integers(1, 4)), retry_s, "refused")
 
 
 @st.composite
@@ -228,10 +228,10 @@ def _setbacks(draw: st.DrawFn) -> tuple[Setbacks, ...]:
 
 
 @st.composite
-def _numbered_failure(draw: st.DrawFn, subjects: list[tuple[str, ActionKind, str]]) -> Failure:
+def _numbered_failure(draw: st.DrawFn, subjects: list[tuple[str, ActionKind, str]]) -> ActionFailure:
     subject, kind, counted = draw(st.sampled_from(subjects))
     retry_s = draw(st.sampled_from([NOW_S - 1, NOW_S + 10]))
-    return Failure(subject, kind, draw(st.integers(1, 4)), retry_s, "refused", counted)
+    return ActionFailure(subject, kind, draw(st.integers(1, 4)), retry_s, "refused", counted)
 
 
 @st.composite

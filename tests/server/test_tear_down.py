@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.maintenance import Maintenance, Round, RoundNode, RoundState, Step, StoredRound, Work
+from skep.model.maintenance import Maintenance, Round, RoundNode, RoundState, RoundStep, StoredRound, Work
 from skep.server import daemon
 from skep.settings import load
 from skep.store.documents import MAINTENANCE_PATH, encode
@@ -23,7 +23,7 @@ def test_down_names_the_node_that_a_round_leaves_drained(tmp_path: Path, monkeyp
     async def main() -> tuple[str, ...]:
         store = SqliteStore(Path(settings.store.name), "--state-dir")
         for name, state in (("prod", RoundState.RUNNING), ("test", RoundState.SUCCEEDED)):
-            round = Round("r", name, Work("true"), "ann", "", 0.0, nodes, state=state, step=Step.RUN, node_id="a")
+            round = Round("r", name, Work("true"), "ann", "", 0.0, nodes, state=state, step=RoundStep.RUN, node_id="a")
             await store.put(MAINTENANCE_PATH + name, encode(Maintenance(name, StoredRound(round))))
         await store.close()
         return await daemon._tear_down(settings)

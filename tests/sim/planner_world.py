@@ -13,9 +13,9 @@ from skep.model.plan import REMOVALS, Action, ActionKind, Plan
 from skep.model.state import (
     EVERYTHING,
     HEALTH,
+    ActionFailure,
     Desired,
     Entry,
-    Failure,
     Health,
     Ledger,
     Life,
@@ -73,7 +73,7 @@ class Simulation:
         self.tasks: dict[str, Task] = {}
         self.unsettled: dict[str, float] = {}
         """Requests whose act ended, and when: settled by a listing that is younger."""
-        self.failures: dict[tuple[str, ActionKind], Failure] = {}
+        self.failures: dict[tuple[str, ActionKind], ActionFailure] = {}
         self.applied = ""
         self.faults = True
         self.seen = Snapshot(0.0, Observed())
@@ -160,7 +160,7 @@ class Simulation:
             return
         else:
             retry_s = now_s + create_delay_s(count, unit)
-        self.failures[subject, entry.kind] = Failure(subject, entry.kind, count, retry_s, "refused")
+        self.failures[subject, entry.kind] = ActionFailure(subject, entry.kind, count, retry_s, "refused")
 
     # --- acting ---------------------------------------------------------------------------------------------------
 

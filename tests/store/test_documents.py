@@ -8,7 +8,7 @@ import pytest
 from skep.model.errors import RefusedError
 from skep.model.plan import ActionKind
 from skep.model.spec import GroupSpec, WorkloadSpec
-from skep.model.state import ClusterManager, ClusterState, Event, Failure, Ledger, Record, Revision, Setbacks
+from skep.model.state import ActionFailure, ClusterManager, ClusterState, Event, Ledger, Record, Revision, Setbacks
 from skep.planner.placement import SOURCES_MAX
 from skep.planner.restarts import COUNTS_MAX
 from skep.specs.canonical import to_json
@@ -41,7 +41,7 @@ def test_a_document_comes_back_as_it_was(document: SpecDocument | ClusterState |
 
 
 def test_a_record_comes_back_as_it_was() -> None:
-    ended = Failure("2", ActionKind.START, 3, 40.0, "exited with code 137", counted="c0ffee")
+    ended = ActionFailure("2", ActionKind.START, 3, 40.0, "exited with code 137", counted="c0ffee")
     books = replace(ledger(creation("r1", "a", source="box"), failures=(failure(), ended)), applied="f1", streak=7)
     books = replace(books, setbacks=(Setbacks("box", (3.0, 9.5)),))
     record = Record(WORKERS, 3, (), books, "i@sha256:1", "i", "engine")
@@ -61,7 +61,7 @@ def test_w34_when_members_failed_survives_the_end_of_skep(away_s: float, at_s: t
 def test_the_largest_record_of_a_workload_fits() -> None:
     """All containers ended at once, and as many as may be are being made anew."""
     ends = tuple(
-        Failure(str(n), ActionKind.START, 17, 1234567.123456, "exited with code 137", f"{n:064x}")
+        ActionFailure(str(n), ActionKind.START, 17, 1234567.123456, "exited with code 137", f"{n:064x}")
         for n in range(COUNTS_MAX)
     )
     entries = tuple(creation(f"{n:016x}", str(n), f"{n:064x}", source="10.20.0.10:2376") for n in range(100))

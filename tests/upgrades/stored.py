@@ -29,9 +29,9 @@ from skep.model.nodes import DataDrain
 from skep.model.rebuild import Rebuild
 from skep.model.runs import StoredRuns
 from skep.model.schedules import ScheduleStart
+from skep.model.sets import StoredStackTransfers
 from skep.model.source import SourceRecord
 from skep.model.spec import Key, Kind
-from skep.model.stack_transfers import StoredStackTransfers
 from skep.model.state import AdoptedContainers, ClusterState, Event, Record
 from skep.model.transfers import StoredTransfers
 from skep.model.upkeep import UpkeepRecord

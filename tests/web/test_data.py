@@ -7,7 +7,7 @@ from playwright.sync_api import Locator, Page, expect
 
 from skep.api.access import Role
 from skep.model.backup_policy import StackPolicy
-from skep.model.stack_transfers import StackTransferKind, StackTransferRequest
+from skep.model.sets import StackTransferKind, StackTransferRequest
 from tests.sim import stack_files
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import Site
@@ -27,9 +27,9 @@ def test_a_viewer_sees_which_data_is_backed_up_and_proven(page: Page, site: Site
         site.settle()
 
     def run(kind: str) -> None:
-        site.call(site.core.stack_transfers.start, StackTransferRequest(StackTransferKind(kind), "shop", "ann"))
+        site.call(site.core.sets.start, StackTransferRequest(StackTransferKind(kind), "shop", "ann"))
         site.skip(30)
-        assert site.call(site.core.stack_transfers.get, "shop", wait_s=60).state == "succeeded"
+        assert site.call(site.core.sets.get, "shop", wait_s=60).state == "succeeded"
 
     def column(title: str) -> Locator:
         return page.locator(f"td[data-label='{title}']")

@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from skep.model.backup_policy import StackPolicy
-from skep.model.stack_transfers import StackTransferKind, StackTransferRequest
+from skep.model.sets import StackTransferKind, StackTransferRequest
 from tests.sim import stack_files
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import Site
@@ -19,9 +19,9 @@ pytestmark = pytest.mark.slow
 
 def test_a_stack_and_its_volume_follow_backups_and_drills(page: Page, site: Site) -> None:
     def start(kind: str, wait_s: float = 60) -> str:
-        site.call(site.core.stack_transfers.start, StackTransferRequest(StackTransferKind(kind), "shop", "ann"))
+        site.call(site.core.sets.start, StackTransferRequest(StackTransferKind(kind), "shop", "ann"))
         site.skip(30)
-        return site.call(site.core.stack_transfers.get, "shop", wait_s=wait_s).set_id[:8]
+        return site.call(site.core.sets.get, "shop", wait_s=wait_s).set_id[:8]
 
     open_shop(site)
     shop = stack_files.shop(stack_files.service("api", replicas=2), stack_files.service("db", Mounts=[DATA]))
@@ -40,7 +40,7 @@ def test_a_stack_and_its_volume_follow_backups_and_drills(page: Page, site: Site
     expect(backups).to_contain_text("files restored in")
     site.world.restic.pass_s = site.world.restic.last_pass_s = FOR_EVER_S
     expect(backups).to_contain_text(f"Drilling set {start('drill', wait_s=0)}")
-    assert site.call(site.core.stack_transfers.get, "shop").is_active
+    assert site.call(site.core.sets.get, "shop").is_active
     assert_usable_in_all_looks(page)
 
 

@@ -17,6 +17,7 @@ from skep.api.limits import BodyLimit
 from skep.api.listeners.web_server import WebServer
 from skep.api.listing import Listing
 from skep.api.revocations import Revocations
+from skep.api.routes.backups import backups_router
 from skep.api.routes.cleaning import cleaning_router
 from skep.api.routes.clusters import clusters_router, nodes_router
 from skep.api.routes.doctor import doctor_router
@@ -38,12 +39,11 @@ from skep.api.routes.revocations import revocations_router
 from skep.api.routes.runs import jobs_router, runs_router
 from skep.api.routes.service_changes import service_changes_router
 from skep.api.routes.session import session_router
+from skep.api.routes.sets import sets_router
 from skep.api.routes.source import source_router
-from skep.api.routes.stack_transfers import stack_transfers_router
 from skep.api.routes.stacks import deliveries_router, deploy_router, services_router, unmanaged_router
 from skep.api.routes.state_manager import reference_status_router, submit_router
 from skep.api.routes.status import images_router, status_router
-from skep.api.routes.transfers import transfers_router
 from skep.api.routes.urls import urls_router
 from skep.api.routes.volumes import volumes_router
 from skep.controller.control_plane import ControlPlane
@@ -113,7 +113,7 @@ def _routers(
     yield "/v1/stacks", deploy_router(commands, dry_runs, parser.turn)
     yield "/v1/stacks", services_router(plane.stacks, status, plane.logs, plane.previous_logs)
     yield "/v1/stacks", service_changes_router(plane.service_changes, commands, dry_runs)
-    yield "/v1/stacks", stack_transfers_router(plane.stack_transfers)
+    yield "/v1/stacks", sets_router(plane.sets)
     yield "/v1/deliveries", deliveries_router(plane.deliveries)
     yield "/v1/source", source_router(plane.source)
     yield "/v1/unmanaged-stacks", unmanaged_router(status)
@@ -125,7 +125,7 @@ def _routers(
     yield "/v1/nodes", nodes_router(plane.nodes)
     yield "/v1/jobs", jobs_router(plane.schedules)
     yield "/v1/volumes", volumes_router(plane.volumes)
-    yield "/v1/volumes", transfers_router(plane.transfers)
+    yield "/v1/volumes", backups_router(plane.transfers)
     yield "/v1/receivers", receivers_router(plane.alerts)
     yield "/v1/revocations", revocations_router(plane.event_log, revocations)
     yield "/v1/installation", installation_router(plane.installation, plane.site_pause, parser)

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote
 
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.system.blocking_http import Request
 
 
@@ -38,7 +38,7 @@ def path_of(kind: str, name: str) -> str:
     """The object's API path. Rejects an empty name, which usually comes from an unset shell variable."""
     name = name.removeprefix(f"{kind}/")
     if not name:
-        raise Failure(f"the name of the {kind} is empty")
+        raise CommandError(f"the name of the {kind} is empty")
     return f"/v1/{kind}s/{quoted(name)}"
 
 
@@ -55,5 +55,5 @@ def stack_path(name: str, rest: str) -> str:
 def _below(noun: str, name: str, rest: str) -> str:
     """Rejects a name that would lead to another route."""
     if not name.strip(".") or "/" in name:
-        raise Failure(f"{name!r} is not a {noun}'s name. List the {noun}s with `skep {noun} ls`")
+        raise CommandError(f"{name!r} is not a {noun}'s name. List the {noun}s with `skep {noun} ls`")
     return f"/v1/{noun}s/{quoted(name)}/{rest}"

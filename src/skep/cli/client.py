@@ -11,7 +11,14 @@ from socket import AF_UNIX, SOCK_STREAM, socket
 from typing import Any
 
 from skep.cli.api_requests import api_request
-from skep.cli.errors import ConnectionLost, Failure, NoAccess, NoServer, Refusal, Stale
+from skep.cli.errors import (
+    CommandError,
+    ConnectionLostError,
+    NoAccessError,
+    NoServerError,
+    ServerRefusalError,
+    StaleAnswerError,
+)
 from skep.cli.output import age
 from skep.model.durations import is_decimal
 from skep.system import server_socket
@@ -35,9 +42,13 @@ class UnusableError(OSError):
     """A server cannot be used, and waiting will not help."""
 
 
-def is_outage(error: Failure) -> bool:
+def is_outage(error: CommandError) -> bool:
     """Whether a read may succeed after a restart or a change of leader."""
-    return error.status == 503 if isinstance(error, Refusal) else isinstance(error, NoServer | ConnectionLost | Stale)
+    return (
+        error.status == 503
+        if isinstance(error, ServerRefusalError)
+        else isinstance(error, NoServerError | ConnectionLostError | StaleAnswerError)
+    )
 
 
 def stale_age_s(headers: Mapping[str, str]) -> float | None:
@@ -132,7 +143,7 @@ class Client:
         """Try another server first from now on, if there is one."""
 
     def _call(self, method: str, path: str, body: object, timeout_s: float) -> Any:
-        """Raises NoServer, Refusal or ConnectionLost, or a plain Failure for errors that waiting does not mend."""
+        """Raises NoServerError, Refusal or ConnectionLostError, or a plain Failure for errors that waiting does not mend."""
         is_read = method == "GET" or path.partition("?")[0].endswith(("/v1/check", "/plan"))
         with self.waiting(path):
             response = self._exchange(api_request(method, path, body), is_read, timeout_s)
@@ -154,7 +165,7 @@ class Client:
 
     def _tell_wait(self) -> None:
         self.tells_waits = False
-        Failure(f"still waiting for the server at {self.path}, which may be busy or waiting for a leader").show()
+        CommandError(f"still waiting for the server at {self.path}, which may be busy or waiting for a leader").show()
 
     def _exchange(self, request: Request, is_read: bool, timeout_s: float) -> Response:
         connection = self.connect(timeout_s)
@@ -178,29 +189,35 @@ class Client:
     def _warn(self, text: str) -> None:
         if not self._has_warned:
             self._has_warned = True
-            Failure(f"warning: {text}. Running replicas may be missing. See `skep leader`").show()
+            CommandError(f"warning: {text}. Running replicas may be missing. See `skep leader`").show()
 
-    def failure(self, error: Exception, timeout_s: float) -> Failure:
+    def failure(self, error: Exception, timeout_s: float) -> CommandError:
         """The message for an error of the connection, or for a response that is not HTTP."""
         if isinstance(error, TimeoutError):
-            return ConnectionLost(f"the server at {self.path} did not respond within {timeout_s:g} s")
+            return ConnectionLostError(f"the server at {self.path} did not respond within {timeout_s:g} s")
         if isinstance(error, OSError):
-            return ConnectionLost(f"lost the connection to the server at {self.path}: {error or type(error).__name__}")
-        return Failure(f"the process at {self.path} is not a skep server: {error}")
+            return ConnectionLostError(
+                f"lost the connection to the server at {self.path}: {error or type(error).__name__}"
+            )
+        return CommandError(f"the process at {self.path} is not a skep server: {error}")
 
-    def failed_change(self, error: Exception, timeout_s: float) -> Failure:
+    def failed_change(self, error: Exception, timeout_s: float) -> CommandError:
         """The same for a change that was sent."""
         failure = self.failure(error, timeout_s)
-        return ConnectionLost(f"{failure}\n{UNKNOWN_OUTCOME}") if isinstance(failure, ConnectionLost) else failure
+        return (
+            ConnectionLostError(f"{failure}\n{UNKNOWN_OUTCOME}")
+            if isinstance(failure, ConnectionLostError)
+            else failure
+        )
 
     def connect(self, timeout_s: float) -> socket:
-        """A new connection with this timeout. Raises NoServer if no server listens."""
+        """A new connection with this timeout. Raises NoServerError if no server listens."""
         try:
             return self.open(timeout_s)
         except TimeoutError as error:
             raise self.failure(error, timeout_s) from error
         except OSError as error:
-            raise (NoAccess if isinstance(error, PermissionError) else NoServer)(
+            raise (NoAccessError if isinstance(error, PermissionError) else NoServerError)(
                 server_socket.socket_fault(str(self.path), error, os.environ)
                 or f"cannot reach the server at {self.path} ({error.strerror or error}): "
                 "if you have an installation, run this command in its folder. For a server of your own, "
@@ -233,7 +250,7 @@ class Client:
         try:
             answer = json.loads(text)
         except ValueError as error:
-            raise Failure(f"the process at {self.path} is not a skep server (status {status})") from error
+            raise CommandError(f"the process at {self.path} is not a skep server (status {status})") from error
         if status >= 400:
-            raise Refusal(status, answer if isinstance(answer, dict) else {})
+            raise ServerRefusalError(status, answer if isinstance(answer, dict) else {})
         return answer

@@ -411,7 +411,7 @@ def _stack_transfer_commands() -> tuple[Command, ...]:
         "wait": (awaited, COPY_TIMEOUT, OUTPUT),
         "cancel": changes,
     }
-    return tuple(Command(f"stack {verb}", f"stack_transfers:{verb}", [STACK, *has]) for verb, has in rows.items())
+    return tuple(Command(f"stack {verb}", f"sets:{verb}", [STACK, *has]) for verb, has in rows.items())
 
 
 def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
@@ -429,12 +429,12 @@ def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
     target = argument("node", metavar="NODE", convert=node_name, completes="node")
     changes = (NODE_CLUSTER, WHY, DRY_RUN, WAITS[0], COPY_TIMEOUT, OUTPUT)
     return (
-        Command("volume backup", "transfers:backup", [volume, to, during, *changes]),
-        Command("volume history", "transfers:history", [volume, source, NODE_CLUSTER, OUTPUT]),
-        Command("volume restore", "transfers:restore", [volume, at, node, as_name, source, *REPLACES, *changes]),
-        Command("volume move", "transfers:move", [volume, target, to, *changes]),
-        Command("volume wait", "transfers:wait", [volume, transfer, NODE_CLUSTER, COPY_TIMEOUT, OUTPUT]),
-        Command("volume cancel", "transfers:cancel", [volume, *changes]),
+        Command("volume backup", "backups:backup", [volume, to, during, *changes]),
+        Command("volume history", "backups:history", [volume, source, NODE_CLUSTER, OUTPUT]),
+        Command("volume restore", "backups:restore", [volume, at, node, as_name, source, *REPLACES, *changes]),
+        Command("volume move", "backups:move", [volume, target, to, *changes]),
+        Command("volume wait", "backups:wait", [volume, transfer, NODE_CLUSTER, COPY_TIMEOUT, OUTPUT]),
+        Command("volume cancel", "backups:cancel", [volume, *changes]),
     )
 
 
@@ -485,17 +485,17 @@ def _run_commands() -> tuple[Command, ...]:
     return (
         Command(
             "run",
-            "jobs:run",
+            "runs:run",
             [and_command, detach, waits, *starts],
             failure_code=EXEC_FAILED,
             passes_on="command",
             runs_command=True,
         ),
-        Command("job ls", "jobs:ls", [OUTPUT]),
-        Command("job run", "jobs:job_run", [name, wait, *starts]),
-        Command("job history", "jobs:history", [name, OUTPUT]),
-        Command("job logs", "jobs:logs", [name, run, failed, follow, *LOG_OPTIONS[1:]]),
-        Command("job cancel", "jobs:cancel", [name, run, WHY, OUTPUT]),
+        Command("job ls", "runs:ls", [OUTPUT]),
+        Command("job run", "runs:job_run", [name, wait, *starts]),
+        Command("job history", "runs:history", [name, OUTPUT]),
+        Command("job logs", "runs:logs", [name, run, failed, follow, *LOG_OPTIONS[1:]]),
+        Command("job cancel", "runs:cancel", [name, run, WHY, OUTPUT]),
     )
 
 
@@ -740,8 +740,8 @@ COMMANDS = (
     Command("serve", "serve:serve", client=False, settings=True),
     Command("systemd-unit", "systemd_unit:systemd_unit", client=False, settings=True),
     Command("down", "serve:down", [OUTPUT], client=False, settings=True),
-    Command("backup", "backup:back_up", [FILE, OUTPUT], client=False, settings=True),
-    Command("restore", "backup:restore", [FILE, FORCE, OUTPUT], client=False, settings=True),
+    Command("backup", "store_backup:back_up", [FILE, OUTPUT], client=False, settings=True),
+    Command("restore", "store_backup:restore", [FILE, FORCE, OUTPUT], client=False, settings=True),
     Command(
         "store copy",
         "store:copy",

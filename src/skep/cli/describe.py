@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from skep.cli import tables
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.last_output import last_output
 from skep.cli.output import Table
 from skep.cli.tables import View
@@ -43,7 +43,7 @@ def fetch_advice(client: Client, view: View) -> str:
         return ""
     try:
         return advice_for(view, client.get("/v1/status").get("problems", ()))  # an older server reports none
-    except Failure as error:  # the description is worth printing without it
+    except CommandError as error:  # the description is worth printing without it
         return f"Run `skep status`. The advice could not be fetched: {error}"
 
 

@@ -7,7 +7,7 @@ from typing import Any
 from skep.model.errors import SkepError, leaves
 
 
-class Failure(SkepError):  # noqa: N818 - a message for the user
+class CommandError(SkepError):
     """Printed to stderr as `skep: …`; exits 1 unless the command says otherwise."""
 
     def show(self) -> None:
@@ -16,23 +16,23 @@ class Failure(SkepError):  # noqa: N818 - a message for the user
         sys.stderr.write(f"skep: {text}\n")
 
 
-class NoServer(Failure):
+class NoServerError(CommandError):
     """No server could be reached. No change was sent."""
 
 
-class NoAccess(Failure):
+class NoAccessError(CommandError):
     """This user may not open the server's socket. A server may be running."""
 
 
-class ConnectionLost(Failure):
+class ConnectionLostError(CommandError):
     """The connection closed or timed out before the response was complete. The request may have taken effect."""
 
 
-class Stale(Failure):
+class StaleAnswerError(CommandError):
     """The response is from a time when a server last led, and the command needs current data."""
 
 
-class Refusal(Failure):
+class ServerRefusalError(CommandError):
     """The server returned an error. `status` is the HTTP status, `faults` the number of validation errors."""
 
     def __init__(self, status: int, body: Mapping[str, Any]) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
-from skep.cli.errors import Failure, NoServer
+from skep.cli.errors import CommandError, NoServerError
 
 Events = list[dict[str, Any]]
 
@@ -45,9 +45,9 @@ def poll_events(
             known = set(seen) if rereads else ()
             new = [event for event in found if (event["seq"], event["atSeconds"]) not in known]
             selected = select(new) if new else []
-        except Failure as error:
+        except CommandError as error:
             failed_s = failed_s or time.monotonic()
-            is_absent = isinstance(error, NoServer) and not has_started
+            is_absent = isinstance(error, NoServerError) and not has_started
             if is_absent or not is_outage(error) or time.monotonic() - failed_s >= OUTAGE_S_MAX:
                 raise
             rereads = True

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.server_list import ServerList
 from skep.cli.ssh_client import SshClient
 from skep.cli.tls_client import TlsClient
@@ -21,10 +21,10 @@ LOCAL_VARIABLES = ("SKEP_SOCKET", "SKEP_STATE_DIR", "SKEP_CONFIG")
 
 
 def named_servers(text: str, cert_path: str) -> Client:
-    """The client for a comma-separated list of servers. Raises Failure for invalid addresses and certificates."""
+    """The client for a comma-separated list of servers. Raises CommandError for invalid addresses and certificates."""
     names = list(dict.fromkeys(filter(None, map(str.strip, text.split(",")))))
     if not names:
-        raise Failure(f"--server names no server: use {FORMS}, separated by commas")
+        raise CommandError(f"--server names no server: use {FORMS}, separated by commas")
     servers = [_server(name, cert_path) for name in names]
     return servers[0] if len(servers) == 1 and servers[0].is_local else ServerList(servers, cert_path)
 
@@ -41,7 +41,7 @@ def _server(name: str, cert_path: str) -> Client:
         return SshClient(name)
     path = name.removeprefix("unix://")
     if "://" in path or not path or (path == name and "/" not in path):
-        raise Failure(f"{name!r} is not a server's address: use {FORMS} in --server")
+        raise CommandError(f"{name!r} is not a server's address: use {FORMS} in --server")
     return Client(os.path.expanduser(path))  # noqa: PTH111 - messages show the path as it was written
 
 
@@ -52,7 +52,7 @@ def find_client(options: Mapping[str, Any], environ: Mapping[str, str] = os.envi
     """
     servers, socket, folder = (options.get(name) for name in ("server", "socket", "state_dir"))
     if servers is not None and (socket or folder):
-        raise Failure(f"--server and {'--socket' if socket else '--state-dir'} cannot be combined")
+        raise CommandError(f"--server and {'--socket' if socket else '--state-dir'} cannot be combined")
     if servers is None and not socket and not folder:
         servers = environ.get("SKEP_SERVER") or None
     if servers is None:
@@ -69,7 +69,7 @@ def _servers_of_folder() -> Client | None:
 
         logins = Folder(*found).manager_logins()
     except SkepError as error:
-        raise Failure(f"{error}\nUntil this is mended, name a manager with --server ssh://USER@HOST") from error
+        raise CommandError(f"{error}\nUntil this is mended, name a manager with --server ssh://USER@HOST") from error
     advice = f"The managers come from {found[0]}. `skep install` starts or repairs their servers."
     if not found[1].swarm_id:
         advice = f"{found[0]} has not been installed yet: run `skep install`."
@@ -79,8 +79,8 @@ def _servers_of_folder() -> Client | None:
 
 
 def socket_path(socket: str | None, folder: str | None, environ: Mapping[str, str] = os.environ) -> str:
-    """The socket on this host. Raises Failure if skep.toml is invalid or unreadable."""
+    """The socket on this host. Raises CommandError if skep.toml is invalid or unreadable."""
     try:
         return server_socket.find_socket(socket, folder, environ)
     except server_socket.SettingsError as error:
-        raise Failure(f"{error}; name the socket with --socket or SKEP_SOCKET") from error
+        raise CommandError(f"{error}; name the socket with --socket or SKEP_SOCKET") from error

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 from skep.cli import tables
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import plain
 from skep.cli.tables import View
 from skep.model.errors import did_you_mean
@@ -16,14 +16,14 @@ def _views(client: Client) -> Iterable[View]:
 
 
 def full_key(client: Client, text: str) -> str:
-    """Expand `web` to `workload/web`. Raises Failure if the name is unknown or ambiguous."""
+    """Expand `web` to `workload/web`. Raises CommandError if the name is unknown or ambiguous."""
     if "/" in text:
         return validate_key(text)
     views = _views(client)
     found = key_named(views, text)
     if not found:
         hint = similar_name(views, text) or "; list them with `skep status`"
-        raise Failure(f"no group, workload or stack is named {text}{hint}")
+        raise CommandError(f"no group, workload or stack is named {text}{hint}")
     return found
 
 
@@ -32,11 +32,11 @@ def event_key(client: Client, text: str) -> str:
     kind, slash, name = text.partition("/")
     if slash:
         if kind not in {"group", "workload", "stack", "cluster", "repository"} or not name:
-            raise Failure(f"{text} is not a valid key: use group/ID, workload/NAME, stack/NAME or cluster/NAME")
+            raise CommandError(f"{text} is not a valid key: use group/ID, workload/NAME, stack/NAME or cluster/NAME")
         return text
     views = _views(client) if "." in text else ()
     if not key_named(views, text) and any(f"workload/{text}".startswith(f"{view['key']}.") for view in views):
-        raise Failure(f"for the output of a replica, run `skep workload logs {text}`")
+        raise CommandError(f"for the output of a replica, run `skep workload logs {text}`")
     return full_key(client, text)
 
 
@@ -56,10 +56,10 @@ def warn_if_misspelt(client: Client, key: str) -> bool:
 
 
 def key_named(views: Iterable[View], name: str) -> str:
-    """The key with this name, or an empty string. Raises Failure if the name is ambiguous."""
+    """The key with this name, or an empty string. Raises CommandError if the name is ambiguous."""
     found = [str(view["key"]) for view in views if view["name"] == name]
     if len(found) > 1:
-        raise Failure(f"{name} is ambiguous: use {' or '.join(found)}")
+        raise CommandError(f"{name} is ambiguous: use {' or '.join(found)}")
     return found[0] if found else ""
 
 
@@ -67,5 +67,5 @@ def validate_key(text: str) -> str:
     """Return a valid KIND/NAME unchanged, or raise Failure."""
     kind, _, name = text.partition("/")
     if kind not in {"group", "workload", "stack"} or not name:
-        raise Failure(f"{text} is not a valid key: use group/ID, workload/NAME or stack/NAME")
+        raise CommandError(f"{text} is not a valid key: use group/ID, workload/NAME or stack/NAME")
     return text

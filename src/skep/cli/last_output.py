@@ -6,7 +6,7 @@ from http import HTTPStatus
 
 from skep.cli.api_requests import path_of
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.event_stream import EventStream
 from skep.cli.output import INDENT, cut, moment, plain, without_controls
 from skep.cli.values import parse_time_ns
@@ -23,8 +23,8 @@ def last_output(client: Client, workload: str, since_s: float = 0.0) -> list[str
     path = f"{path_of('workload', workload)}/logs?failed=true&tail={LAST_LINES}&since={int(since_s)}"
     try:
         events = list(EventStream(client, path, LAST_LINES_TIMEOUT_S))
-    except Failure as error:
-        is_gone = isinstance(error, Refusal) and error.status == HTTPStatus.NOT_FOUND
+    except CommandError as error:
+        is_gone = isinstance(error, ServerRefusalError) and error.status == HTTPStatus.NOT_FOUND
         return [] if is_gone else ["", f"The last output of {workload} could not be read: {plain(str(error))}"]
     lines = [line for kind, data in events if kind == "lines" for line in data]
     if not lines:

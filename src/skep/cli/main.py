@@ -13,7 +13,7 @@ import click
 from skep.cli import parser
 from skep.cli.command_table import CONNECTION
 from skep.cli.completion import COMPLETES
-from skep.cli.errors import Failure, texts_of
+from skep.cli.errors import CommandError, texts_of
 from skep.cli.find_server import find_client
 from skep.cli.output import drop_output, flush, printing
 from skep.cli.parameters import Command
@@ -81,7 +81,7 @@ def _parse_and_run(arguments: list[str]) -> int:
         return error.exit_code
     except click.Abort:
         return INTERRUPTED
-    except Failure as error:
+    except CommandError as error:
         error.show()
         return 1
 
@@ -98,7 +98,7 @@ def _code(command: Command, act: Callable[[], int | None]) -> int:
     except Exception as error:
         if (texts := texts_of(error)) is None:
             raise
-        Failure("\n".join(texts)).show()
+        CommandError("\n".join(texts)).show()
         return command.failure_code or 1
 
 
@@ -117,13 +117,13 @@ def _refuse_another_host(command: Command, values: dict[str, Any]) -> None:
     """A user whose other commands go through ssh would take this host's state for the server's."""
     uses_state = command.settings and command.name not in STARTS_A_SERVER
     if uses_state and "ssh://" in os.environ.get("SKEP_SERVER", "") and not values.get("state_dir"):
-        raise Failure(
+        raise CommandError(
             f"`skep {command.name}` works only on this host, but SKEP_SERVER names a server behind ssh. "
             f"{RUN_THERE} For this host, pass --state-dir or unset SKEP_SERVER."
         )
     with suppress(SkepError):
         if uses_state and not values.get("state_dir") and (found := find_marker(Path())):
-            Failure(
+            CommandError(
                 f"note: `skep {command.name}` works on this computer, not on the installation {found[1].name}"
             ).show()
 

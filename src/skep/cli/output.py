@@ -12,7 +12,7 @@ from shutil import get_terminal_size
 from typing import Any, TypeVar
 from unicodedata import combining, east_asian_width
 
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.model.phrases import NEXT_TRY
 from skep.model.user_text import plain as plain  # noqa: PLC0414 - commands take it from here
 
@@ -167,19 +167,19 @@ def say(*lines: str) -> None:
 
 
 def flush() -> None:
-    """Flush stdout. Raises Failure if it is full or closed."""
+    """Flush stdout. Raises CommandError if it is full or closed."""
     printing(sys.stdout.flush)
 
 
 def printing(act: Callable[[], Given]) -> Given:
-    """Call `act` and return its result. Raises Failure if stdout is full or closed."""
+    """Call `act` and return its result. Raises CommandError if stdout is full or closed."""
     try:
         return act()
     except BrokenPipeError:
         raise
     except OSError as error:
         drop_output()
-        raise Failure(f"can't write to standard output: {error.strerror}") from error
+        raise CommandError(f"can't write to standard output: {error.strerror}") from error
 
 
 def drop_output() -> None:

@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import TypeVar
 
 from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
-from skep.cli.errors import Failure, Refusal, Stale
+from skep.cli.errors import CommandError, ServerRefusalError, StaleAnswerError
 from skep.cli.output import plain
 
 T = TypeVar("T")
@@ -38,10 +38,10 @@ def poll(
     while True:
         try:
             result = _current(client, read)
-        except Failure as error:
-            give_up_s = math.inf if isinstance(error, Stale) else min(give_up_s, time.monotonic() + outage_s)
+        except CommandError as error:
+            give_up_s = math.inf if isinstance(error, StaleAnswerError) else min(give_up_s, time.monotonic() + outage_s)
             if not is_outage(error) or time.monotonic() >= min(give_up_s, deadline_s + extra_s()):
-                if not advice or (isinstance(error, Refusal) and error.status == HTTPStatus.NOT_FOUND):
+                if not advice or (isinstance(error, ServerRefusalError) and error.status == HTTPStatus.NOT_FOUND):
                     raise
                 raise wait_ended(error, advice) from error
             if (cause := _outage_text(client, error)) != told:
@@ -56,14 +56,14 @@ def poll(
         time.sleep(min(pause_s(), left_s))
 
 
-def wait_ended(cause: object, advice: str) -> Failure:
+def wait_ended(cause: object, advice: str) -> CommandError:
     """The error of a wait that ends before the server's work does."""
-    return Failure(f"{cause}\nOnly the wait has ended. {advice}")
+    return CommandError(f"{cause}\nOnly the wait has ended. {advice}")
 
 
 def reject_stale(text: str) -> None:
     """For `Client.on_stale`: old data cannot show that a change is complete."""
-    raise Stale(f"the result is unknown: {text}. See `skep leader`")
+    raise StaleAnswerError(f"the result is unknown: {text}. See `skep leader`")
 
 
 def _current(client: Client, read: Callable[[], T]) -> T:
@@ -75,11 +75,11 @@ def _current(client: Client, read: Callable[[], T]) -> T:
         client.on_stale = on_stale
 
 
-def _outage_text(client: Client, error: Failure) -> str:
+def _outage_text(client: Client, error: CommandError) -> str:
     """It has no age, so that it is printed once."""
-    if isinstance(error, Stale):
+    if isinstance(error, StaleAnswerError):
         return f"{client.stale_cause}: waiting for a leader"
-    if isinstance(error, Refusal):
+    if isinstance(error, ServerRefusalError):
         return plain(str(error))
     if len(client.each()) > 1:
         return "cannot reach any server: waiting for one"

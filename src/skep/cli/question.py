@@ -2,7 +2,7 @@
 
 import sys
 
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import flush
 
 
@@ -12,8 +12,8 @@ def can_ask(form: str) -> bool:
 
 
 def ask(otherwise: str = "nothing was changed") -> None:
-    """Raises Failure unless the user agrees."""
+    """Raises CommandError unless the user agrees."""
     flush()
     print("Go ahead? [y/N] ", end="", file=sys.stderr, flush=True)
     if sys.stdin.buffer.readline().strip().lower() not in (b"y", b"yes"):
-        raise Failure(otherwise)
+        raise CommandError(otherwise)

@@ -11,7 +11,7 @@ from socket import socket
 
 from skep.cli.api_requests import api_request
 from skep.cli.client import Client, UnusableError, stale_age_s
-from skep.cli.errors import Failure, NoServer, unreachable
+from skep.cli.errors import CommandError, NoServerError, unreachable
 from skep.system.blocking_http import Request, Response, ResponseError, exchange
 
 HEAD_START_S = 1.0
@@ -70,7 +70,7 @@ class ServerList(Client):
         for server in self._servers:
             server.close()
 
-    def failure(self, error: Exception, timeout_s: float) -> Failure:
+    def failure(self, error: Exception, timeout_s: float) -> CommandError:
         return super().failure(self._current.explained(error), timeout_s)
 
     def _tell_wait(self) -> None:
@@ -106,7 +106,7 @@ class ServerList(Client):
             limit_s = min(timeout_s, SECOND_OPINION_S if responses else CONNECT_S)
             try:
                 server, connection = self._connect(left, limit_s, errors, timeout_s)
-            except Failure:
+            except CommandError:
                 break
             left = [one for one in left if one is not server and one not in errors]
             try:
@@ -164,10 +164,10 @@ class ServerList(Client):
 
         return receive
 
-    def _unreachable(self, errors: dict[Client, Exception]) -> Failure:
+    def _unreachable(self, errors: dict[Client, Exception]) -> CommandError:
         reasons = [(one.path, _reason(errors[one])) for one in self._servers if one in errors]
         is_final = all(isinstance(error, UnusableError) for error in errors.values())
-        kind = Failure if is_final else NoServer
+        kind = CommandError if is_final else NoServerError
         if len(self._servers) == 1:
             lines = [unreachable(*reasons[0])]
         else:
@@ -268,7 +268,7 @@ def _probed(server: Client, timeout_s: float) -> socket:
         response = exchange(connection, PROBE)
         if response.status != 200:
             server.decode(response.status, response.body)
-    except Failure as error:
+    except CommandError as error:
         connection.close()
         raise UnusableError(str(error)) from error
     except BaseException:

@@ -11,7 +11,7 @@ from typing import Any
 from skep.cli.api_requests import with_reason
 from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
 from skep.model.user_text import decode
 
@@ -32,7 +32,7 @@ def read_files(names: Sequence[str]) -> list[File]:
     named = list(dict.fromkeys(names))
     missing = [name for name in named if name != "-" and not os.access(name, os.F_OK)]
     if missing:
-        raise Failure(f"no such file or directory: {', '.join(missing)}")
+        raise CommandError(f"no such file or directory: {', '.join(missing)}")
     return [_read(name) for name in dict.fromkeys(one for name in named for one in _expand(name))]
 
 
@@ -42,7 +42,7 @@ def _expand(name: str) -> Iterator[str]:
         return
     found = _specs(name)
     if not found:
-        raise Failure(f"{name} contains no spec files ({', '.join('*' + suffix for suffix in SUFFIXES)})")
+        raise CommandError(f"{name} contains no spec files ({', '.join('*' + suffix for suffix in SUFFIXES)})")
     yield from found
 
 
@@ -51,7 +51,7 @@ def _specs(folder: str) -> list[str]:
         with os.scandir(folder) as entries:
             return sorted(one.path for one in entries if Path(one.name).suffix in SUFFIXES and one.is_file())
     except OSError as error:
-        raise Failure(f"can't read {error.filename or folder}: {error.strerror}") from error
+        raise CommandError(f"can't read {error.filename or folder}: {error.strerror}") from error
 
 
 def _read(name: str) -> File:
@@ -59,9 +59,9 @@ def _read(name: str) -> File:
     try:
         return {"name": called, "text": decode(_bytes(name))}
     except OSError as error:
-        raise Failure(f"can't read {called}: {error.strerror}") from error
+        raise CommandError(f"can't read {called}: {error.strerror}") from error
     except UnicodeDecodeError as error:
-        raise Failure(
+        raise CommandError(
             f"{called} is not {error.encoding[:6].upper()} text: {error.reason} at byte {error.start}"
         ) from error
 
@@ -69,7 +69,7 @@ def _read(name: str) -> File:
 def _bytes(name: str) -> bytes:
     if name == "-":
         if sys.stdin is None:
-            raise Failure(f"can't read {STDIN}: it is closed")
+            raise CommandError(f"can't read {STDIN}: it is closed")
         return sys.stdin.buffer.read()
     return Path(name).read_bytes()
 
@@ -91,7 +91,7 @@ def read_specs(names: Sequence[str], flags: StackFlags, names_only: bool = False
     files = read_files(names)
     if not any(is_stack_file(file["text"]) for file in files):
         if flags != StackFlags():
-            raise Failure(f"{_first_flag(flags)} requires a stack file, but no file has a top-level `services`")
+            raise CommandError(f"{_first_flag(flags)} requires a stack file, but no file has a top-level `services`")
         return files
     stdin = next((file["text"].encode() for file in files if file["name"] == STDIN), None)
     specs = [file for file in files if _is_spec(file["text"])]
@@ -145,7 +145,9 @@ def _by_stack(sources: Sequence[tuple[str, str]], stack: str | None) -> dict[str
         if stack is None:
             name = _name_in(text) or name
         if name is None:
-            raise Failure(f"the stack in {_label([path])} has no name: add --stack NAME, or `name: NAME` to the file")
+            raise CommandError(
+                f"the stack in {_label([path])} has no name: add --stack NAME, or `name: NAME` to the file"
+            )
         stacks.setdefault(name, []).append(path)
     return stacks
 
@@ -172,7 +174,7 @@ def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
 
     try:
         results = client.post(f"{path}?large=true", body, FILES_TIMEOUT_S)
-    except Refusal as refusal:
+    except ServerRefusalError as refusal:
         if not refusal.faults:
             raise
         raise with_lines(refusal, body["files"]) from refusal

@@ -17,7 +17,7 @@ from typing import IO
 
 from skep.cli import client, relay
 from skep.cli.client import Client, UnusableError
-from skep.cli.errors import Failure, unreachable
+from skep.cli.errors import CommandError, unreachable
 from skep.model import user_text
 from skep.specs.endpoints import WANTED, SshTarget, needs_sudo, ssh_target, without_password
 from skep.system import server_socket
@@ -60,7 +60,7 @@ module.serve({path!a}, {as_root})
 
 
 class SshClient(Client):
-    """`path` is the server's URL. Raises Failure if it is invalid.
+    """`path` is the server's URL. Raises CommandError if it is invalid.
 
     `is_installed`: the server is root's. The login asks nothing until `allow_prompts`, so several can run at once.
     """
@@ -124,7 +124,7 @@ class SshClient(Client):
                 listener.bind(path)
                 listener.listen()
             except OSError as error:
-                raise Failure(f"cannot share the login to {self.path}: {error}; set TMPDIR") from error
+                raise CommandError(f"cannot share the login to {self.path}: {error}; set TMPDIR") from error
             self._cleanup.callback(_wake, listener)
             threading.Thread(target=self._share, args=(listener,), daemon=True).start()
             self._shared_path = path
@@ -134,7 +134,7 @@ class SshClient(Client):
         try:
             return self._logged_in().uid, _destination(self._target)
         except OSError as error:
-            raise Failure(unreachable(self.path, error)) from error
+            raise CommandError(unreachable(self.path, error)) from error
 
     def close(self) -> None:
         with self._lock:
@@ -156,7 +156,7 @@ class SshClient(Client):
         """Raises OSError. It is an UnusableError if no login has worked yet, because a retry would fail too."""
         session = self._current_session()
         if not session.settled.wait(client.NOTICE_S) and not self._is_quiet and (words := session.words()):
-            Failure(f"still logging in to {self.path}:\n{words}").show()  # such as a link to approve the login
+            CommandError(f"still logging in to {self.path}:\n{words}").show()  # such as a link to approve the login
         if not session.settled.wait(max(0.0, session.began_s + LOGIN_S - time.monotonic())):
             session.stop(f"the login took longer than {LOGIN_S:g} s")
         if not session.is_up:
@@ -199,7 +199,7 @@ def _target(url: str) -> SshTarget:
             raise ValueError("control characters are not allowed")
     except ValueError as error:
         advice = "use ssh://[USER@]HOST[:PORT][/SOCKET] in --server" if str(error) == WANTED else error
-        raise Failure(f"{without_password(url)!r} is not a server's address: {advice}") from error
+        raise CommandError(f"{without_password(url)!r} is not a server's address: {advice}") from error
     return target
 
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.output import plain
 from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
 from skep.cli.tables import View
@@ -58,10 +58,10 @@ def load_stack(
         )
         stack = read_stack(files, name, host, env_files=env_files, profiles=profiles, compose=compose)
     except OSError as error:
-        raise Failure(f"can't read {error.filename or 'the working directory'}: {error.strerror}") from error
+        raise CommandError(f"can't read {error.filename or 'the working directory'}: {error.strerror}") from error
     except InvalidError as error:
         heading = [f"{len(error.faults)} errors:"] if len(error.faults) > 1 else []
-        raise Failure("\n".join(heading + [plain(str(fault)) for fault in error.faults])) from error
+        raise CommandError("\n".join(heading + [plain(str(fault)) for fault in error.faults])) from error
     for warning in filter(stack.is_general, stack.warnings):
         _warn(str(warning))
     return stack
@@ -113,13 +113,13 @@ def warn_about_plans(files: Sequence[dict[str, str]], results: Sequence[View]) -
             _print_remaining(file.stack, file.stack.warnings_for(changes, plain_engine=plan["plainEngine"]))
 
 
-def with_lines(refusal: Refusal, files: Sequence[dict[str, str]]) -> Refusal:
+def with_lines(refusal: ServerRefusalError, files: Sequence[dict[str, str]]) -> ServerRefusalError:
     """Add positions to the server's errors about stacks. The server never sees the stack files themselves."""
     stacks = {file["name"]: file.stack for file in files if isinstance(file, StackRequestFile)}
-    return Refusal(refusal.status, {**refusal.body, "error": located(refusal, stacks)})
+    return ServerRefusalError(refusal.status, {**refusal.body, "error": located(refusal, stacks)})
 
 
-def located(refusal: Refusal, stacks: Mapping[str, Stack]) -> str:
+def located(refusal: ServerRefusalError, stacks: Mapping[str, Stack]) -> str:
     """A line for each fault. `stacks` are those of the request, by the names of their files in it."""
     faults = [Fault(item["message"], item["path"], item["file"], item["line"]) for item in refusal.body["faults"]]
     return "\n".join(
@@ -140,7 +140,7 @@ def _working_directory() -> str:
 def _stack_files(path: str, compose: bool) -> list[str]:
     """A directory stands for its stack file. Compose looks for its own names, and merges their override file."""
     if not path:
-        raise Failure("the name of a stack file is empty")
+        raise CommandError("the name of a stack file is empty")
     if path == "-" or not Path(path).is_dir():
         return [path]
     files = {
@@ -152,9 +152,11 @@ def _stack_files(path: str, compose: bool) -> list[str]:
     main = next((files[name] for name in DEFAULT_NAMES if name in files), None)
     candidates = [file for file in files.values() if is_stack_file(decode(file.read_bytes(), "replace"))]
     if main is None and not candidates:
-        raise Failure(f"{path} contains no stack file such as stack.yml or compose.yaml")
+        raise CommandError(f"{path} contains no stack file such as stack.yml or compose.yaml")
     if main is None and len(candidates) > 1:
-        raise Failure(f"{path} contains several stack files; name the ones to use: {', '.join(map(str, candidates))}")
+        raise CommandError(
+            f"{path} contains several stack files; name the ones to use: {', '.join(map(str, candidates))}"
+        )
     main = main or candidates[0]
     if others := [name for name in files if name != main.name and name.replace(".override", "") in DEFAULT_NAMES]:
         _warn(f"using {main}; to merge {', '.join(others)} as well, name each file")

@@ -7,14 +7,14 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from skep.cli.client import Client, UnusableError
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.system.folders import expanded
 
 FILES = ("ca.pem", "cert.pem", "key.pem")
 
 
 class TlsClient(Client):
-    """`path` is the server's URL. Raises Failure if the URL or the certificate is invalid."""
+    """`path` is the server's URL. Raises CommandError if the URL or the certificate is invalid."""
 
     is_local = False
     would_block = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
@@ -23,7 +23,9 @@ class TlsClient(Client):
         super().__init__(url.removesuffix("/"))
         self._address = _address(url)
         if not cert_path:
-            raise Failure(f"{url} requires a client certificate: name its directory with --cert-path or SKEP_CERT_PATH")
+            raise CommandError(
+                f"{url} requires a client certificate: name its directory with --cert-path or SKEP_CERT_PATH"
+            )
         self._folder = expanded(cert_path)
         self._context = _context(self._folder)
 
@@ -49,12 +51,12 @@ def _address(url: str) -> tuple[str, int]:
     try:
         parts = urlsplit(url)
         if "@" in parts.netloc:
-            raise Failure("the addresses in --server cannot contain a user or password: use --cert-path")
+            raise CommandError("the addresses in --server cannot contain a user or password: use --cert-path")
         if parts.hostname and parts.port and url.removesuffix("/") == f"https://{parts.netloc}":
             return parts.hostname.encode("idna").decode(), parts.port
     except ValueError:
         pass
-    raise Failure(f"{url!r} is not a server's address: use https://HOST:PORT in --server")
+    raise CommandError(f"{url!r} is not a server's address: use https://HOST:PORT in --server")
 
 
 @cache
@@ -70,7 +72,7 @@ def _context(folder: Path) -> ssl.SSLContext:
         context.load_cert_chain(cert, key, password="")  # an empty password prevents a prompt
     except ssl.SSLError as error:
         fault = "a file is not PEM, or the key has a passphrase or belongs to another certificate"
-        raise Failure(f"cannot load the certificate in {folder}: {fault}; {advice}") from error
+        raise CommandError(f"cannot load the certificate in {folder}: {fault}; {advice}") from error
     except OSError as error:
-        raise Failure(f"cannot read {error.filename}: {error.strerror}; {advice}") from error
+        raise CommandError(f"cannot read {error.filename}: {error.strerror}; {advice}") from error
     return context

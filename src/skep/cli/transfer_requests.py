@@ -7,7 +7,7 @@ from typing import ClassVar
 
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import emit, flush, moment, plain, say
 from skep.cli.polling import reject_stale
 from skep.cli.question import ask, can_ask
@@ -70,7 +70,7 @@ class TransferRequests(ABC):
             flush()
             if not dry_run:
                 harm = "may fill a disk" if kind == "backup" else "replaces data"
-                raise Failure(f"{title(plan)} {harm}. To go ahead, add --yes")
+                raise CommandError(f"{title(plan)} {harm}. To go ahead, add --yes")
             return
         if self.form == "table":
             say(*plan_lines(plan))
@@ -92,7 +92,7 @@ class TransferRequests(ABC):
     def cancel(self, why: str, dry_run: bool, wait: bool, timeout_s: float) -> None:
         found = self._find(None)
         if found["state"] != "running":
-            raise Failure(plain(f"no {self.kinds} is running: {_outcome(found)}"))
+            raise CommandError(plain(f"no {self.kinds} is running: {_outcome(found)}"))
         if dry_run:
             step = f"- cancel {title(found)}, which is at: {progress_text(found)}"
             emit(found, self.form, lambda: [plain(step), UNCHANGED])
@@ -108,7 +108,7 @@ class TransferRequests(ABC):
         emit(ended, self.form, lambda: [*_warnings(ended), *[plain(f"Cancelled {title(ended)}.")] * is_cancelled])
         if not is_cancelled:
             flush()
-            raise Failure(plain(_outcome(ended)))
+            raise CommandError(plain(_outcome(ended)))
 
     def command(self, verb: str, transfer: View, *words: str) -> str:
         noun, name = subject(transfer)
@@ -127,12 +127,12 @@ class TransferRequests(ABC):
         return f"For its result, run: {self.command('wait', transfer, transfer['id'])}"
 
     def _report(self, ended: View) -> None:
-        """Raises Failure unless the transfer has succeeded."""
+        """Raises CommandError unless the transfer has succeeded."""
         has_succeeded = ended["state"] == "succeeded"
         emit(ended, self.form, lambda: [*_warnings(ended), *map(plain, self._success(ended) if has_succeeded else ())])
         if not has_succeeded:
             flush()
-            raise Failure(f"{plain(_outcome(ended))}\nTo see the backups and copies, run: {self.list_command()}")
+            raise CommandError(f"{plain(_outcome(ended))}\nTo see the backups and copies, run: {self.list_command()}")
 
     def _success(self, ended: View) -> Iterator[str]:
         yield self.result(ended)

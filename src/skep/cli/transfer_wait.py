@@ -7,10 +7,10 @@ from itertools import chain
 
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.polling import poll, wait_ended
 from skep.cli.volume_tables import View, percent, progress_text
-from skep.cli.wait import LiveProgress, Progress, open_progress
+from skep.cli.wait import LiveProgress, ProgressDisplay, open_progress
 from skep.model.durations import duration_text
 
 REFRESH_S = 1.0
@@ -63,7 +63,7 @@ def until_ended(client: Client, transfer: View, timeout_s: float, advice: str) -
                     return current
                 display.show(current)
     except KeyboardInterrupt:
-        Failure(f"{title(transfer)} continues. {advice}").show()
+        CommandError(f"{title(transfer)} continues. {advice}").show()
         raise
     late = f"has not ended after {duration_text(timeout_s)}"
     raise wait_ended(f"{title(transfer)} {late}: {progress_text(current)}", advice)
@@ -72,7 +72,7 @@ def until_ended(client: Client, transfer: View, timeout_s: float, advice: str) -
 class _Display:
     """One line that is redrawn on a terminal. Elsewhere, a line for each step and for each fifth of a copy."""
 
-    def __init__(self, progress: Progress) -> None:
+    def __init__(self, progress: ProgressDisplay) -> None:
         self._progress = progress
         self._shown: object = None
 

@@ -16,7 +16,7 @@ from typing import Any, Protocol
 
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.errors import ConnectionLost, Failure, NoServer, Refusal, Stale
+from skep.cli.errors import CommandError, ConnectionLostError, NoServerError, ServerRefusalError, StaleAnswerError
 from skep.cli.last_output import last_outputs
 from skep.cli.output import Table, localised, moment, plain
 from skep.cli.polling import POLL_S, poll, reject_stale
@@ -55,7 +55,7 @@ class Line:
         return f"{self.ready} {self.word}" + (f": {self.detail}" if self.detail else "")
 
 
-class Progress(Protocol):
+class ProgressDisplay(Protocol):
     """A progress display."""
 
     def show(self, lines: Sequence[Line]) -> None: ...
@@ -101,7 +101,7 @@ class LiveProgress:
 
 
 @contextmanager
-def open_progress(quiet: bool = False) -> Iterator[Progress]:
+def open_progress(quiet: bool = False) -> Iterator[ProgressDisplay]:
     """Choose the display that suits stderr."""
     if quiet:
         yield LiveProgress(lambda _: None)
@@ -136,7 +136,12 @@ class CompetingChanges:
         if self._known.get(key, (0, ""))[0] != newest:
             try:
                 history = self._client.get(f"/v1/{view['kind']}s/{quoted(view['name'])}/history")
-            except (Refusal, NoServer, ConnectionLost, Stale):  # the next poll shows what is gone
+            except (
+                ServerRefusalError,
+                NoServerError,
+                ConnectionLostError,
+                StaleAnswerError,
+            ):  # the next poll shows what is gone
                 return ""
             self._known[key] = newest, rival(history, generation, count=count, gone=gone)
         return self._known[key][1]
@@ -225,11 +230,11 @@ def goals(changes: Sequence[Mapping[str, Any]], count: bool = False) -> tuple[Go
 def check_detach(detach: bool, wait: bool) -> None:
     """Raise Failure if the flags contradict each other."""
     if detach and wait:
-        raise Failure("--detach cannot be combined with --wait")
+        raise CommandError("--detach cannot be combined with --wait")
 
 
 def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bool = False) -> None:
-    """Return once all goals are met. Raises Failure if a goal fails or the time runs out.
+    """Return once all goals are met. Raises CommandError if a goal fails or the time runs out.
 
     The time starts over after the backup or restore that precedes a deploy of this command.
     """
@@ -271,7 +276,7 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
             if any(line.failed for line in lines):
                 raise _with_output(client, wanted, views, {line: _failure(line) for line in lines if line.failed})
             if urls.is_late:
-                raise Failure(urls.failure())
+                raise CommandError(urls.failure())
         else:
             late = f"not done after {duration_text(timeout_s)}"
             messages = {
@@ -366,7 +371,7 @@ def _with_services(line: Line, view: View | None) -> list[Line]:
 
 def _with_output(
     client: Client, wanted: Sequence[Goal], views: Mapping[str, View], messages: Mapping[Line, str]
-) -> Failure:
+) -> CommandError:
     """A failure with these messages, followed by the last output of each workload's failed container.
 
     Containers of earlier releases are left out. After a rollback, the release of interest is the awaited one.
@@ -381,7 +386,7 @@ def _with_output(
 
     conditions = ((key, condition) for key in sorted(keys) for condition in views[key]["conditions"])
     notes = [f"{key}: {plain(note['message'])}" for key, note in conditions if note["reason"] == "DataNotRolledBack"]
-    return Failure("\n".join([*messages.values(), *last_outputs(client, list(goals_of), since_s), *notes]))
+    return CommandError("\n".join([*messages.values(), *last_outputs(client, list(goals_of), since_s), *notes]))
 
 
 def _troubled(view: View) -> list[str]:
@@ -394,7 +399,7 @@ def _released_s(client: Client, key: str, generation: float) -> float | None:
     kind, _, name = key.partition("/")
     try:
         history = client.get(f"/v1/{kind}s/{quoted(name)}/history", HISTORY_TIMEOUT_S)
-    except Failure:
+    except CommandError:
         return None
     kept = [revision for revision in history if revision["generation"] <= generation]
     releases = (
@@ -473,7 +478,9 @@ def _rollback_reason(goal: Goal, view: View) -> str:
 def first_views(client: Client, timeout_s: float) -> dict[str, View]:
     """Fetch the initial views. Waits briefly for a server that is starting."""
     client.on_stale = reject_stale
-    with suppress(NoServer, ConnectionLost, Stale, Refusal):  # only a second failure is worth a message
+    with suppress(
+        NoServerError, ConnectionLostError, StaleAnswerError, ServerRefusalError
+    ):  # only a second failure is worth a message
         return _views(client)
     return next(poll(client, lambda: _views(client), PlainProgress().say, deadline_s=time.monotonic() + timeout_s))
 

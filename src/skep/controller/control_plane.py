@@ -13,9 +13,9 @@ from functools import partial
 from skep.controller.clusters.event_watch import EventWatch
 from skep.controller.features.alerts import AlertFeature
 from skep.controller.features.backups import BackupFeature
-from skep.controller.features.checkups import CheckupFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.features.dependencies import Dependencies, Options, Server
+from skep.controller.features.doctor import DoctorFeature
 from skep.controller.features.drains import DrainFeature
 from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.maintenance import MaintenanceFeature
@@ -27,8 +27,8 @@ from skep.controller.features.urls import UrlFeature
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler, WorkerPool
 from skep.controller.repository.records import RecordRepository
+from skep.controller.source.observation import StackObserver
 from skep.controller.source.source import Source
-from skep.controller.source.standings import StackObserver
 from skep.controller.stacks.before_release import ReleaseBackups
 from skep.controller.stacks.deliveries import Deliveries
 from skep.model.errors import RefusedError
@@ -47,7 +47,7 @@ class ControlPlane:
         backups = BackupFeature(core, self._node_id)
         sets = SetFeature(core, backups)
         drains = DrainFeature(core, backups)
-        checkups = CheckupFeature(core, backups)
+        checkups = DoctorFeature(core, backups)
         urls = UrlFeature(core)
         maintenance = MaintenanceFeature(core, drains, urls.urls)
         alerts = AlertFeature(core)
@@ -87,7 +87,7 @@ class ControlPlane:
         self.second_names = core.status.second_names
         self.transfers = backups.transfers
         self.restic_jobs = backups.jobs
-        self.stack_transfers = sets.transfers
+        self.sets = sets.transfers
         self.nodes = drains.nodes
         self.volumes = drains.volumes
         self.doctor = checkups.doctor

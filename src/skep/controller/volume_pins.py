@@ -8,12 +8,12 @@ from dataclasses import dataclass, field, replace
 
 from skep.controller.clusters import service_pages
 from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import policy_of
 from skep.controller.repository.stack_workloads import wanted_workloads
-from skep.controller.repository.transfers import TransferRecords
 from skep.model import service_stop
 from skep.model.backup_policy import BackupPolicy, StackPolicy
 from skep.model.copy_marks import Mark, labels_with, marks_on
@@ -49,7 +49,7 @@ from skep.planner.volumes.first_use import NewVolume, held_pins, known_search, u
 from skep.planner.volumes.pins import (
     Newcomer,
     ServicePins,
-    Sightings,
+    VolumePresence,
     first_node,
     linked,
     pinned_by,
@@ -187,12 +187,12 @@ class Pins:
         of_sets = {volume: policy for volume, (_, policy) in (await self.set_policies(cluster)).items()}
         return {**of_sets, **backup_policies(specs)}
 
-    async def look_for(self, cluster: str, volume: str, nodes: Sequence[Node]) -> Sightings:
+    async def look_for(self, cluster: str, volume: str, nodes: Sequence[Node]) -> VolumePresence:
         """Ask the nodes' own engines, since a manager sees only its own volumes."""
         asked = [node for node in nodes if node.state != "down"]
         answers = await asyncio.gather(*(self._volumes_of(cluster, node) for node in asked))
         listed = {node.id: one for node, one in zip(asked, answers, strict=True) if isinstance(one, dict)}
-        return Sightings(
+        return VolumePresence(
             has=frozenset(id for id, volumes in listed.items() if volume in volumes),
             lacks=frozenset(id for id, volumes in listed.items() if volume not in volumes),
             errors={node.id: one for node, one in zip(asked, answers, strict=True) if one and isinstance(one, str)},

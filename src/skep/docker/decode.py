@@ -359,7 +359,7 @@ class _StreamDetail(Struct):
     message: str = ""
 
 
-class Progress(Struct):
+class ProgressLine(Struct):
     """One value of a progress stream: pull, import, load."""
 
     status: str = ""

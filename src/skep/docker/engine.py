@@ -146,7 +146,7 @@ class ImageCalls(LookupCalls):
         status = ""
         async with self._http.stream(request) as chunks:
             async for value in json_values(chunks):
-                progress = msgspec.json.decode(value, type=decode.Progress)
+                progress = msgspec.json.decode(value, type=decode.ProgressLine)
                 if progress.failure:
                     raise engine_error(0, progress.failure, request.what, self._http.endpoint, request.meaning)
                 status = progress.status or status

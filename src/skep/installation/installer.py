@@ -13,8 +13,8 @@ from skep.model.hosts import Install
 from skep.model.installation import HostState, Stamp, StoreKind
 from skep.model.state import Role
 from skep.planner.installation.refusals import refusals, running_site_refusal
-from skep.planner.installation.steps import STARTS, Act, Plan, answering, plan_install
-from skep.planner.installation.survey import Consent, Survey, Wanted, addresses, platform_of
+from skep.planner.installation.steps import STARTS, Act, InstallPlan, answering, plan_install
+from skep.planner.installation.survey import Consent, InstallationSurvey, Wanted, addresses, platform_of
 from skep.planner.installation.text import plan_lines, plan_notes, shortfalls
 from skep.settings.installed import KEY_FILE
 
@@ -79,7 +79,7 @@ class Installer:
 
     # --- The hosts
 
-    async def _examine_all(self) -> Survey:
+    async def _examine_all(self) -> InstallationSurvey:
         await self._visit.add_listed()
         if self._may_visit_unlisted(self._survey()):
             await self._visit.add_unlisted()
@@ -91,15 +91,15 @@ class Installer:
             await self._visit.examine_again()
         return self._survey()
 
-    def _may_visit_unlisted(self, survey: Survey) -> bool:
+    def _may_visit_unlisted(self, survey: InstallationSurvey) -> bool:
         """A new Swarm may be a rehearsal from a copy of the folder, so it leaves the earlier hosts alone."""
         if survey.founds:
             return not self._consent.may_found
         return not self._consent.restore or (survey.rebuilds and self._wanted.swarm_id in ("", *survey.swarm_ids))
 
-    def _survey(self) -> Survey:
+    def _survey(self) -> InstallationSurvey:
         states = (self._states[address] for address in self._targets if address in self._states)
-        return Survey(self._wanted, self._consent, tuple(filter(self._belongs, states)), self._visit.silent)
+        return InstallationSurvey(self._wanted, self._consent, tuple(filter(self._belongs, states)), self._visit.silent)
 
     def _belongs(self, state: HostState) -> bool:
         """An unlisted host may have been given to somebody else."""
@@ -108,7 +108,7 @@ class Installer:
 
     # --- The plan
 
-    def _plan(self, survey: Survey) -> tuple[Plan, Preview]:
+    def _plan(self, survey: InstallationSurvey) -> tuple[InstallPlan, Preview]:
         """The leader can judge the groups only if it has this program, and can log in to all hosts."""
         plan = plan_install(survey)
         preview = Preview()
@@ -128,7 +128,7 @@ class Installer:
         )
         return plan, preview
 
-    async def _carry_out(self, survey: Survey, plan: Plan) -> None:
+    async def _carry_out(self, survey: InstallationSurvey, plan: InstallPlan) -> None:
         outside = self._outside
         platforms = {platform_of(self._states[address]) for address in plan.hosts_of(Act.UPLOAD)}
         archives = {}

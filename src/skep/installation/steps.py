@@ -17,8 +17,8 @@ from skep.model.errors import RefusedError, RejectedError, SkepError
 from skep.model.host_platform import Platform
 from skep.model.installation import Stamp, StoreKind, keys_of, logins_of
 from skep.planner.installation.refusals import about
-from skep.planner.installation.steps import STARTS, Act, Plan, Step, answering, key_owners
-from skep.planner.installation.survey import Survey, addresses, platform_of
+from skep.planner.installation.steps import STARTS, Act, InstallPlan, InstallStep, answering, key_owners
+from skep.planner.installation.survey import InstallationSurvey, addresses, platform_of
 from skep.specs.endpoints import SshTarget, ssh_endpoint
 
 POLL_S = 2.0
@@ -38,7 +38,7 @@ async def on_all(hosts: Iterable[str], act: Callable[[str], Awaitable[None]]) ->
         raise RejectedError("\n".join(map(str, errors)))
 
 
-def logins_to_record(marker: Marker, survey: Survey, targets: Mapping[str, SshTarget]) -> dict[str, str]:
+def logins_to_record(marker: Marker, survey: InstallationSurvey, targets: Mapping[str, SshTarget]) -> dict[str, str]:
     """The marker's `hosts`. A host that has never answered has nothing of skep's."""
     touched = {*addresses(survey.hosts), *(survey.silent.keys() & marker.hosts.keys())}
     return {address: ssh_endpoint(target) for address, target in targets.items() if address in touched}
@@ -51,8 +51,8 @@ class Steps:
     folder: Folder
     settings: FolderSettings
     outside: Surroundings
-    survey: Survey
-    plan: Plan
+    survey: InstallationSurvey
+    plan: InstallPlan
     hosts: Mapping[str, Host]
     targets: Mapping[str, SshTarget]
     archives: Mapping[Platform, Path]
@@ -106,7 +106,7 @@ class Steps:
 
     # --- The records
 
-    async def _stamp(self, step: Step) -> None:
+    async def _stamp(self, step: InstallStep) -> None:
         """The folder comes first. After a kill it is ahead of the hosts, and knows each host that may have changed.
 
         It forgets its Swarm last. Until the hosts know of a rebuild, only that record keeps a plain install away.
@@ -142,7 +142,7 @@ class Steps:
 
     # --- Keys
 
-    async def _grant(self, _: Step) -> None:
+    async def _grant(self, _: InstallStep) -> None:
         async def make_key(address: str) -> None:
             self._tell(address, "making its SSH key")
             self._states[address] = replace(self._states[address], key=await self.hosts[address].make_key())
@@ -168,13 +168,13 @@ class Steps:
 
         await on_all([address for address in self._states if address in reached], update)
 
-    async def _try_logins(self, _: Step, address: str) -> None:
+    async def _try_logins(self, _: InstallStep, address: str) -> None:
         if errors := await self.hosts[address].try_logins(addresses(self.survey.listed)):
             raise RejectedError("\n".join(f"{address} cannot log in to {about(*error)}" for error in errors.items()))
 
     # --- Servers
 
-    async def _upload(self, _: Step, address: str) -> None:
+    async def _upload(self, _: InstallStep, address: str) -> None:
         state = self._states[address]
         if not state.has_python:
             self._tell(address, "installing Python")
@@ -182,34 +182,34 @@ class Steps:
         self._tell(address, "uploading skep")
         await self.hosts[address].upload(self.survey.wanted.build, self.archives[platform_of(state)])
 
-    async def _install_git(self, _: Step, address: str) -> None:
+    async def _install_git(self, _: InstallStep, address: str) -> None:
         self._tell(address, "installing git")
         await self.hosts[address].install_git()
 
-    async def _remove_source(self, _: Step, address: str) -> None:
+    async def _remove_source(self, _: InstallStep, address: str) -> None:
         self._tell(address, "removing the installation's key")
         await self.hosts[address].remove_source()
 
-    async def _check(self, step: Step, address: str) -> None:
+    async def _check(self, step: InstallStep, address: str) -> None:
         self._tell(address, "checking the program and its settings")
         is_shared = step.store is StoreKind.SWARM
         files = self.settings.server_files(address, is_shared=is_shared, controller=self.survey.controller).files
         await self.hosts[address].prepare(self.survey.setup(address, step.store), files)
 
-    async def _back_up(self, _: Step, address: str) -> None:
+    async def _back_up(self, _: InstallStep, address: str) -> None:
         self._tell(address, f"saved skep's state in {await self.hosts[address].back_up()}")
 
-    async def _try_backup(self, step: Step, address: str) -> None:
+    async def _try_backup(self, step: InstallStep, address: str) -> None:
         try:
             await self._back_up(step, address)
         except RejectedError as error:
             self._tell(address, f"repairing without a backup: {error}")
 
-    async def _revive(self, step: Step, address: str) -> None:
+    async def _revive(self, step: InstallStep, address: str) -> None:
         self._tell(address, "starting the server")
         await self.hosts[address].switch(self.survey.setup(address, step.store))
 
-    async def _switch(self, step: Step, address: str) -> None:
+    async def _switch(self, step: InstallStep, address: str) -> None:
         try:
             await self._revive(step, address)
             await self._wait(address)
@@ -230,15 +230,15 @@ class Steps:
             return f"The previous program and settings did not come up either: {error}"
         return f"{address} is back on its previous program and settings. The remaining servers were not touched."
 
-    async def _move(self, step: Step, address: str) -> None:
+    async def _move(self, step: InstallStep, address: str) -> None:
         self._tell(address, "moving the store into the Swarm")
         await self.hosts[address].move_store(self.survey.setup(address, step.store))
         await self._wait(address)
 
-    async def _verify(self, _: Step, address: str) -> None:
+    async def _verify(self, _: InstallStep, address: str) -> None:
         await self.hosts[address].wait_until_up()
 
-    async def _reset(self, _: Step, address: str) -> None:
+    async def _reset(self, _: InstallStep, address: str) -> None:
         self._tell(address, "removing the server, which has no Swarm")
         if folder := await self.hosts[address].set_state_aside():
             self._tell(address, f"its state and backups are now in {folder}")
@@ -247,7 +247,7 @@ class Steps:
 
     # --- The Swarm's members
 
-    async def _place(self, step: Step) -> None:
+    async def _place(self, step: InstallStep) -> None:
         """Have the leader apply the groups, and see the result on the hosts themselves."""
         survey = self.survey
         staying = self.plan.staying if step.act is Act.JOIN else ()
@@ -274,7 +274,7 @@ class Steps:
         swarm = self._states[address].swarm
         return swarm.membership is self.survey.role_of(address) and swarm.id == self.folder.marker.swarm_id
 
-    async def _retire(self, step: Step) -> None:
+    async def _retire(self, step: InstallStep) -> None:
         """A server goes while its host is still a manager, so that it can hand over the lead."""
         for address in step.hosts:
             self._tell(address, "removing the server, with its key and secrets")
@@ -282,7 +282,7 @@ class Steps:
         await self._set_access(self.survey.wanted.managers, self._known)
         await on_all(addresses(self.survey.managers), partial(self._verify, step))
 
-    async def _release(self, step: Step) -> None:
+    async def _release(self, step: InstallStep) -> None:
         async def release(address: str) -> None:
             await self._examine(address)
             if self._states[address].swarm.id:

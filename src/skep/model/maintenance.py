@@ -70,7 +70,7 @@ class RoundRequest:
     window_end_s: float = 0.0
 
 
-class Step(StrEnum):
+class RoundStep(StrEnum):
     """The steps of each node, in order, and then those that spread the replicas again."""
 
     CHECK = "check"
@@ -171,7 +171,7 @@ class Round:
     group: str = ""
     window_end_s: float = 0.0
     state: RoundState = RoundState.RUNNING
-    step: Step = Step.CHECK
+    step: RoundStep = RoundStep.CHECK
     node_id: str = ""
     message: str = ""
     error: str = ""

@@ -328,14 +328,14 @@ class Cause(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Failure:
+class JobFailure:
     """The end of a job that has not succeeded. `message` is for users, and holds no secret."""
 
     cause: Cause
     message: str
 
 
-Outcome = Done | Snapshot | BackupSet | Listing | Space | Failure
+Outcome = Done | Snapshot | BackupSet | Listing | Space | JobFailure
 
 
 @dataclass(frozen=True, slots=True)

@@ -408,7 +408,7 @@ class Entry:
 
 
 @dataclass(frozen=True, slots=True)
-class Failure:
+class ActionFailure:
     """Consecutive failures of an action, and the retry time on the planner's clock.
 
     subject: the member, slot or source; empty for any cattle.
@@ -444,7 +444,7 @@ class Ended:
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class RolloutProgress:
     """The best counts of a generation's rollout, and their last improvement on the planner's clock (W46).
 
     complete: the rollout has finished, so later failures do not count against it.
@@ -482,12 +482,12 @@ class Ledger:
     """
 
     entries: tuple[Entry, ...] = ()
-    failures: tuple[Failure, ...] = ()
+    failures: tuple[ActionFailure, ...] = ()
     applied: str = ""
     streak: int = 0
     completed: tuple[str, ...] = ()
     completed_of: str = ""
-    progress: Progress | None = None
+    progress: RolloutProgress | None = None
     setbacks: tuple[Setbacks, ...] = ()
     ended: tuple[Ended, ...] = ()
 

@@ -3,10 +3,10 @@
 The docstrings of the views become OpenAPI descriptions, so they use the JSON field names.
 """
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import Literal
+from typing import Literal, Self
 
 from skep.model.backup_policy import STOP_DEADLINE_S, While
 from skep.model.stack import Dependency
@@ -33,7 +33,7 @@ class TransferState(StrEnum):
     """It was not started on purpose, for example because another transfer had not ended."""
 
 
-class Step(StrEnum):
+class TransferStep(StrEnum):
     """The steps of all kinds of transfers. `planner/backups/steps.py` gives their order."""
 
     QUEUED = "queued"
@@ -79,7 +79,7 @@ class Step(StrEnum):
     DONE = "done"
 
 
-SAVING = frozenset({Step.LOCK, Step.SAVE, Step.READ_BACK, Step.KEEP})
+SAVING = frozenset({TransferStep.LOCK, TransferStep.SAVE, TransferStep.READ_BACK, TransferStep.KEEP})
 """The steps that make the way back to the data that is overwritten."""
 
 
@@ -136,7 +136,7 @@ class Transfer:
     cluster: str
     repository: str
     state: TransferState = TransferState.RUNNING
-    step: Step = Step.QUEUED
+    step: TransferStep = TransferStep.QUEUED
     message: str = ""
     volumes: tuple[str, ...] = ()
     as_name: str = ""
@@ -158,7 +158,7 @@ class Transfer:
     snapshot_s: float = 0.0
     saved_snapshot: str = ""
     error: str = ""
-    failed_step: Step | None = None
+    failed_step: TransferStep | None = None
     warning: str = ""
     stack: str = ""
 
@@ -264,7 +264,7 @@ class TransferRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class Cargo:
+class TransferItem:
     """One volume of a transfer.
 
     home_id, home: the node that its pin named at the start, if any.
@@ -317,7 +317,7 @@ class Cargo:
 
 
 @dataclass(frozen=True, slots=True)
-class CargoRequest:
+class StackVolumesRequest:
     """A request for one transfer of a stack's volumes. Fields are as in `TransferRequest`.
 
     set_id: the set whose parts a backup saves.
@@ -328,7 +328,7 @@ class CargoRequest:
     stack: str
     cluster: str
     repository: str
-    cargo: tuple[Cargo, ...]
+    cargo: tuple[TransferItem, ...]
     id: str = ""
     who: str = ""
     why: str = ""
@@ -337,13 +337,22 @@ class CargoRequest:
     stop_s: float = STOP_DEADLINE_S
     no_save: bool = False
 
+    @property
+    def items(self) -> tuple[TransferItem, ...]:
+        """The volumes of the transfer. The store has them under the name `cargo`."""
+        return self.cargo
+
+    def with_items(self, items: Iterable[TransferItem]) -> Self:
+        """A copy that has these volumes instead."""
+        return replace(self, cargo=tuple(items))
+
 
 @dataclass(frozen=True, slots=True)
-class CargoPlan:
-    """The plan of a `CargoRequest`, and its cargo with their nodes. `free_bytes` stay free on the targets, by ID."""
+class StackVolumesPlan:
+    """The plan of a `StackVolumesRequest`, and its items with their nodes. `free_bytes` stay free on the targets, by ID."""
 
     view: TransferPlanView
-    cargo: tuple[Cargo, ...]
+    items: tuple[TransferItem, ...]
     free_bytes: Mapping[str, int]
 
 
@@ -377,7 +386,7 @@ class StoredJob:
     """
 
     name: str
-    step: Step
+    step: TransferStep
     volume: str
     node: str
     snapshot: str = ""
@@ -404,9 +413,9 @@ class StoredTransfer:
     """
 
     transfer: Transfer
-    cargo: tuple[Cargo, ...] = ()
+    cargo: tuple[TransferItem, ...] = ()
     on_swarm: bool = True
-    steps: tuple[Step, ...] = ()
+    steps: tuple[TransferStep, ...] = ()
     since_s: float = 0.0
     jobs: tuple[StoredJob, ...] = ()
     spent: tuple[StoredJob, ...] = ()
@@ -430,14 +439,23 @@ class StoredTransfer:
     is_outdated: bool = False
 
     @property
+    def items(self) -> tuple[TransferItem, ...]:
+        """The volumes of the transfer. The store has them under the name `cargo`."""
+        return self.cargo
+
+    def with_items(self, items: Iterable[TransferItem]) -> Self:
+        """A copy that has these volumes instead."""
+        return replace(self, cargo=tuple(items))
+
+    @property
     def may_load(self) -> bool:
         """Whether the volumes that are loaded in place have their marks, and wait for their data."""
         ahead = (self.transfer.step, *self.steps)
-        return Step.LOAD in ahead and Step.MARK not in ahead and not self.is_loaded
+        return TransferStep.LOAD in ahead and TransferStep.MARK not in ahead and not self.is_loaded
 
-    def target_of(self, cargo: Cargo) -> tuple[str, str]:
+    def target_of(self, item: TransferItem) -> tuple[str, str]:
         """The ID and name of the node that gets the volume. They are empty in a backup."""
-        return (cargo.target_id, cargo.target) if cargo.target_id else (self.transfer.target_id, self.transfer.target)
+        return (item.target_id, item.target) if item.target_id else (self.transfer.target_id, self.transfer.target)
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from skep.model.gaps import Gap
-from skep.model.stack_transfers import Proof, StackTransfer
+from skep.model.sets import Proof, StackTransfer
 from skep.model.transfers import OldCopy, Transfer
 from skep.model.views import KeyView
 from skep.model.volumes import VolumeSite, VolumeState

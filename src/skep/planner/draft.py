@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import cached_property
 
 from skep.model.plan import REMOVALS, Action, ActionKind, Cause, Note, NoteKind, Reason
-from skep.model.state import Failure, Life, Member, Role
+from skep.model.state import ActionFailure, Life, Member, Role
 from skep.planner import members, placement, quorum
 from skep.planner.data_holds import holds_data
 from skep.planner.members import ENDED, Census, is_current, is_own_machine, proven_s
@@ -259,7 +259,7 @@ class Draft:
         elif not self.places.silent and not self.census.pulls:
             self.note(NoteKind.UNPLACEABLE, detail="no eligible engine is free")
 
-    def backing_off(self, subject: str, kind: ActionKind) -> Failure | None:
+    def backing_off(self, subject: str, kind: ActionKind) -> ActionFailure | None:
         """Note and return the failure that blocks this action; None if the action may run."""
         failure = self.census.failure(subject, kind)
         if failure is not None and failure.refused:

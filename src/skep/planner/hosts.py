@@ -79,7 +79,7 @@ def evicted(node: Node, role: Role, labels: Mapping[str, str], services: Iterabl
 
 
 @dataclass(frozen=True, slots=True)
-class HostSight:
+class HostsObservation:
     """The knowledge about one group of hosts. The mappings are by address.
 
     listed: the group that lists each host of the cluster.
@@ -132,48 +132,52 @@ class HostSight:
         return wanting if wanting and record.is_free_to_move else record.group
 
 
-def observe(sight: HostSight) -> Observed:
+def observe(observed: HostsObservation) -> Observed:
     """Return the group's members. A listed host that is no member has to join, or to be promoted."""
-    addresses = sorted({*sight.listed, *sight.records})
-    own = [address for address in addresses if sight.holder(address) == sight.group]
-    promotable = frozenset(address for address in own if _is_promotable(sight, address))
-    members = tuple(filter(None, (_member(sight, address) for address in own if address not in promotable)))
-    awaited = (a for a in addresses if sight.listed.get(a) == sight.group != sight.holder(a))
-    no_login = [f"{m.id}: {sight.errors[m.id]}" for m in members if m.healthy and m.id in sight.errors]
+    addresses = sorted({*observed.listed, *observed.records})
+    own = [address for address in addresses if observed.holder(address) == observed.group]
+    promotable = frozenset(address for address in own if _is_promotable(observed, address))
+    members = tuple(filter(None, (_member(observed, address) for address in own if address not in promotable)))
+    awaited = (a for a in addresses if observed.listed.get(a) == observed.group != observed.holder(a))
+    no_login = [f"{m.id}: {observed.errors[m.id]}" for m in members if m.healthy and m.id in observed.errors]
     return Observed(
         members,
-        silent=frozenset({HEALTH} if sight.unreachable else ()),
-        why=sight.unreachable,
+        silent=frozenset({HEALTH} if observed.unreachable else ()),
+        why=observed.unreachable,
         promotable=promotable,
-        awaited=tuple((address, sight.holder(address)) for address in awaited),
+        awaited=tuple((address, observed.holder(address)) for address in awaited),
         logins_failed="; ".join(no_login),
-        promoted_by_hand=", ".join(m.id for m in members if m.votes and sight.role is Role.WORKER and not m.foreign),
+        promoted_by_hand=", ".join(m.id for m in members if m.votes and observed.role is Role.WORKER and not m.foreign),
     )
 
 
-def _is_promotable(sight: HostSight, address: str) -> bool:
-    if sight.role is not Role.MANAGER or sight.listed.get(address) != sight.group or sight.has_lost_node(address):
+def _is_promotable(observed: HostsObservation, address: str) -> bool:
+    if (
+        observed.role is not Role.MANAGER
+        or observed.listed.get(address) != observed.group
+        or observed.has_lost_node(address)
+    ):
         return False
-    record = sight.records.get(address)
-    node = sight.node_of(address)
+    record = observed.records.get(address)
+    node = observed.node_of(address)
     if node is None:
-        return record is not None and record.role is Role.WORKER and bool(record.node_id) and sight.nodes is None
+        return record is not None and record.role is Role.WORKER and bool(record.node_id) and observed.nodes is None
     return node.role == "worker" and not node.reachability and not (record and record.leaving)
 
 
-def _member(sight: HostSight, address: str) -> Member | None:
-    record = sight.records.get(address)
-    facts = sight.facts.get(address)
-    node = sight.node_of(address)
-    wanting = sight.listed.get(address, "")
-    is_listed = wanting == sight.group
+def _member(observed: HostsObservation, address: str) -> Member | None:
+    record = observed.records.get(address)
+    facts = observed.facts.get(address)
+    node = observed.node_of(address)
+    wanting = observed.listed.get(address, "")
+    is_listed = wanting == observed.group
     has_joined = record is not None and bool(record.node_id)
-    may_be_node = sight.nodes is None and facts is not None and facts.in_swarm
+    may_be_node = observed.nodes is None and facts is not None and facts.in_swarm
     if is_listed and not (has_joined or node or may_be_node):
         return None
-    node = disowned(node, sight.labels) if node and record is None else node
-    health = _health(sight, address, node, has_joined=has_joined)
-    is_lost = sight.has_lost_node(address)
+    node = disowned(node, observed.labels) if node and record is None else node
+    health = _health(observed, address, node, has_joined=has_joined)
+    is_lost = observed.has_lost_node(address)
     return Member(
         id=address,
         slot=address,
@@ -182,10 +186,10 @@ def _member(sight: HostSight, address: str) -> Member | None:
         health=health.health,
         request=record.request if record else "",
         created_s=node.created_s if node else 0.0,
-        drift=label_drift(node, sight.labels) if node and is_listed and not is_lost else (),
+        drift=label_drift(node, observed.labels) if node and is_listed and not is_lost else (),
         leader=health.leader,
         running=int(health.health is Health.HEALTHY),
-        foreign=is_listed and not (record and has_joined and record.role is sight.role),
+        foreign=is_listed and not (record and has_joined and record.role is observed.role),
         detail="it came back empty, or has left the Swarm" if is_lost else health.detail,
         votes=bool(node and node.reachability),
         node=health.node,
@@ -194,21 +198,21 @@ def _member(sight: HostSight, address: str) -> Member | None:
     )
 
 
-def _health(sight: HostSight, address: str, node: Node | None, *, has_joined: bool) -> MemberHealth:
+def _health(observed: HostsObservation, address: str, node: Node | None, *, has_joined: bool) -> MemberHealth:
     """The Swarm decides, so that a slow or failed login never makes a host unhealthy. The login adds a cause."""
     if node is not None:
-        health = node_health(sight.role, node)
-    elif sight.nodes is not None and has_joined:
+        health = node_health(observed.role, node)
+    elif observed.nodes is not None and has_joined:
         health = MemberHealth(Health.UNHEALTHY, detail=_NODE_REMOVED)
     else:
         health = MemberHealth(Health.UNKNOWN, detail="" if has_joined else "has not joined")
     if health.health is Health.HEALTHY:
         return health
-    facts = sight.facts.get(address)
-    cause = sight.errors.get(address) or (_engine_trouble(facts) if facts else "")
+    facts = observed.facts.get(address)
+    cause = observed.errors.get(address) or (_engine_trouble(facts) if facts else "")
     if health.dropped and facts and facts.engine and facts.engine.control and node and facts.node_id == node.id:
         cause = _SECOND_COPY
-    return replace(health, detail="; ".join(filter(None, (health.detail, cause))) or sight.unreachable)
+    return replace(health, detail="; ".join(filter(None, (health.detail, cause))) or observed.unreachable)
 
 
 def _engine_trouble(facts: HostFacts) -> str:

@@ -19,7 +19,7 @@ from functools import cached_property
 
 from skep.model.nodes import Availability
 from skep.model.plan import REMOVALS, ActionKind
-from skep.model.state import EVERYTHING, HEALTH, Desired, Entry, Failure, Health, Ledger, Life, Member, Observed
+from skep.model.state import EVERYTHING, HEALTH, ActionFailure, Desired, Entry, Health, Ledger, Life, Member, Observed
 
 _LIVES_IN_REMOVAL_ORDER = (Life.GONE, Life.DEAD, Life.STOPPED, Life.PENDING, Life.UNKNOWN, Life.RUNNING)
 REMOVAL_RANK = {life: worth for worth, life in enumerate(_LIVES_IN_REMOVAL_ORDER)}
@@ -131,7 +131,7 @@ class Census:
         return frozenset(f.subject for f in self.ledger.failures if f.kind is ActionKind.CREATE and f.counted)
 
     @cached_property
-    def pulls(self) -> Mapping[str, Failure]:
+    def pulls(self) -> Mapping[str, ActionFailure]:
         """Failed image pulls, by source (W32)."""
         return {f.subject: f for f in self.ledger.failures if f.pull}
 
@@ -151,10 +151,10 @@ class Census:
         return failure is not None and failure.counted == member.id
 
     @cached_property
-    def _failures(self) -> Mapping[tuple[str, ActionKind], Failure]:
+    def _failures(self) -> Mapping[tuple[str, ActionKind], ActionFailure]:
         return {(f.subject, f.kind): f for f in reversed(self.ledger.failures)}
 
-    def failure(self, subject: str, kind: ActionKind) -> Failure | None:
+    def failure(self, subject: str, kind: ActionKind) -> ActionFailure | None:
         return self._failures.get((subject, kind))
 
 
@@ -286,7 +286,7 @@ def is_own_machine(desired: Desired, member: Member) -> bool:
     return bool(desired.own) and member.slot == desired.own and member.life is Life.RUNNING
 
 
-def is_exit_count(failure: Failure) -> bool:
+def is_exit_count(failure: ActionFailure) -> bool:
     """Whether this failure is a slot's exit count rather than a failed action."""
     return failure.kind is ActionKind.START and bool(failure.counted)
 

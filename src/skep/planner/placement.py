@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from zlib import crc32
 
 from skep.model.plan import ActionKind
-from skep.model.state import FEW_ENGINES, Desired, Entry, Failure, Ledger, Member, Observed, Phase, Setbacks
+from skep.model.state import FEW_ENGINES, ActionFailure, Desired, Entry, Ledger, Member, Observed, Phase, Setbacks
 from skep.planner.members import ENDED, Census, is_current, is_exit_count, is_settled
 
 TIMES_MAX = 5
@@ -28,7 +28,7 @@ def failing(ledger: Ledger, now_s: float) -> frozenset[str]:
     return frozenset(s.source for s in ledger.setbacks if len(s.at_s) == TIMES_MAX and now_s < s.at_s[0] + WITHIN_S)
 
 
-def ended_on(before: Iterable[Failure], after: Iterable[Failure], by_id: Mapping[str, Member]) -> list[str]:
+def ended_on(before: Iterable[ActionFailure], after: Iterable[ActionFailure], by_id: Mapping[str, Member]) -> list[str]:
     """The source of each exit that is counted in `after` but not in `before`."""
     known = {f.subject: f.counted for f in before if is_exit_count(f)}
     new = [f.counted for f in after if is_exit_count(f) and f.count and known.get(f.subject) != f.counted]

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from skep.model.plan import REMOVALS, ActionKind
-from skep.model.state import EVERYTHING, HEALTH, Desired, Ended, Failure, Ledger, Life, Member, Observed
+from skep.model.state import EVERYTHING, HEALTH, ActionFailure, Desired, Ended, Ledger, Life, Member, Observed
 from skep.planner.members import ENDED, is_current, is_exit_count, is_settled, last_exited, number_of
 
 RESTART_CAP_S = 300.0
@@ -84,7 +84,7 @@ def _dead(observed: Observed) -> dict[str, set[str]]:
 
 # --- Exit counts
 
-Failures = Mapping[tuple[str, ActionKind], Failure]
+Failures = Mapping[tuple[str, ActionKind], ActionFailure]
 
 COUNTS_MAX = 1000
 """Most slots counted for one object; the lowest counts are dropped. Each takes 200 bytes of a 512 KiB record."""
@@ -95,7 +95,7 @@ CRASH_LOOP_ENDS = 2
 
 def count_exits(
     desired: Desired, observed: Observed, ledger: Ledger, failures: Failures, now_s: float, unit: float
-) -> dict[tuple[str, ActionKind], Failure]:
+) -> dict[tuple[str, ActionKind], ActionFailure]:
     """Count new exits, and drop expired counts and those of completed slots. `unit` is random in [0, 1)."""
     active = [m for m in observed.members if m.life not in ENDED]
     taken = {m.slot for m in active}
@@ -114,19 +114,19 @@ def count_exits(
     return _bounded(kept)
 
 
-def ended(known: Failure | None, slot: str, member: Member, why: str, now_s: float, unit: float) -> Failure:
+def ended(known: ActionFailure | None, slot: str, member: Member, why: str, now_s: float, unit: float) -> ActionFailure:
     """Count an exit or a failed start. The slot is retried at once, then after 10 s, 20 s, …"""
     count = known.count + 1 if known else 1
     delay_s = start_delay_s(count - 1, unit) if count > 1 else 0.0
-    return Failure(slot, ActionKind.START, count, now_s + delay_s, why, member.id)
+    return ActionFailure(slot, ActionKind.START, count, now_s + delay_s, why, member.id)
 
 
-def reset_count(failure: Failure) -> Failure:
+def reset_count(failure: ActionFailure) -> ActionFailure:
     """Reset a count for a new generation. Earlier exits are not counted again (W38)."""
     return replace(failure, count=0, retry_s=0.0, message="")
 
 
-def is_exhausted(desired: Desired, failure: Failure) -> bool:
+def is_exhausted(desired: Desired, failure: ActionFailure) -> bool:
     """Whether a slot has no restart attempts left. It then stays empty until the spec changes (W38)."""
     return 0 < desired.limits.restarts_max <= failure.count
 
@@ -168,7 +168,7 @@ def _is_wanted(desired: Desired, slot: str) -> bool:
     return number is not None and number <= desired.size + len(desired.done)
 
 
-def _bounded(counts: dict[tuple[str, ActionKind], Failure]) -> dict[tuple[str, ActionKind], Failure]:
+def _bounded(counts: dict[tuple[str, ActionKind], ActionFailure]) -> dict[tuple[str, ActionKind], ActionFailure]:
     slots = sorted((f for f in counts.values() if is_exit_count(f)), key=lambda f: (-f.count, -f.retry_s, f.subject))
     surplus = {f.subject for f in slots[COUNTS_MAX:]}
     return (

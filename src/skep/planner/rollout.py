@@ -3,7 +3,7 @@
 import math
 
 from skep.model.plan import REMOVALS, NoteKind, Reason
-from skep.model.state import Desired, Ledger, Member, Observed, Progress, Role
+from skep.model.state import Desired, Ledger, Member, Observed, Role, RolloutProgress
 from skep.planner import replicas
 from skep.planner.data_holds import holds_data
 from skep.planner.draft import Draft
@@ -87,7 +87,7 @@ def note_overdue(draft: Draft) -> None:
     draft.note(NoteKind.PROGRESS_DEADLINE_EXCEEDED, detail=explain_stall(census, progress))
 
 
-def explain_stall(census: Census, progress: Progress) -> str:
+def explain_stall(census: Census, progress: RolloutProgress) -> str:
     """Describe a stalled rollout: the deadline, the counts and the likely cause."""
     limit_s = census.desired.limits.progress_s
     counts = f"{progress.updated} updated, {progress.outdated} outdated, {progress.available} available"
@@ -199,7 +199,7 @@ def _refused(census: Census) -> str:
     return f"the Swarm stopped the rollout: {undone[0].detail or 'a task failed'}" if undone else ""
 
 
-def _too_many(census: Census, progress: Progress) -> str:
+def _too_many(census: Census, progress: RolloutProgress) -> str:
     """Report if too many slots had an exit or an unhealthy container. Old templates and failed pulls do not count."""
     failed = [f for f in census.ledger.failures if is_exit_count(f) and f.count and not f.settled]
     if not failed or not progress.to_replace:
@@ -211,7 +211,7 @@ def _too_many(census: Census, progress: Progress) -> str:
     return f"{len(failed)} of {progress.to_replace} failed" + (f": {worst.message}" if worst.message else "")
 
 
-def _late(census: Census, progress: Progress, now_s: float) -> str:
+def _late(census: Census, progress: RolloutProgress, now_s: float) -> str:
     """Report an exceeded deadline. With nothing to replace, there is no rollout that could fail (W46)."""
     if not progress.to_replace or census.late_in_s(now_s):
         return ""

@@ -26,10 +26,10 @@ from skep.model.overview import ProblemView
 from skep.model.rebuild import Rebuild
 from skep.model.runs import StoredRuns
 from skep.model.schedules import ScheduleStart
+from skep.model.sets import StoredStackTransfers
 from skep.model.source import SourceRecord
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
-from skep.model.stack_transfers import StoredStackTransfers
-from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
+from skep.model.state import ActionFailure, AdoptedContainers, ClusterState, Event, Record, Revision, ServiceImage
 from skep.model.text_cache import while_kept
 from skep.model.transfers import StoredTransfers
 from skep.model.upkeep import UpkeepRecord
@@ -523,7 +523,7 @@ def _shifted(record: Record, by_s: float, now_s: float = math.inf) -> Record:
     return replace(record, ledger=replace(ledger, setbacks=setbacks, progress=progress))
 
 
-def _mapped(record: Record, change: Callable[[Failure], Failure]) -> Record:
+def _mapped(record: Record, change: Callable[[ActionFailure], ActionFailure]) -> Record:
     failures = tuple(change(f) for f in record.ledger.failures)
     return replace(record, ledger=replace(record.ledger, failures=failures))
 

@@ -36,7 +36,7 @@ class Engines:
         self._lab = lab
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
-        return await self._lab.level.resolve(document, record, await self._lab.book.sight("lab"))
+        return await self._lab.level.resolve(document, record, await self._lab.book.snapshot("lab"))
 
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
         await self._lab.level.forget(document.key)

@@ -36,7 +36,7 @@ from tests.sim.loop import run
 def test_what_a_cluster_is_follows_from_its_engines(answers: list[EngineInfo | Exception], kind: ClusterKind) -> None:
     async def body(place: Place) -> None:
         place.answers = dict(zip(FIVE, answers, strict=False))
-        assert (await place.sight()).kind is kind
+        assert (await place.snapshot()).kind is kind
 
     in_place(lambda: Place(*FIVE[: len(answers)]), body)
 
@@ -65,7 +65,7 @@ def test_names_and_sources_that_are_not_there_are_said() -> None:
         assert place.book.has("lab")
         assert not place.book.has("moon")
         with pytest.raises(NotFoundError, match="no cluster moon"):
-            await place.book.sight("moon")
+            await place.book.snapshot("moon")
         with pytest.raises(NotFoundError, match="no engine e9"):
             place.book.engine("lab", "e9")
 
@@ -74,7 +74,7 @@ def test_names_and_sources_that_are_not_there_are_said() -> None:
 
 def test_many_who_want_to_know_at_once_share_one_question_and_trust_the_answer() -> None:
     async def body(place: Place) -> None:
-        await asyncio.gather(*(place.sight() for _ in range(50)))
+        await asyncio.gather(*(place.snapshot() for _ in range(50)))
         await place.watched(TRUST_S - 1)
         assert set(place.asked.values()) == {1}
         await place.watched(2)
@@ -86,11 +86,11 @@ def test_many_who_want_to_know_at_once_share_one_question_and_trust_the_answer()
 
 def test_an_engine_that_becomes_something_else_is_noticed_and_told() -> None:
     async def body(place: Place) -> None:
-        await place.sight()
+        await place.snapshot()
         place.told.clear()
         place.answers[FIVE[0]] = MANAGER
         await place.clock.sleep(TRUST_S)
-        assert (await place.sight()).kind is ClusterKind.SWARM
+        assert (await place.snapshot()).kind is ClusterKind.SWARM
         assert place.told == ["lab"]
 
     in_place(lambda: Place(FIVE[0]), body)
@@ -98,10 +98,10 @@ def test_an_engine_that_becomes_something_else_is_noticed_and_told() -> None:
 
 def test_a_manager_without_quorum_is_still_of_the_swarm_that_it_was() -> None:
     async def body(place: Place) -> None:
-        await place.sight()
+        await place.snapshot()
         place.answers[FIVE[0]] = NO_QUORUM
         await place.clock.sleep(TRUST_S)
-        sight = await place.sight()
+        sight = await place.snapshot()
         assert (sight.kind, sight.engines[0].cluster_id) == (ClusterKind.SWARM, "swarm-1")
 
     in_place(lambda: Place(FIVE[0], answer=MANAGER), body)
@@ -109,7 +109,7 @@ def test_a_manager_without_quorum_is_still_of_the_swarm_that_it_was() -> None:
 
 def test_a_doubted_engine_is_silent_until_it_has_been_asked() -> None:
     async def body(place: Place) -> None:
-        await place.sight()
+        await place.snapshot()
         await place.clock.sleep(10.0)
         place.told.clear()
         place.book.doubt("lab", "e0", "list containers: connection reset")
@@ -124,7 +124,7 @@ def test_a_doubted_engine_is_silent_until_it_has_been_asked() -> None:
 
 def test_a_call_that_gets_through_ends_a_doubt_without_a_question() -> None:
     async def body(place: Place) -> None:
-        await place.sight()
+        await place.snapshot()
         place.book.doubt("lab", "e0", "broke")
         place.book.heard("lab", "e0")
         assert (await place.states())["e0"].answers
@@ -138,7 +138,7 @@ def test_an_engine_whose_every_call_fails_but_this_one_is_not_asked_in_a_hurry()
 
     async def body(place: Place) -> None:
         for _ in range(300):
-            await place.sight()
+            await place.snapshot()
             place.book.doubt("lab", "e0", "list containers: internal error")
             await place.clock.sleep(0.1)
         assert place.asked[FIVE[0]] <= 30.0 / PROBE_S + 1
@@ -150,13 +150,13 @@ def test_an_engine_that_hangs_delays_the_others_once_and_only_a_little() -> None
     async def body(place: Place) -> None:
         place.answers[FIVE[0]] = None
         began_s = place.clock.monotonic_s()
-        first = await place.sight()
+        first = await place.snapshot()
         assert place.clock.monotonic_s() - began_s == PATIENCE_S
         assert [e.answers for e in first.engines] == [False, True, True, True, True]
         await place.clock.sleep(30.0)
         for _ in range(100):
             began_s = place.clock.monotonic_s()
-            await place.sight()
+            await place.snapshot()
             assert place.clock.monotonic_s() == began_s
             await place.clock.sleep(0.5)
 
@@ -167,12 +167,12 @@ def test_a_question_that_is_late_already_is_waited_for_by_nobody() -> None:
     """Turns come one after the other while one engine hangs, and each has others to care for."""
 
     async def body(place: Place) -> None:
-        await place.sight()
+        await place.snapshot()
         place.answers[FIVE[0]] = None
         await place.clock.sleep(TRUST_S)
         began_s = place.clock.monotonic_s()
         for _ in range(3):
-            await place.sight()
+            await place.snapshot()
         assert place.clock.monotonic_s() - began_s == pytest.approx(PATIENCE_S)
         assert place.asked[FIVE[0]] == 2
 
@@ -184,12 +184,12 @@ def test_an_engine_that_is_suspected_is_trusted_until_it_was_asked_before_long()
 
     async def main() -> None:
         place = Place("tcp://a:1")
-        await place.sight()
+        await place.snapshot()
         place.book.suspect("lab", "a")
         assert (await place.states())["a"].answers
         assert place.asked["tcp://a:1"] == 1
         await place.clock.sleep(PROBE_S)
-        await place.sight()
+        await place.snapshot()
         assert place.asked["tcp://a:1"] == 2
 
     run(main)

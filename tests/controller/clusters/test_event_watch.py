@@ -106,7 +106,7 @@ def test_nobody_is_asked_until_somebody_wants_to_know_and_then_nobody_twice() ->
         first, second = tower.sources.values()
         await tower.clock.sleep(1000.0)
         assert first.calls == second.calls == []
-        await tower.book.sight("lab")
+        await tower.book.snapshot("lab")
         await tower.clock.sleep(1000.0)
         assert first.calls == second.calls == ["info", "events"]
 
@@ -117,14 +117,14 @@ def test_every_key_of_the_cluster_is_woken_once_a_stream_is_open() -> None:
     """List after subscribing: what happened before is in no stream (semantics.md 5.3)."""
 
     async def body(tower: Tower) -> None:
-        await tower.book.sight("lab")
+        await tower.book.snapshot("lab")
         await tower.settle()
         [source] = tower.sources.values()
         source.tell(None)
         await tower.settle()
         await tower.clock.sleep(5.0)
         tower.woken.clear()
-        await tower.book.sight("lab")
+        await tower.book.snapshot("lab")
         assert set(await tower.settle()) == {WEB, DB}
         assert source.filters[-1]["type"] == ["container", "network"]
 
@@ -154,7 +154,7 @@ def test_of_all_that_an_engine_tells_only_changes_of_our_containers_wake_their_k
     """A classic Swarm manager ignores filters (semantics.md 5.4)."""
 
     async def body(tower: Tower) -> None:
-        await tower.book.sight("lab")
+        await tower.book.snapshot("lab")
         await tower.settle()
         [source] = tower.sources.values()
         source.tell(told)
@@ -167,7 +167,7 @@ def test_an_engine_whose_stream_broke_is_doubted_and_gets_a_fresh_one_when_it_is
     """F8."""
 
     async def body(tower: Tower) -> None:
-        await tower.book.sight("lab")
+        await tower.book.snapshot("lab")
         await tower.settle()
         first, second = tower.sources.values()
         first.answers = False
@@ -175,12 +175,12 @@ def test_an_engine_whose_stream_broke_is_doubted_and_gets_a_fresh_one_when_it_is
         assert set(await tower.settle()) == {WEB, DB}
         assert [e.answers for e in tower.book.known("lab").engines] == [False, True]
         await tower.clock.sleep(20.0)
-        await tower.book.sight("lab")
+        await tower.book.snapshot("lab")
         await tower.settle()
         assert (first.streams, len(second.streams)) == ([], 1)
         first.answers = True
         await tower.clock.sleep(5.0)
-        await tower.book.sight("lab")
+        await tower.book.snapshot("lab")
         assert set(await tower.settle()) == {WEB, DB}
         assert len(first.streams) == 1
 
@@ -191,13 +191,13 @@ def test_a_stream_on_a_connection_that_died_unnoticed_is_opened_anew() -> None:
     """A call noticed that the engine was away: whatever its old stream still is, it is not trusted."""
 
     async def body(tower: Tower) -> None:
-        await tower.book.sight("lab")
+        await tower.book.snapshot("lab")
         await tower.settle()
         [source] = tower.sources.values()
         before = source.streams[0]
         tower.book.doubt("lab", "e0", "list containers: timed out")
         await tower.clock.sleep(5.0)
-        await tower.book.sight("lab")
+        await tower.book.snapshot("lab")
         await tower.settle()
         assert len(source.streams) == 1
         assert source.streams[0] is not before
@@ -207,7 +207,7 @@ def test_a_stream_on_a_connection_that_died_unnoticed_is_opened_anew() -> None:
 
 def test_of_a_swarm_one_manager_tells_of_services_and_nodes() -> None:
     async def body(tower: Tower) -> None:
-        await tower.book.sight("lab")
+        await tower.book.snapshot("lab")
         assert set(await tower.settle()) == {WEB, DB}
         first, second = tower.sources.values()
         assert (len(first.streams), second.streams) == (1, [])
@@ -226,12 +226,12 @@ def test_of_a_swarm_one_manager_tells_of_services_and_nodes() -> None:
 
 def test_an_engine_that_becomes_a_swarm_is_followed_as_one() -> None:
     async def body(tower: Tower) -> None:
-        await tower.book.sight("lab")
+        await tower.book.snapshot("lab")
         await tower.settle()
         [source] = tower.sources.values()
         source.info_answer = MANAGER
         await tower.clock.sleep(40.0)
-        await tower.book.sight("lab")
+        await tower.book.snapshot("lab")
         await tower.settle()
         assert source.filters[-1] == SWARM_FILTERS
         assert len(source.streams) == 1

@@ -10,7 +10,7 @@ def test_a_silent_engine_is_asked_every_three_seconds_and_lost_after_thirty() ->
     """semantics.md W35."""
 
     async def body(place: Place) -> None:
-        await place.sight()
+        await place.snapshot()
         place.answers[FIVE[0]] = GONE
         place.book.doubt("lab", "e0", "broke")
         await place.watched(29)
@@ -31,11 +31,11 @@ def test_an_engine_that_hangs_is_lost_thirty_seconds_after_it_was_asked(
     """W35, F10: three questions that hang, and no less than 30 s after a call of it got through."""
 
     async def body(place: Place) -> None:
-        await place.sight()
+        await place.snapshot()
         place.answers[FIVE[0]] = None
         await place.clock.sleep(TRUST_S)
         began_s = place.clock.monotonic_s()
-        await place.sight()
+        await place.snapshot()
         if heard_after_s is not None:
             await place.clock.sleep(began_s + heard_after_s - place.clock.monotonic_s())
             place.book.heard("lab", "e0")
@@ -75,7 +75,7 @@ def test_where_most_engines_fall_silent_at_once_none_is_lost() -> None:
     """semantics.md W36, F14: our own network is the likelier fault. It clears by itself."""
 
     async def body(place: Place) -> None:
-        await place.sight()
+        await place.snapshot()
         for n in range(3):
             place.answers[FIVE[n]] = GONE
             await place.clock.sleep(1.0)
@@ -95,7 +95,7 @@ def test_of_those_that_come_back_one_by_one_none_is_lost() -> None:
     """W36: the last of them is not taken for lost the moment that most are heard again, but half a minute later."""
 
     async def body(place: Place) -> None:
-        await place.sight()
+        await place.snapshot()
         for n in range(3):
             place.answers[FIVE[n]] = GONE
             place.book.doubt("lab", f"e{n}", "broke")

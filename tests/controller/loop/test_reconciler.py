@@ -35,7 +35,7 @@ class Plugged:
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
         if self.away:
             raise self.error("plugin vagrant does not answer")
-        return await self._lab.level.resolve(document, record, await self._lab.book.sight("lab"))
+        return await self._lab.level.resolve(document, record, await self._lab.book.snapshot("lab"))
 
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
         await self._lab.level.forget(document.key)

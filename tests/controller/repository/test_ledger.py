@@ -7,7 +7,7 @@ import pytest
 from skep.controller.repository.ledger import Observation, Outcome, advance, begin, forgive, settle
 from skep.model.errors import NotReadyError, RejectedError, UnavailableError
 from skep.model.plan import Action, ActionKind, Reason
-from skep.model.state import EVERYTHING, Entry, Failure, Life, Member, Phase, Role
+from skep.model.state import EVERYTHING, ActionFailure, Entry, Life, Member, Phase, Role
 from skep.planner.render.service_spec import INTERRUPTED
 from skep.planner.restarts import UNSEEN
 from tests.controller.values import act, creation, desired, failure, ledger, member, sight
@@ -237,7 +237,7 @@ def test_an_update_that_repaired_nothing_waits_like_a_failure(drift: tuple[str, 
 
 def test_a_repair_that_failed_is_forgotten_once_nothing_differs() -> None:
     books = ledger(failures=(failure(ActionKind.UPDATE, "m1"),))
-    seen: tuple[tuple[tuple[str, ...], tuple[Failure, ...]], ...] = ((("Mode",), books.failures), ((), ()))
+    seen: tuple[tuple[tuple[str, ...], tuple[ActionFailure, ...]], ...] = ((("Mode",), books.failures), ((), ()))
     for drift, kept in seen:
         look = sight(member(drift=drift), wanted=desired(1, in_place=True))
         assert settle(books, look, NOW_S, 0.5).ledger.failures == kept

@@ -7,7 +7,19 @@ import pytest
 from skep.controller.repository.ledger import Observation, Outcome, forgive, settle
 from skep.model.errors import NoImageError, RejectedError, UnavailableError
 from skep.model.plan import ActionKind
-from skep.model.state import EVERYTHING, Desired, Entry, Failure, Ledger, Life, Limits, Member, Phase, Record, Setbacks
+from skep.model.state import (
+    EVERYTHING,
+    ActionFailure,
+    Desired,
+    Entry,
+    Ledger,
+    Life,
+    Limits,
+    Member,
+    Phase,
+    Record,
+    Setbacks,
+)
 from skep.planner.restarts import RESTART_CAP_S
 from skep.store.documents import decode_record, encode_record
 from tests.controller.values import act, creation, member, sight
@@ -34,11 +46,11 @@ def dead(number: str, id: str = "", **more: object) -> Member:
     return there(number, **{**gone, "id": id or f"d{number}"})
 
 
-def ends(number: str, count: int = 1, retry_s: float = 50.0, counted: str = "") -> Failure:
-    return Failure(number, START, count, retry_s, "exited with code 1", counted or f"d{number}")
+def ends(number: str, count: int = 1, retry_s: float = 50.0, counted: str = "") -> ActionFailure:
+    return ActionFailure(number, START, count, retry_s, "exited with code 1", counted or f"d{number}")
 
 
-def books(*entries: Entry, failures: tuple[Failure, ...] = (), streak: int = 0) -> Ledger:
+def books(*entries: Entry, failures: tuple[ActionFailure, ...] = (), streak: int = 0) -> Ledger:
     return Ledger(entries, failures, "", streak)
 
 
@@ -98,7 +110,7 @@ def test_a_count_ends_when_its_slot_has_proven_itself_or_is_gone(why: str, seen:
 
 def test_a_new_generation_counts_from_nothing_and_not_the_same_end_again() -> None:
     """W38: a slot that was given up gets all its tries again."""
-    fresh = forgive(books(failures=(ends("1", 5), Failure("", CREATE, 3, 200.0, "no")), streak=9))
+    fresh = forgive(books(failures=(ends("1", 5), ActionFailure("", CREATE, 3, 200.0, "no")), streak=9))
     assert by_subject(fresh) == {("1", START): (0, -NOW_S)}
     assert (fresh.streak, after(fresh, look(dead("1"))).failures) == (0, fresh.failures)
 
@@ -106,8 +118,8 @@ def test_a_new_generation_counts_from_nothing_and_not_the_same_end_again() -> No
 NO_IMAGE = NoImageError("manifest unknown")
 
 
-def pulls(count: int, retry_s: float, source: str = "a") -> Failure:
-    return Failure(source, CREATE, count, retry_s, "manifest unknown", pull=True)
+def pulls(count: int, retry_s: float, source: str = "a") -> ActionFailure:
+    return ActionFailure(source, CREATE, count, retry_s, "manifest unknown", pull=True)
 
 
 @pytest.mark.parametrize(("count", "wait_s"), [(0, 10.0), (1, 20.0), (2, 40.0), (4, 160.0), (5, 300.0), (60, 300.0)])
@@ -164,7 +176,7 @@ def test_creations_that_went_well_in_a_row_are_counted() -> None:
 
 def test_the_row_ends_when_nothing_is_missing() -> None:
     full = [there("1"), there("2"), there("3")]
-    failed = (Failure("", CREATE, 1, 90.0, "no"), Failure("a", CREATE, 1, 90.0, "no"))
+    failed = (ActionFailure("", CREATE, 1, 90.0, "no"), ActionFailure("a", CREATE, 1, 90.0, "no"))
     settled = after(books(streak=9, failures=failed), look(*full))
     assert (settled.streak, by_subject(settled).keys()) == (0, {("a", CREATE)})
     assert after(books(streak=9), look(*full[:2])).streak == 9
@@ -190,16 +202,16 @@ def test_silence_holds_up_only_its_source_and_is_asked_again() -> None:
 
 def test_success_ends_what_was_held_against_a_source() -> None:
     failed = (
-        Failure("", CREATE, 4, 90.0, "no"),
-        Failure("a", CREATE, 4, 90.0, "no"),
-        Failure("b", CREATE, 1, 90.0, "no"),
+        ActionFailure("", CREATE, 4, 90.0, "no"),
+        ActionFailure("a", CREATE, 4, 90.0, "no"),
+        ActionFailure("b", CREATE, 1, 90.0, "no"),
     )
     settled = after(books(made("1"), failures=failed), look(there("1"), outcomes=(Outcome("r1", 99.0),)))
     assert by_subject(settled).keys() == {("b", CREATE)}
 
 
 def test_a_source_is_not_doubted_for_ever() -> None:
-    failed = books(failures=(Failure("a", CREATE, 4, NOW_S - RESTART_CAP_S, "no"),))
+    failed = books(failures=(ActionFailure("a", CREATE, 4, NOW_S - RESTART_CAP_S, "no"),))
     assert (len(after(failed, look(), NOW_S - 1).failures), after(failed, look()).failures) == (1, ())
 
 
@@ -218,7 +230,7 @@ def test_a_creation_that_was_cut_off(why: str, entry: Entry, seen: Observation, 
     assert bool(after(books(entry), seen).entries) is stays
 
 
-FIVE_TRIES = Failure("a", CREATE, 5, 200.0, "no space left on device", "r1")
+FIVE_TRIES = ActionFailure("a", CREATE, 5, 200.0, "no space left on device", "r1")
 
 
 @pytest.mark.parametrize(
@@ -231,7 +243,7 @@ FIVE_TRIES = Failure("a", CREATE, 5, 200.0, "no space left on device", "r1")
         ("its source is silent, and may have it", (FIVE_TRIES,), look(silent=frozenset({"a"})), True),
         ("the other is silent", (FIVE_TRIES,), look(silent=frozenset({"b"})), True),
         ("the other is lost", (FIVE_TRIES,), look(lost=frozenset({"b"})), True),
-        ("the other failed too", (FIVE_TRIES, Failure("b", CREATE, 1, 90.0, "no")), look(), True),
+        ("the other failed too", (FIVE_TRIES, ActionFailure("b", CREATE, 1, 90.0, "no")), look(), True),
         (
             "the other is full",
             (FIVE_TRIES,),
@@ -242,7 +254,7 @@ FIVE_TRIES = Failure("a", CREATE, 5, 200.0, "no space left on device", "r1")
     ids=lambda given: given if isinstance(given, str) else "",
 )
 def test_w34_a_source_is_given_up_for_a_creation_that_it_never_answers(
-    why: str, failures: tuple[Failure, ...], seen: Observation, stays: bool
+    why: str, failures: tuple[ActionFailure, ...], seen: Observation, stays: bool
 ) -> None:
     """Its disk may be full: it answers 500, and lists well."""
     assert bool(after(books(made("1"), failures=failures), seen).entries) is stays
@@ -321,7 +333,7 @@ def test_an_end_is_forgotten_where_others_have_taken_the_place() -> None:
     ids=["is still unhealthy", "got well", "has ended"],
 )
 def test_a_stop_that_failed_matters_while_there_is_something_to_stop(seen: Member, stays: bool) -> None:
-    failed = Failure("m1", ActionKind.STOP, 1, 90.0, "no answer")
+    failed = ActionFailure("m1", ActionKind.STOP, 1, 90.0, "no answer")
     settled = after(books(failures=(failed,)), look(seen))
     assert (("m1", ActionKind.STOP) in by_subject(settled)) is stays
 

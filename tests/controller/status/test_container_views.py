@@ -10,7 +10,7 @@ from skep.controller.status.views import described, key_view
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container, EngineState
 from skep.model.plan import ActionKind, Plan, Reason
 from skep.model.spec import WorkloadSpec
-from skep.model.state import Entry, Failure, Ledger, Record
+from skep.model.state import ActionFailure, Entry, Ledger, Record
 from skep.model.views import KeyView, MemberView
 from tests.controller.lab import WEB, Lab, document_of
 from tests.sim.loop import run
@@ -106,13 +106,13 @@ def test_ports_are_published_on_the_engines_host(endpoint: str, host: str | None
 
 
 def test_an_engine_that_only_its_url_tells_apart_is_shown_by_its_hosts_name() -> None:
-    def sight(*engines: tuple[str, str]) -> ClusterSnapshot:
+    def snapshot(*engines: tuple[str, str]) -> ClusterSnapshot:
         states = tuple(EngineState(source, source, hostname=hostname) for source, hostname in engines)
         return ClusterSnapshot("lab", ClusterKind.ENGINE, states)
 
-    assert names_of(sight(("unix:///a.sock", "edge-1"))) == {"unix:///a.sock": "edge-1"}
-    assert names_of(sight(("unix:///a.sock", "edge-1"), ("unix:///b.sock", "edge-1"))) == {}
-    assert names_of(sight(("10.0.0.7", "edge-1"), ("unix:///b.sock", ""))) == {}
+    assert names_of(snapshot(("unix:///a.sock", "edge-1"))) == {"unix:///a.sock": "edge-1"}
+    assert names_of(snapshot(("unix:///a.sock", "edge-1"), ("unix:///b.sock", "edge-1"))) == {}
+    assert names_of(snapshot(("10.0.0.7", "edge-1"), ("unix:///b.sock", ""))) == {}
 
 
 def test_a_classic_swarm_names_the_node_and_not_its_address() -> None:
@@ -139,7 +139,7 @@ def test_a_row_says_what_is_being_done_and_how_those_before_it_ended() -> None:
             Entry("r1", ActionKind.DRAIN, Reason.SURPLUS, 1, member=one.id),
             Entry("r2", ActionKind.CREATE, Reason.MISSING, 1, "2"),
         )
-        failures = (Failure("1", ActionKind.START, 2, 0.0, "exited with code 137", "c0"),)
+        failures = (ActionFailure("1", ActionKind.START, 2, 0.0, "exited with code 137", "c0"),)
         rows = {m.id: m for m in there(await page(lab, Ledger(entries, failures)))}
         assert rows[one.id[:12]].doing.startswith("drain and remove")
         assert rows[two.id[:12]].doing.startswith("create")

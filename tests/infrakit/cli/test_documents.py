@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from skep.infrakit.cli.documents import VALUES_MAX, group_spec, instance_spec, read_document
 from skep.infrakit.cli.json_text import compact, elements, indented, members, read, string, syntax_error
-from skep.infrakit.cli.log import Failure
+from skep.infrakit.cli.log import FatalError
 from skep.specs.go_json import go_string
 from tests.infrakit.cli.command_line import process
 from tests.infrakit.cli.plugin_double import PluginDouble
@@ -55,7 +55,7 @@ def test_the_two_readers_agree_on_what_is_json(text: str) -> None:
     """One is fast, the other one finds Go's words."""
     wrong = syntax_error(text)
     if wrong:
-        with pytest.raises(Failure) as caught:
+        with pytest.raises(FatalError) as caught:
             read(text)
         assert str(caught.value) == wrong
     else:
@@ -89,7 +89,7 @@ def test_the_two_readers_agree_on_what_is_json(text: str) -> None:
     ],
 )
 def test_what_is_no_json_is_told_in_gos_words(text: str, message: str) -> None:
-    with pytest.raises(Failure) as caught:
+    with pytest.raises(FatalError) as caught:
         read(text)
     assert str(caught.value) == message
 
@@ -130,7 +130,7 @@ def test_a_group_is_read_as_go_reads_it(text: str, spec: str) -> None:
     ],
 )
 def test_an_instance_that_is_none_is_told_in_gos_words(text: str, message: str) -> None:
-    with pytest.raises(Failure) as caught:
+    with pytest.raises(FatalError) as caught:
         instance_spec(text)
     assert str(caught.value) == message
 
@@ -186,7 +186,7 @@ def test_yaml_is_read_as_what_it_means(tmp_path: Path, name: str) -> None:
 )
 def test_yaml_that_has_no_json_is_told_with_its_line(tmp_path: Path, text: str, message: str) -> None:
     (tmp_path / "g.yaml").write_text(text)
-    with pytest.raises(Failure) as caught:
+    with pytest.raises(FatalError) as caught:
         read_document(str(tmp_path / "g.yaml"))
     assert str(caught.value) == message
 
@@ -195,7 +195,7 @@ def test_what_begins_like_json_is_not_taken_for_yaml(tmp_path: Path) -> None:
     """InfraKit refused it, and so it is refused."""
     for name, text in (("g", "{a: 1}"), ("g.json", "a: 1"), ("g", "word")):
         (tmp_path / name).write_text(text)
-        with pytest.raises(Failure, match="looking for beginning of"):
+        with pytest.raises(FatalError, match="looking for beginning of"):
             read_document(str(tmp_path / name))
 
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.restic import Check, Done, Repository
-from skep.model.transfers import Cargo, StoredTransfer, StoredTransfers
+from skep.model.transfers import StoredTransfer, StoredTransfers, TransferItem
 from skep.model.upkeep import Chore, Loss
 from skep.planner.backups.findings import address_of, lost_id, with_damage
 from skep.planner.backups.problems import loss_problems
@@ -76,7 +76,7 @@ BACKUPS = {
 
 @pytest.mark.parametrize(("good_s", "found_s", "restored_s", "expected"), BACKUPS.values(), ids=BACKUPS)
 def test_a_forgotten_backup_reveals_an_older_store(good_s, found_s, restored_s, expected) -> None:
-    draft = StoredTransfer(GOOD, (Cargo("data", snapshot_s=70),))
+    draft = StoredTransfer(GOOD, (TransferItem("data", snapshot_s=70),))
     document = StoredTransfers("prod", "data", (draft,), last_good=good_s and replace(GOOD, snapshot_s=good_s))
     record, covered = replace(NEW, restored_s=restored_s), replace(DATA, changed_s=20)
     assert has_gone_back(record, covered, [document], [found_s]) is expected

@@ -6,7 +6,15 @@ import pytest
 
 from skep.model.engine import Task
 from skep.model.service_stop import with_stop
-from skep.model.transfers import Cargo, OldCopy, StoredTransfer, StoredTransfers, Transfer, TransferKind, TransferState
+from skep.model.transfers import (
+    OldCopy,
+    StoredTransfer,
+    StoredTransfers,
+    Transfer,
+    TransferItem,
+    TransferKind,
+    TransferState,
+)
 from skep.planner.backups.marks import needs_fallback, unless_outdated, with_marks
 from skep.planner.volumes.sites import SwarmData
 from tests.planner.backups.swarms import node, service
@@ -14,7 +22,7 @@ from tests.planner.backups.swarms import node, service
 CLEAN = StoredTransfers("prod", "data")
 DAMAGED = replace(CLEAN, damage="incomplete")
 TRANSFER = Transfer("t", TransferKind.RESTORE, "data", "prod", "offsite", target_id="a", created_s=2)
-RUNNING = StoredTransfer(TRANSFER, (Cargo("data", fill="partial"),))
+RUNNING = StoredTransfer(TRANSFER, (TransferItem("data", fill="partial"),))
 FAILED = replace(RUNNING, transfer=replace(TRANSFER, state=TransferState.FAILED))
 
 
@@ -56,7 +64,7 @@ def test_a_mark_corrects_the_store_unless_that_is_newer(mark, home, document, tr
     ],
 )
 def test_a_transfer_goes_on_only_if_it_knows_its_marks(at, mark, fill, goes_on):
-    stored = replace(RUNNING, cargo=(Cargo("data", fill=fill),))
+    stored = replace(RUNNING, cargo=(TransferItem("data", fill=fill),))
     assert (unless_outdated(stored, [node(at, labels={"skep.copy.data": mark})], 9).outcome is None) is goes_on
 
 

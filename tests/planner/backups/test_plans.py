@@ -9,30 +9,30 @@ import pytest
 from skep.model.backup_policy import BackupPolicy
 from skep.model.engine import Compute, Node, Service, Task
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.restic import Cause, Failure, Listing, Repository, Snapshot, SnapshotKind, Space
+from skep.model.restic import Cause, JobFailure, Listing, Repository, Snapshot, SnapshotKind, Space
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.transfers import (
-    Cargo,
     OldCopy,
-    Step,
     StoredTransfer,
+    TransferItem,
     TransferKind,
     TransferRecord,
     TransferRequest,
     TransferState,
+    TransferStep,
 )
 from skep.model.volumes import Pin, without_pins
 from skep.planner.backups import plans
+from skep.planner.backups.observation import TransferObservation, User
 from skep.planner.backups.plans import EngineVolumes, Route
-from skep.planner.backups.sight import Sight, User
-from skep.planner.volumes.changes import Survey, survey_of
+from skep.planner.volumes.changes import VolumeSurvey, survey_of
 from skep.planner.volumes.sites import SwarmData, sites
 from tests.planner.backups.swarms import node, service
 
 BACKUP, RESTORE, MOVE = (TransferRequest(TransferKind(kind), "data", "ann") for kind in ("backup", "restore", "move"))
 HOT_BACKUP, AS_COPY = replace(BACKUP, during="running"), replace(RESTORE, as_name="copy")
 MOVE_TO_B, RESTORE_ON_B = replace(MOVE, node="b"), replace(RESTORE, node="b")
-DATA, LOG = Cargo("data", "a", "a"), Cargo("log", "a", "a")
+DATA, LOG = TransferItem("data", "a", "a"), TransferItem("log", "a", "a")
 RECORD, POLICY = TransferRecord("prod", "data"), BackupPolicy("offsite")
 A, B, DB = node("a", "data"), node("b"), service("db", "data")
 UP = User("db", is_active=True, is_up=True, is_wanted=True)
@@ -48,9 +48,11 @@ def result(function: Callable[..., Any], *arguments: Any) -> Any:
         return f"refused: {error}"
 
 
-def planned(asked: TransferRequest, *cargo: Cargo, policy: BackupPolicy | None = None, **record: Any) -> StoredTransfer:
+def planned(
+    asked: TransferRequest, *cargo: TransferItem, policy: BackupPolicy | None = None, **record: Any
+) -> StoredTransfer:
     route = Route(cargo or (DATA,), *["" if asked.kind == "backup" else asked.node or "a"] * 2)
-    records = {item.volume: replace(RECORD, **record) for item in route.cargo}
+    records = {item.volume: replace(RECORD, **record) for item in route.items}
     return plans.new_transfer(plans.bare_transfer(asked, "prod", "offsite", 0), asked, route, policy, records)
 
 
@@ -59,7 +61,7 @@ def declared(*volumes: str, constraints: tuple[str, ...] = (), **mount: Any) -> 
     return WorkloadSpec(name="db", image="db:1", count=1, mounts=mounts, constraints=constraints)
 
 
-def swarm(*parts: Node | Service | Task | Pin | WorkloadSpec) -> Survey:
+def swarm(*parts: Node | Service | Task | Pin | WorkloadSpec) -> VolumeSurvey:
     def only(kind: type) -> list[Any]:
         return [part for part in parts if isinstance(part, kind)]
 
@@ -103,9 +105,9 @@ def test_a_restore_also_looks_where_the_last_backup_went(named, volume, known, e
 # --- Routes
 
 
-def route(asked: TransferRequest, survey: Survey) -> str:
+def route(asked: TransferRequest, survey: VolumeSurvey) -> str:
     found = plans.route_on_swarm(asked, survey, survey.data.node(asked.node))
-    way = ", ".join(f"{cargo.volume}@{cargo.home}" for cargo in found.cargo) + (found.target and f" -> {found.target}")
+    way = ", ".join(f"{cargo.volume}@{cargo.home}" for cargo in found.items) + (found.target and f" -> {found.target}")
     return "; ".join(found.refusals) or way
 
 
@@ -185,7 +187,7 @@ def test_a_route_needs_one_source_and_a_fitting_target(asked, survey, start) -> 
 def test_a_restored_volume_gets_its_declared_and_live_labels() -> None:
     mount = {"Type": "volume", "Source": "data", "VolumeOptions": {"Labels": {"stack": "shop"}}}
     live = replace(DB, spec={"TaskTemplate": {"ContainerSpec": {"Mounts": [mount]}}})
-    [cargo] = plans.route_on_swarm(RESTORE, swarm(A, live, declared("data", labels=(("team", "blue"),))), None).cargo
+    [cargo] = plans.route_on_swarm(RESTORE, swarm(A, live, declared("data", labels=(("team", "blue"),))), None).items
     assert cargo.labels == (("stack", "shop"), ("team", "blue"))
 
 
@@ -200,7 +202,7 @@ def test_a_restored_volume_gets_its_declared_and_live_labels() -> None:
     ],
 )
 def test_a_later_deploy_can_rule_out_the_target(spec, why) -> None:
-    assert plans.late_misfit(planned(MOVE_TO_B).transfer, PAIR.data, [spec]) == why
+    assert plans.late_placement_fault(planned(MOVE_TO_B).transfer, PAIR.data, [spec]) == why
 
 
 @pytest.mark.parametrize(
@@ -209,7 +211,7 @@ def test_a_later_deploy_can_rule_out_the_target(spec, why) -> None:
         (planned(MOVE_TO_B), True),
         (planned(RESTORE), False),
         (planned(BACKUP), False),
-        (replace(planned(MOVE_TO_B), steps=(Step.START,)), False),
+        (replace(planned(MOVE_TO_B), steps=(TransferStep.START,)), False),
         (replace(planned(MOVE_TO_B), outcome=TransferState.FAILED), False),
     ],
 )
@@ -225,7 +227,7 @@ HOLDER, BARE, SILENT = EngineVolumes("a", "a", ["data"]), EngineVolumes("b", "b"
     [
         (BACKUP, [BARE, HOLDER], Route((DATA,), on_swarm=False)),
         (RESTORE, [BARE, HOLDER], Route((DATA,), "a", "a", on_swarm=False)),
-        (RESTORE_ON_B, [BARE, HOLDER, SILENT], Route((Cargo("data", "b", "b"),), "b", "b", on_swarm=False)),
+        (RESTORE_ON_B, [BARE, HOLDER, SILENT], Route((TransferItem("data", "b", "b"),), "b", "b", on_swarm=False)),
         (MOVE, [HOLDER], "refused: only a Swarm's volumes can move. On plain Engines, back up and restore"),
         (AS_COPY, [HOLDER], "refused: db mounts volume copy. Choose another name for --as"),
         (BACKUP, [BARE], "not found: engine b has no volume data"),
@@ -270,7 +272,7 @@ HOT_POLICY = replace(POLICY, while_="running", stop_deadline_s=90)
 )
 def test_only_a_backup_may_leave_its_services_running(asked, policy, stops, stop_s) -> None:
     stored = planned(asked, policy=policy)
-    assert (Step.STOP in stored.steps, stored.stop_s) == (stops, stop_s)
+    assert (TransferStep.STOP in stored.steps, stored.stop_s) == (stops, stop_s)
 
 
 @pytest.mark.parametrize(
@@ -283,7 +285,7 @@ def test_only_a_backup_may_leave_its_services_running(asked, policy, stops, stop
     ],
 )
 def test_a_transfer_knows_whether_the_target_was_partial(asked, record, expected) -> None:
-    assert planned(asked, **record).cargo[0].was_partial is expected
+    assert planned(asked, **record).items[0].was_partial is expected
 
 
 STRANGER = replace(UP, is_managed=False)
@@ -306,7 +308,7 @@ SERVER = "shop_rest serves repository offsite, and would be stopped for the copy
 def test_damaged_data_and_impossible_stops_are_refused(asked, user, damage, expected) -> None:
     repository = Repository("offsite", "rest:http://ann@tasks.rest:8000/", network="backups")
     records = {"data": replace(RECORD, damage=damage)}
-    assert list(plans.refusals(planned(asked), Sight([user]), records, repository)) == expected
+    assert list(plans.refusals(planned(asked), TransferObservation([user]), records, repository)) == expected
 
 
 def test_a_busy_volume_names_both_ways_out() -> None:
@@ -372,8 +374,10 @@ def test_a_restore_takes_the_newest_confirmed_backup_of_its_cluster(wish, listin
 def test_companions_get_their_nearest_backups_from_any_repository() -> None:
     data = listed(OLD) | {"nas": Listing((NEW,), "ours"), "unused": Listing(())}
     log = listed(snapshot("l1", 60), snapshot("l2", 130), snapshot("l3", 300))
-    stored, notes = plans.with_snapshots(planned(RESTORE_ON_B, DATA, LOG, Cargo("tmp")), RESTORE, [data, log, listed()])
-    assert [(cargo.snapshot, cargo.repository) for cargo in stored.cargo] == [
+    stored, notes = plans.with_snapshots(
+        planned(RESTORE_ON_B, DATA, LOG, TransferItem("tmp")), RESTORE, [data, log, listed()]
+    )
+    assert [(cargo.snapshot, cargo.repository) for cargo in stored.items] == [
         ("b2", "nas"),
         ("l2", "offsite"),
         ("", ""),
@@ -382,7 +386,7 @@ def test_companions_get_their_nearest_backups_from_any_repository() -> None:
     assert notes == ["the volumes were backed up one by one, so their snapshots may not match"]
 
 
-FULL, ABSENT, UNKNOWN = Space(True, False, 50, 0), Space(False, False, 0, 50), Failure(Cause.OTHER, "no luck")
+FULL, ABSENT, UNKNOWN = Space(True, False, 50, 0), Space(False, False, 0, 50), JobFailure(Cause.OTHER, "no luck")
 
 
 @pytest.mark.parametrize(
@@ -400,7 +404,7 @@ FULL, ABSENT, UNKNOWN = Space(True, False, 50, 0), Space(False, False, 0, 50), F
 def test_a_target_needs_room_and_is_saved_unless_seen_empty(source, target, expected) -> None:
     def measure() -> tuple[bool, str]:
         stored, [note] = plans.with_space(planned(MOVE_TO_B), [source], [target])
-        return stored.cargo[0].must_save, note
+        return stored.items[0].must_save, note
 
     assert result(measure) == expected
 
@@ -420,7 +424,9 @@ THEN = "1970-01-01T00:01:00Z"
 PLANS = {
     "backup": (
         planned(BACKUP),
-        Sight([replace(UP, is_releasing=True), User("down", is_wanted=True), User("dump", is_busy=True)], loose=["db"]),
+        TransferObservation(
+            [replace(UP, is_releasing=True), User("down", is_wanted=True), User("dump", is_busy=True)], loose=["db"]
+        ),
         600,
         [
             "copy volume data from a to repository offsite while db runs",
@@ -433,7 +439,7 @@ PLANS = {
     ),
     "backup while running": (
         planned(HOT_BACKUP),
-        Sight([UP]),
+        TransferObservation([UP]),
         0,
         [
             "copy volume data from a to repository offsite",
@@ -442,7 +448,7 @@ PLANS = {
     ),
     "move of a loose volume over an old copy": (
         planned(MOVE_TO_B, replace(DATA, must_save=True)),
-        Sight([UP], nodes={"a": ""}, loose=["db"]),
+        TransferObservation([UP], nodes={"a": ""}, loose=["db"]),
         600,
         [
             "pin volume data to node a first, which may restart its services",
@@ -459,7 +465,7 @@ PLANS = {
     ),
     "restore over data": (
         planned(RESTORE, replace(BACKED_UP, must_save=True)),
-        Sight([User("db", is_wanted=True)], nodes={"a": ""}),
+        TransferObservation([User("db", is_wanted=True)], nodes={"a": ""}),
         0,
         [
             "check that snapshot b1 can be read",
@@ -472,13 +478,13 @@ PLANS = {
     ),
     "restore into an empty volume": (
         planned(RESTORE, BACKED_UP),
-        Sight(),
+        TransferObservation(),
         0,
         [f"restore snapshot b1 of {THEN} from repository nas into volume data on a"],
     ),
     "restore after the loss of a node": (
-        planned(RESTORE_ON_B, BACKED_UP, LOG, Cargo("tmp", "a", "a", must_save=True)),
-        Sight(),
+        planned(RESTORE_ON_B, BACKED_UP, LOG, TransferItem("tmp", "a", "a", must_save=True)),
+        TransferObservation(),
         0,
         [
             "save the present data of tmp on b, and read it back",
@@ -492,8 +498,8 @@ PLANS = {
 }
 
 
-@pytest.mark.parametrize(("stored", "sight", "stop_s", "lines"), PLANS.values(), ids=PLANS)
-def test_a_plan_names_each_step_outage_and_loss(stored, sight, stop_s, lines) -> None:
-    plan = plans.plan_view(plans.with_constraints_first(stored, sight), sight, ())
+@pytest.mark.parametrize(("stored", "observed", "stop_s", "lines"), PLANS.values(), ids=PLANS)
+def test_a_plan_names_each_step_outage_and_loss(stored, observed, stop_s, lines) -> None:
+    plan = plans.plan_view(plans.with_constraints_first(stored, observed), observed, ())
     losses, notes = [f"loss: {loss}" for loss in plan.losses], [f"note: {note}" for note in plan.notes]
     assert (plan.stop_s, [*plan.steps, *losses, *notes]) == (stop_s, lines)

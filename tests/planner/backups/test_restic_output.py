@@ -5,7 +5,7 @@ import json
 import pytest
 
 from skep.model.logs import LogLine
-from skep.model.restic import Backup, Cause, Failure, Order, Restore
+from skep.model.restic import Backup, Cause, JobFailure, Order, Restore
 from skep.model.runs import RunState, Verdict
 from skep.planner.backups.restic_output import failure, lacks_only_deleted_files, lines_needed, progress
 
@@ -54,7 +54,7 @@ def test_the_errors_that_follow_from_damage_do_not_hide_it() -> None:
 def test_a_job_is_given_up_if_it_cannot_store_its_lock(locks: str, error: str, cause: Cause | None) -> None:
     log = [LogLine(0, True, f"Save(<lock/{lock}>) returned error, retrying after 1s: {error}") for lock in locks]
     outcome = progress(ORDER, None, "a", log).outcome
-    assert (outcome.cause if isinstance(outcome, Failure) else None) is cause
+    assert (outcome.cause if isinstance(outcome, JobFailure) else None) is cause
 
 
 GONE = "/volumes/data/a: no such file or directory"

@@ -7,14 +7,22 @@ from typing import Any
 import pytest
 
 from skep.model import restic
-from skep.model.restic import Cause, Done, Failure, JobState, Snapshot, SnapshotKind, Space
-from skep.model.transfers import Cargo, Step, StoredJob, StoredTransfer, Transfer, TransferKind, TransferState
+from skep.model.restic import Cause, Done, JobFailure, JobState, Snapshot, SnapshotKind, Space
+from skep.model.transfers import (
+    StoredJob,
+    StoredTransfer,
+    Transfer,
+    TransferItem,
+    TransferKind,
+    TransferState,
+    TransferStep,
+)
 from skep.planner.backups import orders, steps
-from skep.planner.backups.sight import Sight, User
-from skep.planner.backups.steps import Facts, Wait, advance
+from skep.planner.backups.observation import TransferObservation, User
+from skep.planner.backups.steps import TransferFacts, Wait, advance
 
 NOW_S = 10_000.0
-DATA, LOG = Cargo("data", "A", "a", snapshot="old"), Cargo("log", "A", "a", snapshot="old")
+DATA, LOG = TransferItem("data", "A", "a", snapshot="old"), TransferItem("log", "A", "a", snapshot="old")
 STOPPED = User("db", is_wanted=True)
 UP = replace(STOPPED, is_active=True, is_up=True)
 RELEASING = replace(UP, is_releasing=True)
@@ -27,7 +35,7 @@ FAILED = TransferState.FAILED
 def at(kind: str, step: str, **fields: Any) -> StoredTransfer:
     """A transfer in this step. Each field goes to the stored transfer, its view or its volume."""
     target = fields.pop("target", {"backup": "", "restore": "a", "move": "b"}[kind])
-    transfer = Transfer("t1", TransferKind(kind), "data", "prod", "offsite", step=Step(step), message="working")
+    transfer = Transfer("t1", TransferKind(kind), "data", "prod", "offsite", step=TransferStep(step), message="working")
     transfer = replace(transfer, volumes=("data",), source="a", source_id="A", target=target, target_id=target.upper())
     order = steps.steps_of(transfer.kind)
     rest = order[order.index(transfer.step) + 1 :] if step in order else order
@@ -41,18 +49,18 @@ def at(kind: str, step: str, **fields: Any) -> StoredTransfer:
 
 def busy(kind: str, step: str, **fields: Any) -> StoredTransfer:
     """The same with a job."""
-    return at(kind, step, jobs=(StoredJob("job", Step(step), "data", "A"),), **fields)
+    return at(kind, step, jobs=(StoredJob("job", TransferStep(step), "data", "A"),), **fields)
 
 
-def seen(*users: User, **fields: Any) -> Facts:
+def seen(*users: User, **fields: Any) -> TransferFacts:
     """Each field goes to the facts or to their sight."""
-    sight = Sight(users, nodes={"A": "", "B": ""}, pins={"data": "A"}, labels={"data": "A"})
-    sight = replace(sight, **{name: fields.pop(name) for name in list(fields) if hasattr(sight, name)})
-    return Facts(NOW_S, sight=sight, **fields)
+    observed = TransferObservation(users, nodes={"A": "", "B": ""}, pins={"data": "A"}, labels={"data": "A"})
+    observed = replace(observed, **{name: fields.pop(name) for name in list(fields) if hasattr(observed, name)})
+    return TransferFacts(NOW_S, observed=observed, **fields)
 
 
-def ended(outcome: restic.Outcome | Cause, *users: User, **fields: Any) -> Facts:
-    outcome = Failure(outcome, "no luck") if isinstance(outcome, Cause) else outcome
+def ended(outcome: restic.Outcome | Cause, *users: User, **fields: Any) -> TransferFacts:
+    outcome = JobFailure(outcome, "no luck") if isinstance(outcome, Cause) else outcome
     return seen(*users, jobs={"job": JobState(outcome, may_run=False)}, **fields)
 
 
@@ -65,7 +73,7 @@ def check(turn: steps.Turn, expected: Wait | dict[str, Any]) -> None:
     if isinstance(expected, Wait) or isinstance(turn, Wait):
         assert turn == expected
         return
-    fields = asdict(turn.cargo[0]) | asdict(turn.transfer) | asdict(turn) | {"nodes": [job.node for job in turn.jobs]}
+    fields = asdict(turn.items[0]) | asdict(turn.transfer) | asdict(turn) | {"nodes": [job.node for job in turn.jobs]}
     expected = {"error": ""} | expected
     assert {name: fields[name] for name in expected} == expected
 
@@ -82,11 +90,13 @@ def states(stored: StoredTransfer) -> Iterator[StoredTransfer]:
     labels = {"data": "A"}
     for second in range(50):
         step = stored.transfer.step
-        outcome: restic.Outcome = Space(True, False, 1, 100) if step is Step.MEASURE else Done()
-        outcome = snapshot(step) if step in (*orders.BACKUPS, Step.KEEP, Step.CONFIRM) else outcome
+        outcome: restic.Outcome = Space(True, False, 1, 100) if step is TransferStep.MEASURE else Done()
+        outcome = snapshot(step) if step in (*orders.BACKUPS, TransferStep.KEEP, TransferStep.CONFIRM) else outcome
         jobs = {job.name: JobState(outcome, may_run=False) for job in stored.jobs}
         facts = seen(STOPPED if stored.is_halted else UP, jobs=jobs, labels=labels)
-        facts = replace(facts, now_s=NOW_S + second, sight=facts.sight if steps.needs_sight(stored) else None)
+        facts = replace(
+            facts, now_s=NOW_S + second, observed=facts.observed if steps.needs_observation(stored) else None
+        )
         labels = labels | steps.due_pins(stored, facts)
         if isinstance(turn := advance(stored, facts), StoredTransfer):
             yield (stored := replace(turn, spent=()))
@@ -166,15 +176,15 @@ def test_jobs_run_in_order_on_their_nodes(stored, jobs, result) -> None:
 @pytest.mark.parametrize(
     ("step", "repository", "action"),
     [
-        (Step.READ, "nearby", restic.Read("s1")),
-        (Step.READ_BACK, "offsite", restic.Read("s1")),
-        (Step.INIT, "offsite", restic.Init()),
-        (Step.RESTORE, "nearby", restic.Restore("copy", "s1", "data", read_all=True, labels={"team": "blue"})),
-        (Step.UNDO, "offsite", restic.Restore("copy", "s1", "copy", read_all=True, labels={"team": "blue"})),
+        (TransferStep.READ, "nearby", restic.Read("s1")),
+        (TransferStep.READ_BACK, "offsite", restic.Read("s1")),
+        (TransferStep.INIT, "offsite", restic.Init()),
+        (TransferStep.RESTORE, "nearby", restic.Restore("copy", "s1", "data", read_all=True, labels={"team": "blue"})),
+        (TransferStep.UNDO, "offsite", restic.Restore("copy", "s1", "copy", read_all=True, labels={"team": "blue"})),
     ],
 )
 def test_only_the_restore_reads_another_volume_and_repository(step, repository, action) -> None:
-    cargo = Cargo("copy", labels=(("team", "blue"),), repository="nearby")
+    cargo = TransferItem("copy", labels=(("team", "blue"),), repository="nearby")
     order = orders.order_of(
         at("restore", step, as_name="copy", cargo=(cargo,)), StoredJob("job", step, "copy", "A", "s1")
     )
@@ -191,9 +201,11 @@ def test_only_the_restore_reads_another_volume_and_repository(step, repository, 
     ],
 )
 def test_a_transfer_of_an_earlier_release_reads_before_its_first_write(stored, read) -> None:
-    stored = replace(stored, steps=tuple(step for step in stored.steps if step not in (Step.READ, Step.READ_BACK)))
+    stored = replace(
+        stored, steps=tuple(step for step in stored.steps if step not in (TransferStep.READ, TransferStep.READ_BACK))
+    )
     history = list(states(stored))
-    actions = [orders.order_of(state, job).action for state in history for job in state.jobs if not state.cargo[0].fill]
+    actions = [orders.order_of(state, job).action for state in history for job in state.jobs if not state.items[0].fill]
     assert [action.snapshot for action in actions if isinstance(action, restic.Read)] == read
     assert history[-1].transfer.state is TransferState.SUCCEEDED
 
@@ -205,7 +217,7 @@ OBSTACLES = {
     "node a has left the Swarm": seen(nodes={"B": ""}),
     "volume data was pinned to another node meanwhile": seen(pins={"data": "C"}),
     "a service of volume data has started on node c meanwhile, without its data": seen(strays={"data": "c"}),
-    "db does not fit": seen(misfit="db does not fit"),
+    "db does not fit": seen(placement_fault="db does not fit"),
     "skep does not manage other, and cannot stop it for the copy. Stop it, or adopt it": seen(STRANGER),
 }
 
@@ -308,12 +320,12 @@ def test_a_copy_counts_only_if_the_services_stayed_stopped(stored, facts, expect
     check(advance(stored, facts), expected)
 
 
-WRITER = StoredJob("late", Step.RESTORE, "data", "B")
+WRITER = StoredJob("late", TransferStep.RESTORE, "data", "B")
 HARMLESS = (
     replace(WRITER, is_sealed=True),
     replace(WRITER, node="A"),
     replace(WRITER, volume="log"),
-    replace(WRITER, step=Step.SAVE),
+    replace(WRITER, step=TransferStep.SAVE),
 )
 WRITING = Wait("waiting until job late on b has certainly ended", 180)
 TROUBLED = seen(jobs={"job": JobState(has_started=True, detail="timeout")})
@@ -378,7 +390,7 @@ def test_jobs_start_when_their_volume_and_repository_are_free(stored, facts, exp
 
 @pytest.mark.parametrize(
     "stored",
-    [*(at(kind, "wait") for kind in TransferKind), replace(at("move", "queued"), steps=(Step.CONSTRAIN,))],
+    [*(at(kind, "wait") for kind in TransferKind), replace(at("move", "queued"), steps=(TransferStep.CONSTRAIN,))],
     ids=[*TransferKind, "pin"],
 )
 def test_no_container_is_replaced_before_a_look_at_its_files(stored) -> None:

@@ -8,19 +8,19 @@ from skep.model.engine import Compute, Node, Service, Task
 from skep.model.state import Health, Member, MoveAdvice
 from skep.planner.backups.targets import after_move, movable, name_of, targets
 from skep.planner.data_holds import explain_hold
-from skep.planner.volumes.changes import Survey, survey_of
+from skep.planner.volumes.changes import VolumeSurvey, survey_of
 from skep.planner.volumes.sites import SwarmData, sites
 from tests.planner.backups.swarms import NODE, node, service
 
 
-def survey(nodes: list[Node], *services: Service, memory: int = 0) -> Survey:
+def survey(nodes: list[Node], *services: Service, memory: int = 0) -> VolumeSurvey:
     """Each service runs on node a, and its task reserves `memory`."""
     task = Task("", "", "a", 1, "running", "running", "", "", "", 1, reserved=Compute(0, memory))
     data = SwarmData(nodes, services, [replace(task, id=one.id, service_id=one.id) for one in services], {})
     return survey_of(data, (), sites(data))
 
 
-def best(found: Survey, *volumes: str) -> list[str] | str:
+def best(found: VolumeSurvey, *volumes: str) -> list[str] | str:
     nodes, obstacle = targets(found, volumes, found.data.nodes[0])
     return obstacle or [one.name for one in nodes]
 

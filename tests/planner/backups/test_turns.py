@@ -8,7 +8,7 @@ from skep.model.spec import StackSpec
 from skep.model.stack import Dependency, StackContents, StackService
 from skep.model.transfers import Dependant
 from skep.planner.backups import steps, turns
-from skep.planner.backups.sight import User
+from skep.planner.backups.observation import User
 from tests.planner.backups.test_steps import NOW_S, STOPPED, UP, at, seen
 
 STARTING = replace(STOPPED, is_starting=True)

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 from skep.model.backup_policy import BackupPolicy, CoveredVolume, Keep
 from skep.model.overview import Attention
-from skep.model.restic import Cause, Check, Done, Failure, Outcome, Repository, Retain
+from skep.model.restic import Cause, Check, Done, JobFailure, Outcome, Repository, Retain
 from skep.model.transfers import Transfer, TransferKind
 from skep.model.upkeep import Chore, UpkeepRecord
 from skep.planner.backups.problems import repository_problems
@@ -49,7 +49,7 @@ def test_nothing_is_deleted_without_keep_or_before_the_first_backup_under_it() -
 
 
 def test_a_failed_retention_is_repeated_and_reported_until_it_succeeds_or_keep_is_gone() -> None:
-    record, done = play(NEW, *[Failure(Cause.UNREACHABLE, "no route")] * 3)
+    record, done = play(NEW, *[JobFailure(Cause.UNREACHABLE, "no route")] * 3)
     assert done == [(Chore.RETAIN, 0), (Chore.RETAIN, 60), (Chore.RETAIN, 180)]
     [problem] = repository_problems(record)
     assert (problem.reason, problem.error, problem.since_s) == ("RetentionFailed", "no route", NOW_S)
@@ -58,14 +58,14 @@ def test_a_failed_retention_is_repeated_and_reported_until_it_succeeds_or_keep_i
 
 
 def test_a_lock_is_a_problem_only_after_an_hour() -> None:
-    locked = Failure(Cause.LOCKED, "locked")
+    locked = JobFailure(Cause.LOCKED, "locked")
     assert [len(repository_problems(play(NEW, *[locked] * tries)[0])) for tries in (6, 7)] == [0, 1]
 
 
 def test_damage_stops_all_deletion_until_a_check_of_all_data_passes() -> None:
-    record = after(NEW, Task(Chore.CHECK, (USE,), NOW_S), Failure(Cause.DAMAGED, "pack 1 is missing"), NOW_S)
+    record = after(NEW, Task(Chore.CHECK, (USE,), NOW_S), JobFailure(Cause.DAMAGED, "pack 1 is missing"), NOW_S)
     assert orders(OFFSITE, record, task_of(record))[0][0].action == Check(100)
-    record, done = play(record, Failure(Cause.UNREACHABLE, "no route"))
+    record, done = play(record, JobFailure(Cause.UNREACHABLE, "no route"))
     [problem] = repository_problems(record)
     assert (done, problem.reason) == ([(Chore.CHECK, DAY_S)], "RepositoryDamaged")
     assert problem.attention is Attention.NEEDS_YOU
@@ -90,7 +90,7 @@ def test_only_a_server_is_checked_from_any_node() -> None:
 
 
 def test_a_new_keep_waits_for_the_next_backup_even_if_a_retention_has_failed() -> None:
-    record, _ = play(NEW, Failure(Cause.LOCKED, "locked"))
+    record, _ = play(NEW, JobFailure(Cause.LOCKED, "locked"))
     redeployed = replace(DATA, changed_s=NOW_S + 1)
     mistyped = replace(redeployed, policy=replace(DATA.policy, keep=Keep(last=1)))
     chores = [task_of(without_obsolete(OFFSITE, record, [one]), Use(one, GOOD)).chore for one in (redeployed, mistyped)]

@@ -10,11 +10,11 @@ from skep.model.spec import Key, Kind
 from skep.model.state import (
     EVERYTHING,
     HEALTH,
+    ActionFailure,
     Condition,
     ConditionType,
     Desired,
     Entry,
-    Failure,
     Health,
     Ledger,
     Life,
@@ -83,7 +83,7 @@ def test_what_bears_its_name_and_is_nobodys_is_told_and_hinders_nothing() -> Non
         (
             "a failure that is over is no matter",
             BOTH,
-            Ledger(failures=(Failure("", ActionKind.CREATE, 1, 0, "x"),)),
+            Ledger(failures=(ActionFailure("", ActionKind.CREATE, 1, 0, "x"),)),
             TWO,
             True,
         ),
@@ -187,9 +187,9 @@ def test_nothing_is_complete_while_a_newer_template_waits() -> None:
 def test_the_worst_failure_is_told_with_the_others_words() -> None:
     """W52: FailedCreate / FailedDelete with the engine's message."""
     failures = (
-        Failure("a", ActionKind.START, 1, 0.0, "does not boot"),
-        Failure("b", ActionKind.DRAIN, 4, 0.0, "tasks still run"),
-        Failure("", ActionKind.CREATE, 0, 0.0, "no manager yet"),
+        ActionFailure("a", ActionKind.START, 1, 0.0, "does not boot"),
+        ActionFailure("b", ActionKind.DRAIN, 4, 0.0, "tasks still run"),
+        ActionFailure("", ActionKind.CREATE, 0, 0.0, "no manager yet"),
     )
     found = stated(BOTH, Ledger(failures=failures))
     assert (found[ConditionType.REPLICA_FAILURE].reason, found[ConditionType.REPLICA_FAILURE].message) == (
@@ -201,7 +201,7 @@ def test_the_worst_failure_is_told_with_the_others_words() -> None:
 
 def test_a_name_that_is_taken_has_a_condition_of_its_own() -> None:
     """W25."""
-    failures = (Failure("service", ActionKind.CREATE, 1, 0.0, NAME_CONFLICT(why="there is a service web")),)
+    failures = (ActionFailure("service", ActionKind.CREATE, 1, 0.0, NAME_CONFLICT(why="there is a service web")),)
     found = stated(seen(), Ledger(failures=failures), desired=SERVICE)
     assert found[ConditionType.NAME_CONFLICT].reason == "FailedCreate"
     assert ConditionType.REPLICA_FAILURE not in found

@@ -7,7 +7,7 @@ import pytest
 from skep.model.phrases import UNREADABLE
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import Key, Kind
-from skep.model.state import Condition, ConditionType, Failure, Ledger, Record
+from skep.model.state import ActionFailure, Condition, ConditionType, Ledger, Record
 from skep.planner.explain.messages import UNSEEN, EventText, events_between
 
 WEB = Key(Kind.WORKLOAD, "web")
@@ -15,13 +15,13 @@ WORKERS = Key(Kind.GROUP, "workers")
 NOW_S = 100.0
 
 
-def record(*failures: Failure, key: Key = WEB, available: bool | None = None, message: str = "") -> Record:
+def record(*failures: ActionFailure, key: Key = WEB, available: bool | None = None, message: str = "") -> Record:
     stated = () if available is None else (Condition(ConditionType.AVAILABLE, available, "", message),)
     return Record(key, conditions=stated, ledger=Ledger(failures=failures))
 
 
-def ended(count: int, retry_s: float) -> Failure:
-    return Failure("3", ActionKind.START, count, retry_s, "exited with code 7", f"m{count}")
+def ended(count: int, retry_s: float) -> ActionFailure:
+    return ActionFailure("3", ActionKind.START, count, retry_s, "exited with code 7", f"m{count}")
 
 
 @pytest.mark.parametrize(
@@ -36,51 +36,51 @@ def ended(count: int, retry_s: float) -> Failure:
         ),
         (
             (),
-            Failure("", ActionKind.CREATE, 1, NOW_S + 1, "could not pull image nope:1: not found"),
+            ActionFailure("", ActionKind.CREATE, 1, NOW_S + 1, "could not pull image nope:1: not found"),
             True,
             EventText("Failed", "creation: could not pull image nope:1: not found; retrying in 1 s"),
         ),
         (
             (),
-            Failure("e1", ActionKind.CREATE, 2, NOW_S + 20, "could not pull image nope:1: not found", pull=True),
+            ActionFailure("e1", ActionKind.CREATE, 2, NOW_S + 20, "could not pull image nope:1: not found", pull=True),
             True,
             EventText("Failed", "pull on e1: could not pull image nope:1: not found; retrying in 20 s"),
         ),
         (
             (),
-            Failure("e1", ActionKind.CREATE, 2, NOW_S + 20, "could not pull image nope:1 on e1: no", pull=True),
+            ActionFailure("e1", ActionKind.CREATE, 2, NOW_S + 20, "could not pull image nope:1 on e1: no", pull=True),
             True,
             EventText("Failed", "pull on e1: could not pull image nope:1: no; retrying in 20 s"),
         ),
         (
             (),
-            Failure("unix:///tmp/e1/docker.sock", ActionKind.CREATE, 1, NOW_S + 1, "no space left"),
+            ActionFailure("unix:///tmp/e1/docker.sock", ActionKind.CREATE, 1, NOW_S + 1, "no space left"),
             True,
             EventText("Failed", "creation on unix:///tmp/e1/docker.sock: no space left; retrying in 1 s"),
         ),
         (
             (),
-            Failure("4f2c9d1ab03e77aa", ActionKind.STOP, 1, NOW_S + 1, "it hangs"),
+            ActionFailure("4f2c9d1ab03e77aa", ActionKind.STOP, 1, NOW_S + 1, "it hangs"),
             True,
             EventText("Failed", "stop of 4f2c9d1ab03e: it hangs; retrying in 1 s"),
         ),
         (
             (),
-            Failure("10.20.0.10", ActionKind.CREATE, 2, NOW_S + 2, "no space left"),
+            ActionFailure("10.20.0.10", ActionKind.CREATE, 2, NOW_S + 2, "no space left"),
             False,
             EventText("Failed", "creation of 10.20.0.10: no space left; retrying in 2 s"),
         ),
     ],
 )
 def test_what_failed_or_ended_is_told_with_what_comes_next(
-    before: tuple[Failure, ...], after: Failure, numbered: bool, told: EventText
+    before: tuple[ActionFailure, ...], after: ActionFailure, numbered: bool, told: EventText
 ) -> None:
     key = WEB if numbered else WORKERS
     assert events_between(record(*before, key=key), record(after, key=key), numbered=numbered, now_s=NOW_S) == (told,)
 
 
 def test_nothing_is_told_twice_and_waiting_is_no_failure() -> None:
-    waits = Failure("", ActionKind.CREATE, 0, NOW_S + 1, "no cluster yet")
+    waits = ActionFailure("", ActionKind.CREATE, 0, NOW_S + 1, "no cluster yet")
     assert events_between(record(ended(2, 0.0)), record(ended(2, 0.0), waits), numbered=True, now_s=NOW_S) == ()
 
 

@@ -14,7 +14,14 @@ from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummar
 from skep.model.plan import Cause, Note, NoteKind
 from skep.model.state import Condition, ConditionType, Life
 from skep.model.views import KeyView
-from skep.planner.explain.object_problems import RULES, SIDE_RULES, ObjectFacts, Shortfall, Step, object_problems
+from skep.planner.explain.object_problems import (
+    RULES,
+    SIDE_RULES,
+    AutomaticStep,
+    ObjectFacts,
+    Shortfall,
+    object_problems,
+)
 from skep.planner.explain.problems import Causes, Incident, NodeFacts, Symptom, aged, by_urgency, node_problem
 
 YOU, SKEP, PURPOSE = Attention
@@ -84,9 +91,9 @@ def test_an_objects_problem_says_who_acts(facts: ObjectFacts, expected: list[tup
 
 
 def test_the_earliest_step_is_next_unless_nothing_will_happen() -> None:
-    short = tuple(Shortfall("web.1", step=Step(f"at {at_s}", at_s)) for at_s in (0, 30, 20))
+    short = tuple(Shortfall("web.1", step=AutomaticStep(f"at {at_s}", at_s)) for at_s in (0, 30, 20))
     note = Note(NoteKind.IMAGE_PULL_FAILED, detail="manifest unknown")
-    facts = ObjectFacts(view("ImagePullFailed"), (note,), short, deadline=Step("rollback", 90))
+    facts = ObjectFacts(view("ImagePullFailed"), (note,), short, deadline=AutomaticStep("rollback", 90))
     [p] = object_problems(facts)
     assert (p.error, p.next, p.next_at_s, p.then, p.then_at_s) == ("manifest unknown", "at 20", 20, "rollback", 90)
     [p] = object_problems(replace(facts, view=view("RevisionFailed"), can_roll_back=True))
@@ -126,7 +133,7 @@ LOST, DRAINED = node("lost", Life.GONE), node("ready", drain=Drain("ann", "disk"
         (node("down", Life.STOPPED), ("MachineStopped", SKEP)),
         (LOST, ("MachineLost", SKEP)),
         (node("down"), ("NodeDown", YOU)),
-        (replace(node("down", node_id=""), step=Step("lost", 30)), ("EngineUnreachable", SKEP)),
+        (replace(node("down", node_id=""), step=AutomaticStep("lost", 30)), ("EngineUnreachable", SKEP)),
         (node("lost", node_id=""), ("EngineLost", YOU)),
         (DRAINED, ("NodeDrained", PURPOSE)),
         (node("down", availability="drain"), ("NodeDrained", PURPOSE)),
@@ -206,7 +213,7 @@ def test_a_removed_node_stays_a_problem_until_recovery(symptoms: list[Symptom], 
 
 
 def test_an_outage_explains_its_managers_groups_and_services() -> None:
-    manager = replace(node("down", Life.STOPPED, role="manager"), step=Step("skep restarts it"))
+    manager = replace(node("down", Life.STOPPED, role="manager"), step=AutomaticStep("skep restarts it"))
     causes = Causes([ClusterSummary("prod", "swarm", stale=True)], incidents(manager), [], NOW_S)
     symptoms = [symptom("Unreachable", **WORKERS), symptom("SourceSilent")]
     assert merged(causes, symptoms) == ["under-way ClusterUnreachable web"]

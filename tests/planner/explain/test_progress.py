@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.plan import NoteKind
-from skep.model.state import ConditionType, Desired, Ledger, Member, Observed, Progress, Record
+from skep.model.state import ConditionType, Desired, Ledger, Member, Observed, Record, RolloutProgress
 from skep.planner.explain.conditions import conditions, is_converged, next_progress
 from skep.planner.explain.messages import events_between
 from skep.planner.planner import plan
@@ -17,7 +17,7 @@ FOUR = numbered(4, "a", 1, 1, limits=TIMED)
 READY = replace(NUMBERED_LIMITS, min_ready_s=90.0)
 
 
-def told(progress: Progress | None) -> str:
+def told(progress: RolloutProgress | None) -> str:
     """In the notation of a ledger, without the generation."""
     if progress is None:
         return "none"

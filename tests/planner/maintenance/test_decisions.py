@@ -17,7 +17,7 @@ from skep.model.maintenance import (
     Round,
     RoundNode,
     RoundRequest,
-    Step,
+    RoundStep,
     StoredRound,
     Visit,
     Work,
@@ -26,7 +26,7 @@ from skep.model.runs import RUN_LABEL
 from skep.model.service_drain import OWN_LABELS
 from skep.planner.explain.drain_effects import drain_effects
 from skep.planner.maintenance import checks, holds, plans, published_ports, spreading, steps
-from skep.planner.maintenance.steps import Facts, Patience, Wait
+from skep.planner.maintenance.steps import RoundFacts, Wait, WaitTimer
 from skep.planner.volumes.sites import SwarmData
 
 DATA: JsonObject = {"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": "data", "Target": "/data"}]}}
@@ -47,7 +47,7 @@ def swarm(nodes: str, one: Service | None = None, replicas: str = "") -> SwarmDa
     return SwarmData([*map(node, nodes)], [one] if one else [], tasks, {})
 
 
-def stored(step: Step = Step.CHECK, visit: Visit | None = None, **fields: Any) -> StoredRound:
+def stored(step: RoundStep = RoundStep.CHECK, visit: Visit | None = None, **fields: Any) -> StoredRound:
     nodes = (RoundNode("a", "a", "worker"), RoundNode("b", "b", "worker"))
     round = Round("r", "prod", Work("true", "always"), "ann", "", 0.0, nodes, step=step, **fields)
     return StoredRound(round, visit or Visit())
@@ -57,7 +57,7 @@ def plan(data: SwarmData, **fields: Any) -> tuple[RoundNode, ...]:
     def predict(one: Node, now: SwarmData) -> Any:
         return drain_effects(one, now.nodes, now.services, now.tasks)
 
-    survey = plans.Survey(data, predict, {one.id for one in data.nodes})
+    survey = plans.RoundSurvey(data, predict, {one.id for one in data.nodes})
     return plans.plan(RoundRequest("prod", Work("true"), "ann", **fields), survey).nodes
 
 
@@ -127,7 +127,7 @@ def test_another_major_version_or_encryption_is_a_warning(before: str, after: st
 
 def test_a_plan_names_the_settings_that_keep_a_node_from_returning() -> None:
     hosts = {id: plans.HostSurvey(HostBoot("1", "", id == "a"), EngineVersions(), id == "b") for id in "abc"}
-    survey = plans.Survey(swarm("abc"), lambda *_: (), "abc", hosts=hosts)
+    survey = plans.RoundSurvey(swarm("abc"), lambda *_: (), "abc", hosts=hosts)
     live_restore, autolock = plans.plan(RoundRequest("prod", Work("true"), "ann"), survey).warnings
     assert "on a, because live-restore" in live_restore
     assert "autolock, so b will not return" in autolock
@@ -138,40 +138,40 @@ def test_a_plan_names_the_settings_that_keep_a_node_from_returning() -> None:
 
 @pytest.mark.parametrize(("reboot", "visit"), [("never", Visit()), ("if-required", Visit(boot_id="0"))])
 def test_a_host_that_still_runs_old_code_gets_a_note(reboot: Reboot, visit: Visit) -> None:
-    before = stored(Step.REBOOT, visit, node_id="a")
+    before = stored(RoundStep.REBOOT, visit, node_id="a")
     before = replace(before, round=replace(before.round, work=Work("true", reboot)))
-    visit = steps.advance(before, Facts(0, boot=HostBoot("1", "an old kernel"))).visit
-    done = steps.advance(stored(Step.SETTLE, visit, node_id="a"), Facts(0, swarm=swarm("ab"))).then
+    visit = steps.advance(before, RoundFacts(0, boot=HostBoot("1", "an old kernel"))).visit
+    done = steps.advance(stored(RoundStep.SETTLE, visit, node_id="a"), RoundFacts(0, swarm=swarm("ab"))).then
     assert done.round.nodes[0].note.endswith("rebooted; it still needs a reboot: an old kernel")
 
 
 def test_a_flapping_state_never_counts_as_steady_and_still_meets_its_limit() -> None:
-    patience, now, steady = Patience(), stored(), Wait("steady", 3, then=stored(Step.DRAIN))
+    patience, now, steady = WaitTimer(), stored(), Wait("steady", 3, then=stored(RoundStep.DRAIN))
     waits = [(at_s, steady if at_s % 3 else Wait("down", 120)) for at_s in range(121)]
-    *before, last = (patience.outcome(now, wait, Facts(0), at_s) for at_s, wait in waits)
+    *before, last = (patience.outcome(now, wait, RoundFacts(0), at_s) for at_s, wait in waits)
     assert all(isinstance(one, Wait) for one in before)
     assert (last.round.state, last.round.error) == ("stopped", "down, for 2m")
 
 
-@pytest.mark.parametrize("round", [stored(), stored(Step.RETURN, node_id="a")])
+@pytest.mark.parametrize("round", [stored(), stored(RoundStep.RETURN, node_id="a")])
 def test_one_list_without_a_node_does_not_give_it_up(round: StoredRound) -> None:
-    wait = steps.advance(round, Facts(0, swarm=swarm("b")))
+    wait = steps.advance(round, RoundFacts(0, swarm=swarm("b")))
     assert (wait.limit_s, wait.then.round.nodes[0].state) == (steps.MISSING_S, "skipped")
 
 
 def test_a_node_with_a_transfer_waits_and_a_schedule_waits_until_its_window_closes() -> None:
-    facts = Facts(0, swarm=swarm("ab"), transfers={"a": "the backup of volume data"})
+    facts = RoundFacts(0, swarm=swarm("ab"), transfers={"a": "the backup of volume data"})
     assert steps.advance(stored(), facts).then.round.node_id == "b"
     busy, impatient = replace(facts, transfers=dict.fromkeys("ab", "a move")), Visit(is_impatient=True)
     assert steps.advance(stored(visit=impatient), busy).limit_s == steps.TURN_S
     assert steps.advance(stored(visit=impatient, window_end_s=9), busy).limit_s == math.inf
 
 
-@pytest.mark.parametrize("step", [Step.RUN, Step.REBOOT])
-def test_no_container_is_created_before_a_reboot_and_started_after_it(step: Step) -> None:
+@pytest.mark.parametrize("step", [RoundStep.RUN, RoundStep.REBOOT])
+def test_no_container_is_created_before_a_reboot_and_started_after_it(step: RoundStep) -> None:
     round = stored(step, Visit(boot_id="1"), node_id="a")
     drained = SwarmData([node("a", availability="drain")], (), (), {})
-    facts = Facts(0, swarm=drained, boot=HostBoot("1"), command=HostCommand(CommandState.ABSENT))
+    facts = RoundFacts(0, swarm=drained, boot=HostBoot("1"), command=HostCommand(CommandState.ABSENT))
     assert (bool(steps.advance(round, facts).act), steps.advance(round, replace(facts, tasks_here=1)).act) == (
         True,
         None,
@@ -179,17 +179,17 @@ def test_no_container_is_created_before_a_reboot_and_started_after_it(step: Step
 
 
 def test_a_node_is_back_only_if_its_own_engine_says_so_and_nobody_has_activated_it() -> None:
-    round = stored(Step.RETURN, Visit(has_rebooted=True, version="20.10.24"), node_id="a")
-    facts = Facts(0, swarm=SwarmData([node("a", availability="drain")], (), (), {}), engine=ENGINE)
+    round = stored(RoundStep.RETURN, Visit(has_rebooted=True, version="20.10.24"), node_id="a")
+    facts = RoundFacts(0, swarm=SwarmData([node("a", availability="drain")], (), (), {}), engine=ENGINE)
     assert steps.advance(round, replace(facts, engine=replace(ENGINE, swarm_state="pending"))).then is None
     back = steps.advance(round, facts).then.round
-    assert (back.step, "has changed from 20.10.24 to 26.1.5" in back.warnings[0]) == (Step.ACTIVATE, True)
+    assert (back.step, "has changed from 20.10.24 to 26.1.5" in back.warnings[0]) == (RoundStep.ACTIVATE, True)
     assert "may lack their secrets" in steps.advance(round, replace(facts, swarm=swarm("a"))).round.error
 
 
 def test_a_command_whose_files_are_gone_is_not_started_again() -> None:
-    round = stored(Step.RUN, Visit(is_started=True), node_id="a")
-    after = steps.advance(round, Facts(0, command=HostCommand(CommandState.ABSENT)))
+    round = stored(RoundStep.RUN, Visit(is_started=True), node_id="a")
+    after = steps.advance(round, RoundFacts(0, command=HostCommand(CommandState.ABSENT)))
     assert (after.round.state, after.visit.attempt) == ("stopped", 1)
 
 
@@ -287,10 +287,10 @@ def test_the_node_of_a_database_waits_for_its_clients_runs_elsewhere() -> None:
     [
         (stored(), False),
         (stored(visit=Visit(is_impatient=True)), True),
-        (stored(Step.SETTLE, node_id="a"), True),
-        (steps.stopped(stored(Step.RUN, node_id="a"), "", 1), True),
-        (steps.stopped(stored(Step.RUN, node_id="a"), "", 0), False),
-        (steps.stopped(stored(Step.SETTLE, node_id="a"), "", 1), False),
+        (stored(RoundStep.SETTLE, node_id="a"), True),
+        (steps.stopped(stored(RoundStep.RUN, node_id="a"), "", 1), True),
+        (steps.stopped(stored(RoundStep.RUN, node_id="a"), "", 0), False),
+        (steps.stopped(stored(RoundStep.SETTLE, node_id="a"), "", 1), False),
     ],
 )
 def test_backups_wait_while_a_node_is_about_to_return(round: StoredRound, waits: bool) -> None:

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.backup_policy import StackPolicy
-from skep.model.stack_transfers import (
+from skep.model.sets import (
     Proof,
     StackPartView,
     StackTransfer,

@@ -10,7 +10,7 @@ from skep.model.backup_policy import Keep, StackPolicy
 from skep.model.backup_sets import BackupSet, Part, SetName, SetReason
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.restic import Listing, Snapshot, SnapshotKind
-from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.transfers import TransferState
 from skep.planner.sets.choice import chosen_set, passed_over
 from skep.planner.sets.retention import Retention, needed_sets, surplus

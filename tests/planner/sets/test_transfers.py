@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.backup_sets import BackupSet
 from skep.model.restic import JobState, Snapshot, SnapshotKind
-from skep.model.stack_transfers import (
+from skep.model.sets import (
     StackPartView,
     StackStep,
     StackTransfer,
@@ -18,7 +18,7 @@ from skep.model.transfers import StoredTransfer, Transfer, TransferKind, Transfe
 from skep.planner.backups.steps import STALL_S, Wait
 from skep.planner.sets.plans import image_changes
 from skep.planner.sets.records import KEPT, with_change, with_transfer
-from skep.planner.sets.steps import BACKUP, DRILL, RESTORE, Facts, advance, failed, holds_deploys, proof_of
+from skep.planner.sets.steps import BACKUP, DRILL, RESTORE, StackTransferFacts, advance, failed, holds_deploys, proof_of
 
 
 def at(kind, *running: str, **fields) -> StoredStackTransfer:
@@ -56,7 +56,7 @@ def test_verified_needs_a_verification_of_each_dump(dumped: str, verified: str, 
     [(["load"], "", None), (["load", "fetch"], "", "fetch"), (["load"], "no manager responds", "load")],
 )
 def test_a_stall_fails_a_step_unless_its_job_has_its_own_limit(running, error: str, failed_step) -> None:
-    stored, facts = at(DRILL, *running), Facts(jobs={0: JobState(), 1: JobState()}, error=error)
+    stored, facts = at(DRILL, *running), StackTransferFacts(jobs={0: JobState(), 1: JobState()}, error=error)
     stored = advance(stored, facts)
     assert isinstance(advance(stored, replace(facts, idle_s=STALL_S - 1)), Wait)
     turn = advance(stored, replace(facts, idle_s=STALL_S))
@@ -64,14 +64,18 @@ def test_a_stall_fails_a_step_unless_its_job_has_its_own_limit(running, error: s
 
 
 def test_an_empty_snapshot_of_a_dump_is_not_sealed() -> None:
-    turn = advance(at(BACKUP, "save"), Facts(jobs={0: JobState(Snapshot("a", "data", SnapshotKind.DRAFT, 0))}))
+    turn = advance(
+        at(BACKUP, "save"), StackTransferFacts(jobs={0: JobState(Snapshot("a", "data", SnapshotKind.DRAFT, 0))})
+    )
     assert (turn.outcome, turn.transfer.step) == ("failed", "abort")
 
 
 def test_a_restore_that_outruns_its_cancellation_reports_its_success() -> None:
     inner = StoredTransfer(Transfer("id", TransferKind.RESTORE, "data", "prod", "offsite", TransferState.SUCCEEDED))
-    turn = advance(failed(at(RESTORE, "volumes"), "cancelled by ann", TransferState.CANCELLED), Facts(inner=inner))
-    ended = advance(turn, Facts(leftovers="")).transfer
+    turn = advance(
+        failed(at(RESTORE, "volumes"), "cancelled by ann", TransferState.CANCELLED), StackTransferFacts(inner=inner)
+    )
+    ended = advance(turn, StackTransferFacts(leftovers="")).transfer
     assert (ended.state, ended.error, ended.warning) == (
         "succeeded",
         "",

@@ -10,13 +10,13 @@ from skep.model.source import EARLIER_MAX, SourceRecord, StackSync, SyncState
 from skep.model.spec import StackSpec
 from skep.model.urls import ANSWER_S
 from skep.planner.source.commits import accepted
-from skep.planner.source.progress import ABSENT, Standing, followed
+from skep.planner.source.progress import ABSENT, StackState, followed
 
 SENT = StackSync(SyncState.DEPLOYING, CommitInfo("old"), "mark", generation=1, is_sent=True, uid="uid")
 
 
-def standing(*, confirmed: bool = False, replaced: str = "", **fields) -> Standing:
-    return Standing("uid", 2, DeliveryView("a", "mark", confirmed, replaced), **fields)
+def standing(*, confirmed: bool = False, replaced: str = "", **fields) -> StackState:
+    return StackState("uid", 2, DeliveryView("a", "mark", confirmed, replaced), **fields)
 
 
 def commit(names: str, id: str = "new") -> Commit:
@@ -40,7 +40,7 @@ def commit(names: str, id: str = "new") -> Commit:
         (ABSENT, "failed", True),
     ],
 )
-def test_the_result_of_a_deploy_changes_only_by_a_sync(stack: Standing, state: str, is_retried: bool) -> None:
+def test_the_result_of_a_deploy_changes_only_by_a_sync(stack: StackState, state: str, is_retried: bool) -> None:
     record = SourceRecord(stacks=followed({"a": SENT}, {"a": stack}, 1.0))
     for retries in (False, True):
         after = accepted(replace(record, retries=retries), commit("a"), {"a": stack}, {}, prune=True)

@@ -32,8 +32,8 @@ from skep.model.errors import (
 from skep.model.logs import LogLine
 from skep.model.machine import MemberHealth
 from skep.model.runs import RunRequest
+from skep.model.sets import StackTransferKind, StackTransferRequest
 from skep.model.spec import Key, Kind, StackSpec
-from skep.model.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.model.state import Health
 from skep.model.views import Caller
 from skep.specs.compose.host import Host
@@ -246,7 +246,7 @@ class Witness:
         """Returns its ID, or any text without a policy. A due time is recorded even if it is refused."""
         due = StackTransferRequest(StackTransferKind.BACKUP, "shop", "", due_s=self._sim.clock.wall_s())
         with suppress(NotFoundError, RefusedError):
-            return (await self._core.stack_transfers.start(due)).id
+            return (await self._core.sets.start(due)).id
         return "none"
 
     async def look(self, after_s: float) -> None:

@@ -6,7 +6,7 @@ from skep.model.doctor import Check
 from skep.model.errors import RefusedError
 from skep.model.restic import HELPER_IMAGE
 from skep.model.spec import Key
-from skep.model.transfers import Step, TransferRequest
+from skep.model.transfers import TransferRequest, TransferStep
 from skep.model.views import Caller
 from tests.sim.data.transfer_run import BACKUP, MOVE, RESTORE, Shop, with_shop
 from tests.sim.database import VOLUME
@@ -66,7 +66,7 @@ async def test_files_that_appear_after_the_plan_fail_the_backup_before_its_stop(
     async with shop.core.node_facts.session("managers"):  # a slow checkup must not make the backup skip its look
         await shop.sim.clock.sleep(100)
     done = await shop.result()
-    assert (done.state, done.failed_step, tasks(shop)) == ("failed", Step.WAIT, before)
+    assert (done.state, done.failed_step, tasks(shop)) == ("failed", TransferStep.WAIT, before)
     assert "would delete the files in /config" in done.error
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model.errors import RefusedError
-from skep.model.transfers import Step
+from skep.model.transfers import TransferStep
 from tests.sim.data.transfer_run import BACKUP, MOVE, RESTORE, with_shop
 from tests.sim.database import VOLUME
 
@@ -16,17 +16,19 @@ async def test_an_unreadable_backup_stops_nothing(shop):
     for no_save in (False, True):
         await shop.start(RESTORE, force=True, no_save=no_save)
         done = await shop.result()
-        assert (done.failed_step, "offsite is damaged" in done.error, shop.tasks()) == (Step.READ, True, tasks)
+        assert (done.failed_step, "offsite is damaged" in done.error, shop.tasks()) == (TransferStep.READ, True, tasks)
 
 
-@pytest.mark.parametrize(("fault", "step"), [("is damaged", Step.READ_BACK), ("accepts no writes", Step.LOCK)])
-def test_data_that_cannot_be_saved_is_replaced_only_with_a_flag(fault: str, step: Step):
+@pytest.mark.parametrize(
+    ("fault", "step"), [("is damaged", TransferStep.READ_BACK), ("accepts no writes", TransferStep.LOCK)]
+)
+def test_data_that_cannot_be_saved_is_replaced_only_with_a_flag(fault: str, step: TransferStep):
     async def test(shop):
         source, _ = await shop.open()
         repository, old = shop.restic.repository, await shop.do(BACKUP)
         shop.restic.write(source.host, VOLUME, "newer")
         await shop.do(BACKUP)
-        repository.lost_rows, repository.read_only = {"newer"}, step is Step.LOCK
+        repository.lost_rows, repository.read_only = {"newer"}, step is TransferStep.LOCK
         await shop.start(RESTORE, force=True, snapshot=old.snapshot)
         done = await shop.result(within_s=60)
         assert (done.failed_step, fault in done.error, "--no-save" in done.error) == (step, True, True)
@@ -36,7 +38,7 @@ def test_data_that_cannot_be_saved_is_replaced_only_with_a_flag(fault: str, step
         with pytest.raises(RefusedError, match="nothing can bring it back"):
             await shop.start(RESTORE, no_save=True, snapshot=old.snapshot)
         await shop.start(RESTORE, no_save=True, force=True, snapshot=old.snapshot)
-        await shop.reach(Step.RESTORE)
+        await shop.reach(TransferStep.RESTORE)
         shop.rows.clear()
         assert ((await shop.result()).state, "newer" in shop.content(source).rows) == ("succeeded", False)
 

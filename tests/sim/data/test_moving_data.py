@@ -7,7 +7,7 @@ import pytest
 from skep.model.copy_marks import TRIAL_S
 from skep.model.errors import RefusedError
 from skep.model.overview import Attention
-from skep.model.transfers import Step, TransferKind, TransferRequest, TransferState
+from skep.model.transfers import TransferKind, TransferRequest, TransferState, TransferStep
 from skep.model.views import Caller, NodeChangeView, NodeView
 from tests.fakes.restic import REPOSITORY
 from tests.sim import own_hosts
@@ -137,7 +137,7 @@ async def test_a_failed_or_cancelled_move_leaves_the_node_active(shop: BackedUp)
 
     shop.restic.repository.cut = False
     await drain(shop, home)
-    await shop.until(lambda: shop.history()[-1].step is Step.BACKUP, 300)
+    await shop.until(lambda: shop.history()[-1].step is TransferStep.BACKUP, 300)
     assert (await shop.core.nodes.activate(home, "", ANN)).changed
     await shop.restart()
     assert await shop.problems(120) == {}
@@ -154,7 +154,7 @@ def test_a_drain_does_not_interrupt_a_transfer():
         await shop.until(shop.history, 60)
         with pytest.raises(RefusedError, match=f"{VOLUME}: the move of this volume would fail"):
             await shop.core.nodes.drain(other, "", ANN)
-        await shop.until(lambda: shop.history()[-1].step is Step.TIDY, 900)
+        await shop.until(lambda: shop.history()[-1].step is TransferStep.TIDY, 900)
         await shop.core.transfers.start(TransferRequest(TransferKind.BACKUP, "shop_one", "bob"))
         assert (await ended(shop, home, details := set())).availability == "drained"
         assert "waiting for the backup of volume shop_one" in details

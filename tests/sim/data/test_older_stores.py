@@ -5,7 +5,7 @@ import pytest
 from skep.model.copy_marks import TRIAL_S
 from skep.model.errors import RefusedError
 from skep.model.overview import Attention
-from skep.model.transfers import Step
+from skep.model.transfers import TransferStep
 from skep.model.views import ApplyOptions, Caller
 from skep.model.volume_views import VolumeRequest
 from skep.store.memory import MemoryStore
@@ -30,7 +30,7 @@ async def go_back(shop: Shop, store: MemoryStore) -> None:
 
 async def begin_to_overwrite(shop: Shop) -> None:
     await shop.start(RESTORE, force=True)
-    await shop.reach(Step.RESTORE)
+    await shop.reach(TransferStep.RESTORE)
     shop.restic.last_pass_s = 600
     await shop.sim.clock.sleep(5)
     shop.restic.last_pass_s = 2
@@ -96,7 +96,7 @@ async def test_the_halt_on_a_partial_copy_does_not_confirm_an_older_spec(shop):
     await shop.restart()
     await shop.sim.clock.sleep(30)
     await shop.start(RESTORE, force=True)
-    await shop.reach(Step.START)
+    await shop.reach(TransferStep.START)
     await shop.sim.clock.sleep(30)
     assert shop.swarm.services.named("shop_db").spec["TaskTemplate"]["ContainerSpec"].get("Env") == ["SCHEMA=2"]
     await shop.send()
@@ -108,9 +108,12 @@ async def test_the_halt_on_a_partial_copy_does_not_confirm_an_older_spec(shop):
 @pytest.mark.parametrize(
     ("kind", "step", "is_cancelled"),
     [
-        *((RESTORE, step, False) for step in (Step.WAIT, Step.KEEP, Step.RESTORE, Step.PIN)),
-        *((MOVE, step, False) for step in (Step.FIRST_RESTORE, Step.PIN)),
-        (RESTORE, Step.KEEP, True),
+        *(
+            (RESTORE, step, False)
+            for step in (TransferStep.WAIT, TransferStep.KEEP, TransferStep.RESTORE, TransferStep.PIN)
+        ),
+        *((MOVE, step, False) for step in (TransferStep.FIRST_RESTORE, TransferStep.PIN)),
+        (RESTORE, TransferStep.KEEP, True),
     ],
 )
 def test_a_transfer_that_has_ended_since_is_not_repeated(take, kind, step, is_cancelled):
@@ -140,7 +143,7 @@ async def test_the_target_of_a_forgotten_move_is_known_as_incomplete(shop):
     home, other = await shop.open()
     older = await backup(shop.sim)
     await shop.start(MOVE, node=other.id)
-    await shop.reach(Step.RESTORE)
+    await shop.reach(TransferStep.RESTORE)
     await shop.sim.clock.sleep(2)
     await go_back(shop, older)
     await shop.sim.until(lambda _: shop.runs_on() == [home.id] and not shop.jobs(), 60)

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.restic import Backup, Order
-from skep.model.transfers import Step, TransferKind
+from skep.model.transfers import TransferKind, TransferStep
 from skep.planner.backups import orders, steps
 from skep.planner.backups.orders import order_of
 from skep.planner.backups.steps import steps_of
@@ -44,12 +44,18 @@ async def prepared(shop: Shop, kind: TransferKind) -> tuple[Machine, Machine]:
 
 @pytest.mark.ci
 @pytest.mark.parametrize(("kind", "step", "fault"), CASES)
-def test_a_fault_loses_no_row_and_the_service_returns(kind: TransferKind, step: Step, fault: str) -> None:
+def test_a_fault_loses_no_row_and_the_service_returns(kind: TransferKind, step: TransferStep, fault: str) -> None:
     async def test(shop: Shop) -> None:
         source, target = await prepared(shop, kind)
         await shop.start(kind, node=target.id, force=True)
         await shop.reach(step)
-        if step in (Step.SAVE, Step.FIRST_BACKUP, Step.FIRST_RESTORE, Step.BACKUP, Step.RESTORE):
+        if step in (
+            TransferStep.SAVE,
+            TransferStep.FIRST_BACKUP,
+            TransferStep.FIRST_RESTORE,
+            TransferStep.BACKUP,
+            TransferStep.RESTORE,
+        ):
             await shop.sim.clock.sleep(2)
         await suffer(shop, fault, source, target)
         if fault in ("kill", "leader"):
@@ -84,7 +90,10 @@ def _trusting_times(*arguments) -> Order:
 
 @pytest.mark.parametrize(
     ("name", "mutant"),
-    [("order_of", _trusting_times), ("_STEPS", {**steps._STEPS, Step.WAIT: steps._begin, Step.STOP: steps._begin})],
+    [
+        ("order_of", _trusting_times),
+        ("_STEPS", {**steps._STEPS, TransferStep.WAIT: steps._begin, TransferStep.STOP: steps._begin}),
+    ],
 )
 def test_the_checks_notice_a_broken_move(monkeypatch: pytest.MonkeyPatch, name: str, mutant: object) -> None:
     async def test(shop: Shop) -> None:

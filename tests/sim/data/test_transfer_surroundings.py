@@ -7,7 +7,7 @@ import pytest
 
 from skep.model.errors import RefusedError, UnavailableError
 from skep.model.restic import CACHE_VOLUME
-from skep.model.transfers import Step, TransferRequest
+from skep.model.transfers import TransferRequest, TransferStep
 from skep.model.views import Caller
 from skep.model.volume_views import VolumeRequest
 from tests.fakes.instances import Machine
@@ -37,7 +37,7 @@ async def add_nearby(shop: Shop) -> SimRepository:
 async def break_restore(shop: Shop, repository: SimRepository, /, volume: str = VOLUME, **fields: str) -> None:
     """Let a restore fail after its first write, without a way back."""
     await shop.start(RESTORE, volume, force=True, **fields)
-    await shop.reach(Step.RESTORE, volume)
+    await shop.reach(TransferStep.RESTORE, volume)
     await shop.sim.clock.sleep(2.5)
     repository.cut = True
     assert (await shop.result(volume, 2400)).state == "failed"
@@ -93,9 +93,9 @@ async def test_a_move_whose_target_dies_at_the_start_leaves_a_known_backup_and_a
     source, target = await shop.open()
     await shop.let_machines_stay_dead()
     await shop.start(MOVE, node=target.id)
-    await shop.reach(Step.START)
+    await shop.reach(TransferStep.START)
     shop.sim.world.stop(target)
-    assert (await shop.result()).failed_step is Step.START
+    assert (await shop.result()).failed_step is TransferStep.START
     good = shop.core.transfers.records.of("managers", VOLUME).last_good
     assert [good and good.snapshot] == [one.id for one in shop.restic.repository.tagged()]
     with pytest.raises(RefusedError, match=r"may be the last one.*use --force"):
@@ -110,7 +110,7 @@ async def test_a_plan_says_if_a_volume_without_a_backup_is_incomplete_on_the_tar
     shop.restic.write(source.host, LOG, "entry")
     await shop.do(BACKUP)
     await shop.start(MOVE, node=target.id)
-    await shop.reach(Step.RESTORE)
+    await shop.reach(TransferStep.RESTORE)
     await shop.sim.clock.sleep(2)
     await shop.core.transfers.cancel(VOLUME, "bob")
     await shop.result()
@@ -128,7 +128,7 @@ def test_a_move_gives_way_to_a_deploy_that_ties_the_service_to_its_node(change):
         source, target = await shop.open()
         shop.restic.pass_s = 60
         await shop.start(MOVE, node=target.id)
-        await shop.reach(Step.FIRST_RESTORE)
+        await shop.reach(TransferStep.FIRST_RESTORE)
         if change == "volume":
             add_log(shop)
         else:
@@ -147,7 +147,7 @@ async def test_a_move_is_no_success_if_a_deploy_has_released_the_pin(shop):
     _, target = await shop.open()
     shop.restic.pass_s = 20
     await shop.start(MOVE, node=target.id)
-    await shop.reach(Step.FIRST_RESTORE)
+    await shop.reach(TransferStep.FIRST_RESTORE)
     shop.file["volumes"]["data"] = {"x-skep": {"disposable": True}}
     await shop.send()
     done = await shop.result()
@@ -158,7 +158,7 @@ async def test_a_move_is_no_success_if_a_deploy_has_released_the_pin(shop):
 async def test_a_service_is_not_freed_while_a_transfer_has_to_start_it_again(shop):
     source, _ = await shop.open()
     await shop.start(BACKUP)
-    await shop.reach(Step.BACKUP)
+    await shop.reach(TransferStep.BACKUP)
     with pytest.raises(RefusedError, match="the backup of volume shop_data is running"):
         await shop.core.commands.free(shop.spec().key, ANN)
     await shop.result()
@@ -288,7 +288,7 @@ def test_the_start_after_a_long_stop_is_neither_a_restore_nor_overdue() -> None:
         await shop.open()
         shop.restic.last_pass_s = 700
         await shop.start(BACKUP)
-        await shop.reach(Step.START)
+        await shop.reach(TransferStep.START)
         seen = set()
         for _ in range(100):
             seen |= {(problem.attention, problem.cause) for problem in await shop.core.status.problems()}

@@ -12,7 +12,7 @@ from skep.model.errors import NotFoundError, RefusedError
 from skep.model.overview import Attention
 from skep.model.runs import RunRequest
 from skep.model.spec import Key
-from skep.model.transfers import Step, TransferRequest
+from skep.model.transfers import TransferRequest, TransferStep
 from skep.model.views import Caller
 from skep.model.volume_views import VolumeRequest, VolumeView
 from skep.planner.backups.steps import STALL_S
@@ -56,7 +56,7 @@ async def test_a_backup_stops_the_writer_on_purpose_and_keeps_one_snapshot(shop)
     plan = await shop.core.transfers.plan(TransferRequest(BACKUP, VOLUME, "ann"))
     assert (plan.stops, plan.stop_s, plan.source, plan.losses) == (("shop_db",), 600, source.id, ())
     await shop.start(BACKUP)
-    await shop.reach(Step.BACKUP)
+    await shop.reach(TransferStep.BACKUP)
     rows, problems = tuple(shop.rows), await shop.problems(45)
     assert {(one.reason, one.attention) for one in problems.values()} == {("Halted", Attention.ON_PURPOSE)}
     assert "stopped for the backup of volume shop_data, for at most 10m" in problems["Halted"].cause
@@ -81,14 +81,14 @@ async def test_the_service_returns_at_the_deadline_and_the_snapshot_is_discarded
     shop.file["volumes"]["data"] = {"x-skep": {"backup": {"to": "offsite", "stop_deadline": "1m"}}}
     source, _ = await shop.open()
     await shop.start(BACKUP)
-    await shop.reach(Step.BACKUP)
+    await shop.reach(TransferStep.BACKUP)
     await shop.sim.clock.sleep(1)
     await shop.life.kill()
     await shop.sim.clock.sleep(70)
     assert drafts(shop) == 2
     await shop.restart()
     done = await shop.result()
-    assert (done.state, done.failed_step, "deadline of 1m" in done.error) == ("failed", Step.BACKUP, True)
+    assert (done.state, done.failed_step, "deadline of 1m" in done.error) == ("failed", TransferStep.BACKUP, True)
     assert (shop.runs_on(), shop.restic.repository.snapshots) == ([source.id], [])
 
 
@@ -97,7 +97,7 @@ async def test_the_workload_keeps_the_deadline_even_if_the_transfer_hangs(shop):
     shop.file["volumes"]["data"] = {"x-skep": {"backup": {"to": "offsite", "stop_deadline": "1m"}}}
     source, _ = await shop.open()
     await shop.start(BACKUP)
-    await shop.reach(Step.BACKUP)
+    await shop.reach(TransferStep.BACKUP)
     [task] = [one for one in asyncio.all_tasks() if one.get_name().startswith("transfers ")]
     shop.core.transfers.records.listeners.pop(0)  # the driver's, which would give it a new task
     task.cancel()
@@ -112,13 +112,13 @@ async def test_a_users_stop_and_start_keep_their_meaning(shop):
     source, _ = await shop.open()
     shop.restic.last_pass_s = 20
     await shop.start(BACKUP)
-    await shop.reach(Step.BACKUP)
+    await shop.reach(TransferStep.BACKUP)
     await shop.core.lifecycle.carry_out("stop", DB, (), ANN)
     assert (await shop.result()).state == "succeeded"
     await shop.sim.clock.sleep(40)
     assert shop.runs_on() == []
     await shop.start(BACKUP)
-    await shop.reach(Step.BACKUP)
+    await shop.reach(TransferStep.BACKUP)
     await shop.core.lifecycle.carry_out("start", DB, (), ANN)
     await shop.sim.clock.sleep(10)
     assert shop.runs_on() == []
@@ -131,7 +131,7 @@ async def test_a_deploy_during_the_stop_waits_and_succeeds(shop):
     source, _ = await shop.open()
     shop.restic.last_pass_s = 200
     await shop.start(BACKUP)
-    await shop.reach(Step.BACKUP)
+    await shop.reach(TransferStep.BACKUP)
     shop.db["image"] = "web:2"
     shop.file["services"]["second"] = {"image": "web:1", "volumes": ["data:/d"]}
     await shop.core.commands.apply(request(shop.spec()), ANN)
@@ -151,7 +151,7 @@ async def test_a_backup_waits_for_runs_and_new_runs_wait_for_it(shop):
     await shop.open()
     first = await shop.core.runs.start(RunRequest("shop_dump", "ann"))
     await shop.start(BACKUP)
-    await shop.reach(Step.WAIT)
+    await shop.reach(TransferStep.WAIT)
     await shop.sim.clock.sleep(1)
     ask = RunRequest("shop_dump", "ann", command=("sh", "-c", "exit 0"), share_volumes=True, timeout_s=5)
     second = await shop.core.runs.start(ask)
@@ -176,7 +176,7 @@ async def test_a_writer_that_skep_does_not_manage_is_named_or_voids_the_snapshot
     await shop.manager.remove_service(shop.swarm.services.named("rogue").id)
     await shop.sim.clock.sleep(15)
     await shop.start(BACKUP)
-    await shop.reach(Step.BACKUP)
+    await shop.reach(TransferStep.BACKUP)
     await shop.sim.clock.sleep(1)
     await shop.life.kill()
     brief = {
@@ -215,7 +215,7 @@ async def test_a_backup_does_not_interrupt_a_release(shop):
     await shop.send()
     await shop.sim.clock.sleep(3)
     await shop.start(BACKUP)
-    await shop.reach(Step.STOP)
+    await shop.reach(TransferStep.STOP)
     record = await shop.core.observations.record(DB)
     assert record.settled == record.observed_generation == 2
     assert (await shop.result()).state == "succeeded"
@@ -291,7 +291,7 @@ async def test_the_progress_of_a_pass_over_existing_files_counts_the_whole_volum
     _, target = await shop.open()
     shop.restic.last_pass_s = 60
     await shop.start(MOVE, node=target.id)
-    await shop.reach(Step.RESTORE)
+    await shop.reach(TransferStep.RESTORE)
     await shop.sim.clock.sleep(30)
     transfer = (await view(shop)).transfer
     assert (transfer.bytes_done, transfer.bytes_total) == (pytest.approx(2048, rel=0.2), 4096)
@@ -333,7 +333,7 @@ async def test_a_move_gives_an_unpinned_service_its_constraint_before_the_first_
     target = next(one for one in shop.workers if one is not shop.node()).host.name
     assert shop.pins() == ()
     await shop.start(MOVE, node=target)
-    await shop.reach(Step.FIRST_RESTORE)
+    await shop.reach(TransferStep.FIRST_RESTORE)
     assert shop.pins() == (VOLUME,)
     shop.sim.world.kill_task("shop_db")
     assert (await shop.result()).state == "succeeded"
@@ -347,7 +347,7 @@ async def test_a_backup_fails_if_an_unpinned_service_leaves_its_data_behind(shop
     shop.restic.repository.password = SECRET
     shop.restic.pass_s, shop.is_restoring, source = 60, True, shop.node()
     await shop.start(BACKUP)
-    await shop.reach(Step.FIRST_BACKUP)
+    await shop.reach(TransferStep.FIRST_BACKUP)
     await shop.sim.clock.sleep(2)
     shop.set_node(source, availability="pause", labels=source.labels)
     shop.sim.world.kill_task("shop_db")
@@ -361,7 +361,7 @@ async def test_a_backup_fails_if_an_unpinned_service_leaves_its_data_behind(shop
 async def test_a_cancelled_move_returns_and_marks_the_half_copy(shop):
     source, target = await shop.open()
     await shop.start(MOVE, node=target.id)
-    await shop.reach(Step.RESTORE)
+    await shop.reach(TransferStep.RESTORE)
     await shop.sim.clock.sleep(2)
     await shop.core.transfers.cancel(VOLUME, "bob", "not now")
     done = await shop.result()
@@ -369,7 +369,7 @@ async def test_a_cancelled_move_returns_and_marks_the_half_copy(shop):
     assert [(one.node, one.is_whole) for one in (await view(shop)).old_copies] == [(target.id, False)]
     assert "is incomplete" in (await shop.core.volumes.pin(replace(ASKED, dry_run=True), target.id)).losses[0]
     await shop.start(MOVE, node=target.id)
-    await shop.reach(Step.START)
+    await shop.reach(TransferStep.START)
     with pytest.raises(RefusedError, match="too late"):
         await shop.core.transfers.cancel(VOLUME, "bob")
     assert ((await shop.result()).state, shop.restic.repository.tagged("skep.replaced")) == ("succeeded", [])
@@ -380,10 +380,10 @@ async def test_a_cancelled_move_returns_and_marks_the_half_copy(shop):
 async def test_a_move_fails_unless_the_service_is_seen_running(shop):
     _, target = await shop.open()
     await shop.start(MOVE, node=target.id)
-    await shop.reach(Step.RESTORE)
+    await shop.reach(TransferStep.RESTORE)
     shop.sim.world.mark_bad("web:1")
     done = await shop.result(within_s=700)
-    assert (done.state, done.failed_step, shop.labelled()) == ("failed", Step.START, [target.id])
+    assert (done.state, done.failed_step, shop.labelled()) == ("failed", TransferStep.START, [target.id])
 
 
 @with_shop
@@ -401,7 +401,7 @@ async def test_a_rollout_spares_both_machines_of_a_move_and_then_takes_the_old_o
 async def test_a_move_outlives_the_deletion_of_its_stack(shop):
     _, target = await shop.open()
     await shop.start(MOVE, node=target.id)
-    await shop.reach(Step.WAIT)
+    await shop.reach(TransferStep.WAIT)
     await shop.core.commands.delete(shop.spec().key, ANN)
     assert (await shop.result()).state == "succeeded"
     assert (shop.labelled(), shop.content(target)) == ([target.id], replace(shop.content(target), torn=False))
@@ -411,7 +411,7 @@ async def test_a_move_outlives_the_deletion_of_its_stack(shop):
 async def test_a_transfer_in_a_restored_store_is_not_resumed(shop):
     _, target = await shop.open()
     await shop.start(MOVE, node=target.id)
-    await shop.reach(Step.FIRST_RESTORE)
+    await shop.reach(TransferStep.FIRST_RESTORE)
     documents = {one.key: one.value for one in await shop.sim.store.list("")}
     await shop.result()
     await shop.life.kill()
@@ -455,7 +455,10 @@ async def test_a_restore_waits_for_a_stale_lock_before_it_stops_the_service(shop
     tasks, killed_s = shop.tasks(), shop.sim.clock.monotonic_s() - STALE_S + 200
     shop.restic.repository.locks.append(SimLock("a dead node", exclusive=False, killed_s=killed_s))
     await shop.start(RESTORE, force=True)
-    assert ((await shop.core.transfers.get(VOLUME, wait_s=150)).step, tasks <= shop.tasks()) == (Step.LOCK, True)
+    assert ((await shop.core.transfers.get(VOLUME, wait_s=150)).step, tasks <= shop.tasks()) == (
+        TransferStep.LOCK,
+        True,
+    )
     done = await shop.result()
     assert (done.state, done.outage_s < 30) == ("succeeded", True)
 
@@ -477,7 +480,7 @@ async def test_a_cancelled_restore_returns_to_the_earlier_data(shop):
     source, _ = await shop.open()
     await shop.do(BACKUP)
     await shop.start(RESTORE, force=True)
-    await shop.reach(Step.RESTORE)
+    await shop.reach(TransferStep.RESTORE)
     await shop.sim.clock.sleep(2.5)
     assert shop.content(source).torn
     await shop.core.transfers.cancel(VOLUME, "bob")
@@ -491,7 +494,7 @@ async def test_no_service_starts_on_a_half_restored_copy(shop):
     source, _ = await shop.open()
     await shop.do(BACKUP)
     await shop.start(RESTORE, force=True)
-    await shop.reach(Step.RESTORE)
+    await shop.reach(TransferStep.RESTORE)
     await shop.sim.clock.sleep(2.5)
     shop.restic.repository.cut = True
     done = await shop.result(within_s=1500)

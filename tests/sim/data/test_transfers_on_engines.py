@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import RefusedError
-from skep.model.transfers import Step, Transfer, TransferKind, TransferRequest
+from skep.model.transfers import Transfer, TransferKind, TransferRequest, TransferStep
 from skep.model.volume_views import VolumeRequest
 from tests.fakes.restic import REPOSITORY, Content, writers
 from tests.sim.container_farm import Farm
@@ -75,7 +75,7 @@ async def test_a_snapshot_whose_stop_no_server_has_watched_is_discarded(site):
     async with site.sim.running() as core:
         host = await deploy(site)
         await core.transfers.start(BACKUP)
-        while (await core.transfers.get("notes")).step is not Step.BACKUP:
+        while (await core.transfers.get("notes")).step is not TransferStep.BACKUP:
             await site.clock.sleep(0.5)
         await site.clock.sleep(1)
     await site.clock.sleep(10)

@@ -10,7 +10,7 @@ from typing import Any
 
 from skep.model import leadership
 from skep.model.restic import HELPER_LABEL
-from skep.model.transfers import Step, Transfer, TransferKind, TransferRequest
+from skep.model.transfers import Transfer, TransferKind, TransferRequest, TransferStep
 from skep.model.volumes import Pin
 from skep.planner.backups.reports import EMPTY_SNAPSHOT
 from skep.store.documents import decode, pin_path
@@ -59,7 +59,7 @@ class Shop(Database):
         assert (transfer.state, transfer.warning) == ("succeeded", warning), transfer
         return transfer
 
-    async def reach(self, step: Step, volume: str = VOLUME) -> None:
+    async def reach(self, step: TransferStep, volume: str = VOLUME) -> None:
         """Return as soon as the step is stored."""
         records, reached = self.core.transfers.records, asyncio.Event()
 
@@ -192,7 +192,7 @@ async def check_end(shop: Shop, source: Machine, target: Machine) -> Transfer:
         await shop.start(RESTORE, force=True)
         again = await shop.result(within_s=3600)
         assert again.state == "succeeded", again
-    has_moved = transfer.state == "succeeded" or transfer.failed_step is Step.START
+    has_moved = transfer.state == "succeeded" or transfer.failed_step is TransferStep.START
     home = target if has_moved else source
     await shop.sim.until(lambda _: shop.runs_on() == [home.id] and not shop.jobs(), 240)
     before = len(shop.rows)

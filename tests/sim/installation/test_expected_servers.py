@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.maintenance import Step
+from skep.model.maintenance import RoundStep
 from skep.planner.explain.installed_problems import INSTALL_S
 from tests.fakes.host_control import Outcome
 from tests.sim.installation.served_site import CURRENT, EXPECTED, SILENT, ServedSite, served
@@ -83,10 +83,10 @@ def test_a_server_may_be_away_during_its_hosts_turn_in_a_round():
         await site.core.installation.servers.expect(EXPECTED)
         site.systems[B].outcome = Outcome(takes_s=500)
         await site.start()
-        await site.reach(Step.RUN, B)
+        await site.reach(RoundStep.RUN, B)
         site.replies[B] = SILENT
         await site.clock.sleep(400)
-        await site.reach(Step.ACTIVATE, B)
+        await site.reach(RoundStep.ACTIVATE, B)
         site.replies[B] = CURRENT
         assert ((await site.result()).state, await told_after(site, 300)) == ("succeeded", [])
 

@@ -14,7 +14,7 @@ from starlette.types import Message
 from skep.api.app import create_api
 from skep.cli import last_output, polling, wait
 from skep.cli.client import Client
-from skep.cli.errors import ConnectionLost, Failure, NoServer
+from skep.cli.errors import CommandError, ConnectionLostError, NoServerError
 from skep.cli.install import stacks
 from skep.cli.install.stacks import StacksPlan, deliver_stacks, plan_stacks
 from skep.installation.stack_files import read_stacks
@@ -175,11 +175,11 @@ def test_a_failed_deploy_fails_each_run_until_the_folder_is_mended(laptop: Lapto
     laptop.release(1)
     laptop.project.sim.world.mark_bad("web:2")
     for _ in range(2):
-        with pytest.raises(Failure, match="stack/shop"):
+        with pytest.raises(CommandError, match="stack/shop"):
             laptop.release(2)
         assert laptop.steps == ["deploy shop"]
     laptop.roll_back()
-    with pytest.raises(Failure, match="no install has seen the folder's version succeed"):
+    with pytest.raises(CommandError, match="no install has seen the folder's version succeed"):
         laptop.install()
     assert (laptop.steps, laptop.image()) == ([], "web:1")
     assert (laptop.release(1), laptop.install(), laptop.plan()) == (DEPLOYED, [], "")
@@ -193,7 +193,7 @@ def test_a_deploy_that_fails_after_a_stop_fails_the_next_run(laptop: Laptop) -> 
     assert "unchanged in the folder, but Stopped" in laptop.plan()
     laptop.post("/v1/stacks/shop/start", {})
     laptop.run(asyncio.sleep(200))
-    with pytest.raises(Failure, match="stack/shop"):
+    with pytest.raises(CommandError, match="stack/shop"):
         laptop.install()
 
 
@@ -218,10 +218,10 @@ def test_a_restored_mark_does_not_hide_a_later_release(laptop: Laptop, take: Cop
 
 
 def test_a_lost_response_deploys_once(laptop: Laptop) -> None:
-    laptop.faults["/v1/apply?large=true"] = ConnectionLost("lost")
+    laptop.faults["/v1/apply?large=true"] = ConnectionLostError("lost")
     assert laptop.release(1) == ["deploy shop", *DEPLOYED]
     assert laptop.get("/v1/stacks/shop")["generation"] == 1
-    with pytest.raises(Failure, match="changed by another request"):
+    with pytest.raises(CommandError, match="changed by another request"):
         laptop.post("/v1/deliveries/shop/confirm", {"mark": "another"})
 
 
@@ -232,7 +232,7 @@ def test_a_refused_or_failing_stack_holds_back_no_other(laptop: Laptop) -> None:
     laptop.write("shop", "proxy")
     refusal = "stacks/lost/compose.yaml:1: networks: external network nowhere_default"
     assert refusal in laptop.plan()
-    with pytest.raises(Failure, match=f"(?s){refusal}.*stack/proxy"):
+    with pytest.raises(CommandError, match=f"(?s){refusal}.*stack/proxy"):
         laptop.install()
     assert laptop.steps == ["deploy lost", "deploy proxy", *DEPLOYED]
 
@@ -272,7 +272,7 @@ def test_dockers_stack_needs_adopt_and_its_later_deploy_stays(laptop: Laptop) ->
     laptop.project.file = {"services": {"web": WEB}}
     laptop.run(laptop.project.deploy_with_docker())
     tasks = laptop.project.tasks()
-    with pytest.raises(Failure, match="Use --adopt"):
+    with pytest.raises(CommandError, match="Use --adopt"):
         laptop.release(1)
     assert "1 service adopted, 0 restart" in laptop.plan(adopt=True)
     assert (laptop.install(adopt=True), laptop.project.tasks()) == (DEPLOYED, tasks)
@@ -298,7 +298,7 @@ def test_a_plan_needs_no_server(laptop: Laptop) -> None:
     laptop.write("shop")
     line = "stack/shop: deploy, if it is new or changed (web)"
     assert plan_stacks(None, laptop.read()) == StacksPlan([line], has_work=True, is_settled=False)
-    laptop.faults["/v1/deliveries"] = NoServer("gone")
+    laptop.faults["/v1/deliveries"] = NoServerError("gone")
     assert laptop.plan() == f"{line}\nThe stacks could not be compared with the server's: gone"
 
 
@@ -335,7 +335,7 @@ def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) ->
     write("web:1")
     laptop.install()
     write("web:2")
-    with pytest.raises(Failure, match=r"the deploy is held.*needs secret.*--no-backup"):
+    with pytest.raises(CommandError, match=r"the deploy is held.*needs secret.*--no-backup"):
         laptop.install()
     assert "because of --no-backup" in "".join(plan_stacks(laptop, laptop.read(), no_backup=True).lines)
     deliver_stacks(laptop, laptop.read(), timeout_s=60, no_backup=True)
@@ -350,12 +350,14 @@ def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) ->
     laptop.run(open_slow_repository())
     write("web:1")
     deliver_stacks(laptop, laptop.read(), timeout_s=60)
-    [backup] = laptop.project.core.stack_transfers.records.of("shop").transfers
+    [backup] = laptop.project.core.sets.records.of("shop").transfers
     assert backup.ended_s - backup.created_s > 90, "the backup outlasts the timeout"
 
     sim.world.restic.pass_s = 1
     write("missing:1")
     files = request(replace(laptop.read()[0].spec, rollback_on_failure=True))
     [change] = laptop.run(laptop.project.core.commands.apply(files, Caller("ann")))
-    with pytest.raises(Failure, match=r"(?s)was rolled back.*has not gone back.*`skep stack restore shop --at \w+`"):
+    with pytest.raises(
+        CommandError, match=r"(?s)was rolled back.*has not gone back.*`skep stack restore shop --at \w+`"
+    ):
         wait.wait_for(laptop, [wait.Goal(change.key, change.generation, own=True)], 300)

@@ -14,7 +14,7 @@ import pytest
 from skep.cli import polling
 from skep.cli.commands import source as commands
 from skep.cli.commands.resume import resume
-from skep.cli.errors import Failure, NoServer, Refusal
+from skep.cli.errors import CommandError, NoServerError, ServerRefusalError
 from skep.cli.install import machines, source
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.source import Handover
@@ -130,7 +130,7 @@ def test_an_old_checkout_undoes_nothing_until_it_drops_the_source(synced: Team) 
     assert 'branch changes from "main" to "next"' in synced.preview().sections["Source"][1]
     synced.options = None
     assert "stop following" in synced.preview().sections["Source"][0]
-    with pytest.raises(Failure, match="the leader has missed a change"):
+    with pytest.raises(CommandError, match="the leader has missed a change"):
         synced.install()
     synced.restart_server()
     assert (synced.install(), synced.lasting_version()) == (DEPLOYED, "1")
@@ -144,22 +144,22 @@ def test_a_source_that_returns_has_a_new_handover(synced: Team) -> None:
     synced.push()
     synced.edit("3")
     synced.options = OPTIONS
-    with pytest.raises(Failure, match="no stack was deployed"):
+    with pytest.raises(CommandError, match="no stack was deployed"):
         synced.install()
     synced.restart_server()
-    with pytest.raises(Failure, match="its files differ"):
+    with pytest.raises(CommandError, match="its files differ"):
         synced.install()
     assert synced.lasting_version() == "3"
 
 
 def test_the_source_starts_only_with_a_branch_like_the_folder(team: Team) -> None:
-    with pytest.raises(Failure, match=r"cannot read the source: .* has no branch main"):
+    with pytest.raises(CommandError, match=r"cannot read the source: .* has no branch main"):
         team.install()
     team.admin.write("blog")
     team.push()
     team.edit("2")
     (team.admin.folder.stacks_path / "blog").rename(team.admin.folder.stacks_path / "news")
-    with pytest.raises(Failure, match=r"(?s)blog: only the branch.*news: only the folder.*shop: its files differ"):
+    with pytest.raises(CommandError, match=r"(?s)blog: only the branch.*news: only the folder.*shop: its files differ"):
         team.install()
     assert (team.lasting_version(), team.source("hasSynced"), team.is_up_to_date()) == ("2", False, False)
     team.push()
@@ -176,7 +176,7 @@ def test_an_install_ends_the_call_for_it_and_reports_an_outage(synced: Team) -> 
     assert (synced.source("needsInstall"), synced.is_up_to_date()) == ([], True)
     synced.git.is_reachable = False
     synced.admin.post("/v1/installation/announce")
-    with pytest.raises(Failure, match=r"(?s)cannot read the source: .*Connection refused.*held back no step"):
+    with pytest.raises(CommandError, match=r"(?s)cannot read the source: .*Connection refused.*held back no step"):
         synced.install()
     assert not synced.is_up_to_date()
     synced.git.is_reachable = True
@@ -186,8 +186,8 @@ def test_an_install_ends_the_call_for_it_and_reports_an_outage(synced: Team) -> 
 
 def test_nothing_is_deployed_if_the_state_cannot_be_read(synced: Team) -> None:
     synced.edit("0")
-    synced.admin.faults["/v1/source"] = Refusal(409, {"error": "damaged"})
-    with pytest.raises(Failure, match="state cannot be read: damaged"):
+    synced.admin.faults["/v1/source"] = ServerRefusalError(409, {"error": "damaged"})
+    with pytest.raises(CommandError, match="state cannot be read: damaged"):
         synced.install()
     assert synced.lasting_version() == "1"
 
@@ -209,7 +209,7 @@ def test_a_first_sync_in_flight_and_an_install_never_both_deploy(team: Team, req
     team.wait(1)
     team.edit("2")
     team.after = at_request(request_number, team.wait)
-    with suppress(Failure):
+    with suppress(CommandError):
         team.install()
     expected = (DEPLOYED, "2", False) if request_number else ([], "1", True)
     assert (team.admin.steps, team.lasting_version(), team.source("hasSynced")) == expected
@@ -253,11 +253,11 @@ def test_a_rebuild_gets_its_data_back_without_git(admin: Admin, monkeypatch, is_
     team.install(rebuilds=True)
     back = {volume: rows for volume, rows in BACK.items() if is_pulled or volume != "wiki_pages"}
     assert (admin.rows(), team.source("state")) == (back, "paused")
-    with pytest.raises(Refusal, match="`skep resume` first"):
+    with pytest.raises(ServerRefusalError, match="`skep resume` first"):
         admin.post("/v1/source/resume", {})
     resume(admin, dry_run=False, confirmed=True)
     team.git.is_reachable = True
-    with nullcontext() if is_pulled else pytest.raises(Failure, match="wiki did not succeed"):
+    with nullcontext() if is_pulled else pytest.raises(CommandError, match="wiki did not succeed"):
         commands.resume(admin, "", True, 120, "table")
     assert (admin.rows(), admin.get("/v1/stacks/shop")["generation"]) == (back, 1)
 
@@ -265,7 +265,7 @@ def test_a_rebuild_gets_its_data_back_without_git(admin: Admin, monkeypatch, is_
 def test_a_rebuild_that_ends_after_a_sync_creates_no_repository(synced: Team) -> None:
     synced.admin.run(synced.admin.site.set_url("s3:https://s3.example.org/mistyped"))
     synced.restart_server()
-    with pytest.raises(Failure, match="--restore creates none"):
+    with pytest.raises(CommandError, match="--restore creates none"):
         synced.install(rebuilds=True)
 
 
@@ -321,7 +321,7 @@ def test_a_plan_with_a_gap_or_open_work_is_not_up_to_date(team: Team, options: S
     team.after = requests.append
     assert team.is_up_to_date()
     for number, request in enumerate(requests):
-        team.after = at_request(number, lambda: fail(NoServer("gone")))
+        team.after = at_request(number, lambda: fail(NoServerError("gone")))
         assert not team.is_up_to_date(), request
     team.admin.post("/v1/installation/announce")
     assert not team.is_up_to_date()

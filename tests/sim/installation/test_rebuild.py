@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from skep.cli import last_output, polling, wait
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.install import stacks
 from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories
@@ -26,7 +26,7 @@ from skep.controller.installation import rebuild_gate
 from skep.installation.server_settings import FolderSettings
 from skep.model.installation import HostState, Login
 from skep.model.overview import Attention
-from skep.model.stack_transfers import StackTransferKind, StackTransferRequest
+from skep.model.sets import StackTransferKind, StackTransferRequest
 from skep.model.transfers import TransferKind, TransferRequest
 from skep.planner.backups.restic_tags import ORIGIN_TAG, SEAL_TAG
 from tests.fakes.restic import REPOSITORY, SECRET, SimRepository, writers
@@ -100,7 +100,7 @@ class Admin(Laptop):
                 self.in_world(self.restic.write, host, volume, row)
 
     async def back_up(self) -> None:
-        sets, singles = self.site.core.stack_transfers, self.site.core.transfers
+        sets, singles = self.site.core.sets, self.site.core.transfers
         await sets.start(StackTransferRequest(StackTransferKind.BACKUP, "shop", "ann"))
         assert (await sets.get("shop", wait_s=600)).state == "succeeded"
         await singles.start(TransferRequest(TransferKind.BACKUP, "wiki_pages", "ann"))
@@ -212,7 +212,7 @@ def lose_host(admin: Admin) -> None:
 def test_a_fault_ends_the_rebuild_before_any_stack(admin: Admin, fault: Callable[[Admin], None], told: str) -> None:
     fault(admin)
     before = copy.deepcopy(admin.restic.repository)
-    with pytest.raises(Failure, match=told):
+    with pytest.raises(CommandError, match=told):
         admin.rebuild()
     assert (admin.steps, admin.restic.repository) == ([], before)
 
@@ -230,7 +230,7 @@ def test_a_failed_restore_starts_nothing_and_repeats_with_its_set(admin: Admin, 
     failures = admin.site.sim.world.databases.failures
     failures["load"] = (1, "out of memory")
     admin.write("admin", "shop")
-    with pytest.raises(Failure, match=r"(?s)out of memory.*stack shop has not restored shop_uploads") as failure:
+    with pytest.raises(CommandError, match=r"(?s)out of memory.*stack shop has not restored shop_uploads") as failure:
         admin.rebuild()
     assert admin.rows() == {} and not admin.site.site.swarm.services.find("admin_web")
     assert "it needs stack shop" in str(failure.value)
@@ -255,13 +255,13 @@ def test_an_older_set_comes_back_with_its_own_digests(admin: Admin, saved, by_ha
     retag(admin.restic.repository.snapshots, len(saved[0].snapshots), "1" * 64, "2" * 64)
     databases, image = admin.site.sim.world.databases, f"web:1@sha256:{'2' * 64}"
     databases.failures["load"] = (1, "unexpected end of file")
-    with pytest.raises(Failure, match=r"(?s)no service was started.*add --at"):
+    with pytest.raises(CommandError, match=r"(?s)no service was started.*add --at"):
         admin.rebuild()
     databases.failures.clear()
     older = admin.get("/v1/stacks/shop/backups")["sets"][-1]
     if by_hand:
         admin.post("/v1/stacks/shop/restore", {"setId": older["id"], "force": True, "noSave": True})
-        assert admin.run(admin.site.core.stack_transfers.get("shop", wait_s=600)).error == ""
+        assert admin.run(admin.site.core.sets.get("shop", wait_s=600)).error == ""
     admin.rebuild(at_s=None if by_hand else older["timeSeconds"])
     assert admin.rows() == OLDER | {"wiki_pages": BACK["wiki_pages"]}
     assert {admin.running_image("shop_db"), databases.images["copy"], databases.images["load"]} == {image}
@@ -270,18 +270,18 @@ def test_an_older_set_comes_back_with_its_own_digests(admin: Admin, saved, by_ha
 
 def test_an_earlier_time_does_not_pass_for_a_running_restore(admin: Admin, saved) -> None:
     def kill() -> None:
-        if admin.site.core.stack_transfers.records.of("shop").active:
+        if admin.site.core.sets.records.of("shop").active:
             raise KilledError
 
-    with pytest.raises(Failure, match="no usable backup of volume wiki_pages up to 1970"):
+    with pytest.raises(CommandError, match="no usable backup of volume wiki_pages up to 1970"):
         admin.rebuild(at_s=1)
     admin.on_poll, admin.restic.delays_s = kill, dict.fromkeys(VOLUMES, 60.0)
     with pytest.raises(KilledError):
         admin.rebuild()
     admin.on_poll = lambda: None
-    with pytest.raises(Failure, match=r"stack cancel shop.*volume cancel wiki_pages"):
+    with pytest.raises(CommandError, match=r"stack cancel shop.*volume cancel wiki_pages"):
         admin.rebuild(at_s=last_s(saved[0]))
-    admin.run(admin.site.core.stack_transfers.cancel("shop", "ann"))
+    admin.run(admin.site.core.sets.cancel("shop", "ann"))
     admin.run(admin.site.core.transfers.cancel("wiki_pages", "ann"))
     admin.run(asyncio.sleep(30))
     admin.restic.delays_s.clear()
@@ -293,7 +293,7 @@ def test_the_second_question_leads_past_a_resumed_rehearsal(admin: Admin, saved,
     retag(admin.restic.repository.snapshots, len(saved[0].snapshots), ORIGIN_TAG, f"{ORIGIN_TAG}real")
     monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True, buffer=io.BytesIO(b"n\ny\n")))
     asking = admin.settings, admin.read(), Terminal(is_confirmed=False)
-    with pytest.raises(Failure, match="these stacks were not deployed"):
+    with pytest.raises(CommandError, match="these stacks were not deployed"):
         Rebuilder(*asking).deliver(admin, lambda: None)
     plan = capsys.readouterr().out
     assert not admin.steps and "several Swarms named managers have backed up volume wiki_pages" in plan
@@ -314,7 +314,7 @@ def test_after_the_resume_the_schedules_work_and_the_old_sets_stay(admin: Admin)
     for _ in range(30):
         admin.run(asyncio.sleep(30))
         assert not admin.problems()
-    record = admin.site.core.stack_transfers.records.of("shop")
+    record = admin.site.core.sets.records.of("shop")
     ended = [(transfer.kind, transfer.state) for transfer in record.transfers if not transfer.is_active]
     assert {*ended} == {(kind, "succeeded") for kind in StackTransferKind}
     assert {snapshot.id for snapshot in old} < {snapshot.id for snapshot in admin.restic.repository.snapshots}
@@ -333,7 +333,7 @@ def test_a_rebuild_outlasts_a_kill_of_laptop_and_server(admin: Admin, polls: int
     admin.restart_server()
     admin.rebuild()
     assert admin.rows() == BACK
-    assert len(admin.site.core.stack_transfers.records.of("shop").transfers) == 1
+    assert len(admin.site.core.sets.records.of("shop").transfers) == 1
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
@@ -389,7 +389,7 @@ def test_a_backed_up_stack_outside_the_folder_is_named(admin: Admin, capsys) -> 
 
 def test_a_partial_volume_with_its_own_policy_is_filled_again(admin: Admin) -> None:
     admin.restic.repository.lost_rows.add("second")
-    with pytest.raises(Failure, match="cannot restore wiki_pages"):
+    with pytest.raises(CommandError, match="cannot restore wiki_pages"):
         admin.rebuild()
     admin.restic.repository.lost_rows.clear()
     admin.rebuild()
@@ -398,10 +398,10 @@ def test_a_partial_volume_with_its_own_policy_is_filled_again(admin: Admin) -> N
 
 def test_a_partial_volume_starts_empty_only_after_its_removal(admin: Admin) -> None:
     admin.restic.repository.lost_rows.add("second")
-    with pytest.raises(Failure, match="cannot restore wiki_pages"):
+    with pytest.raises(CommandError, match="cannot restore wiki_pages"):
         admin.rebuild()
     admin.restic.repository.lost_rows.clear()
-    with pytest.raises(Failure, match="has left wiki_pages partial"):
+    with pytest.raises(CommandError, match="has left wiki_pages partial"):
         admin.rebuild("wiki_pages")
     admin.delete("/v1/stacks/wiki")
     admin.run(asyncio.sleep(30))
@@ -433,5 +433,5 @@ def test_the_first_plan_needs_only_the_folder(admin: Admin) -> None:
     )
     assert "real receivers: ops." in notes
     assert "media_films is on no node's disk" in notes and "media_films" not in lost
-    with pytest.raises(Failure, match=r"named shop_dat\b.*shop_data"):
+    with pytest.raises(CommandError, match=r"named shop_dat\b.*shop_data"):
         admin.rebuilder("shop_dat")

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from skep.model.errors import RefusedError
-from skep.model.restic import Cause, Failure, Listing
+from skep.model.restic import Cause, JobFailure, Listing
 from skep.model.transfers import TransferKind
 from skep.planner.backups.new_secrets import deciding_node
 from skep.store.documents import REPOSITORY_ACCESS_PATH
@@ -151,5 +151,5 @@ def test_a_wrong_password_on_one_node_outweighs_the_others():
     causes = {"cut": Cause.UNREACHABLE, "absent": Cause.NO_REPOSITORY, "open": None, "wrong": Cause.WRONG_PASSWORD}
     outcomes = {}
     for node, cause in causes.items():
-        outcomes[node] = Failure(cause, "") if cause else Listing(())
+        outcomes[node] = JobFailure(cause, "") if cause else Listing(())
         assert deciding_node(outcomes) == node

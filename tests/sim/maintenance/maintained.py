@@ -7,7 +7,7 @@ from typing import Any
 
 from skep.controller.control_plane import ControlPlane
 from skep.controller.maintenance.rounds import Rounds
-from skep.model.maintenance import Round, RoundRequest, RoundState, Step, Work
+from skep.model.maintenance import Round, RoundRequest, RoundState, RoundStep, Work
 from skep.model.overview import Attention, ProblemView
 from skep.model.restic import HELPER_IMAGE
 from skep.model.views import Caller
@@ -99,7 +99,7 @@ class Fleet:
             await self.clock.sleep(0.5)
         return round
 
-    async def reach(self, step: Step, host: str = "") -> None:
+    async def reach(self, step: RoundStep, host: str = "") -> None:
         """Return as soon as the step is stored, however short it is."""
         reached: list[Round] = []
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.backup_policy import StackPolicy
-from skep.model.maintenance import Step
+from skep.model.maintenance import RoundStep
 from tests.fakes.host_control import Outcome
 from tests.fakes.restic import REPOSITORY
 from tests.sim.maintenance.maintained import ANN, DB, Fleet, maintained
@@ -30,7 +30,7 @@ def test_due_times_wait_for_their_node_and_alarm_nobody(every_s: int, states: se
         await fleet.sim.converged(60)
         fleet.systems[fleet.db_host].outcome = Outcome(takes_s=600)
         await fleet.start(nodes=(fleet.db_host,))
-        await fleet.reach(Step.REBOOT)
+        await fleet.reach(RoundStep.REBOOT)
         assert {run.state for run in await fleet.core.runs.listed("free")} == {"succeeded"}
         await fleet.restart()
         assert (await fleet.result()).state == "succeeded"
@@ -58,7 +58,7 @@ def test_a_stacks_backup_and_drill_wait_for_their_node() -> None:
         await fleet.start(nodes=(home,))
         assert (await fleet.result()).state == "succeeded"
         await fleet.clock.sleep(180)
-        drill, backup = fleet.core.stack_transfers.records.of("shop").transfers
+        drill, backup = fleet.core.sets.records.of("shop").transfers
         assert (backup.state, drill.state, fleet.events("NeedsYou")) == ("succeeded", "succeeded", [])
         assert drill.due_s < backup.created_s
 

@@ -8,7 +8,7 @@ import pytest
 from skep.model.engine import StaticCluster
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.model.hosts import EngineVersions
-from skep.model.maintenance import Step, Work
+from skep.model.maintenance import RoundStep, Work
 from skep.model.spec import Key
 from tests.fakes.host_control import Outcome
 from tests.sim import controller
@@ -277,7 +277,7 @@ def test_a_replica_that_fails_on_its_new_node_stops_the_round_although_a_databas
 def test_a_database_that_does_not_start_again_stops_the_round() -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start(nodes=(fleet.db_host,))
-        await fleet.reach(Step.REBOOT)
+        await fleet.reach(RoundStep.REBOOT)
         del fleet.site.hosts[fleet.db_host].engine.images["web:1"]
         assert (await fleet.result()).error.startswith("db lacks replicas since node")
 
@@ -287,7 +287,7 @@ def test_a_database_that_does_not_start_again_stops_the_round() -> None:
 def test_a_round_from_a_restored_store_waits_for_a_user() -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start()
-        await fleet.reach(Step.RUN)
+        await fleet.reach(RoundStep.RUN)
         await fleet.rounds.driver.begin(is_restored=True)
         assert "restored from a backup" in (await fleet.result(1)).error
 
@@ -298,7 +298,7 @@ def test_a_round_from_a_restored_store_waits_for_a_user() -> None:
 def test_an_outage_that_the_plan_did_not_have_waits_for_force() -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start(Work("true"), nodes=(B, C))
-        await fleet.reach(Step.RUN, B)
+        await fleet.reach(RoundStep.RUN, B)
         await fleet.site.apply({**WEB, "Name": "proxy", "Count": 1, "Constraints": [f"node.hostname=={C}"]})
         assert ((await fleet.result()).error.startswith(f"node {C} would cause an outage: proxy"), fleet.order) == (
             True,
@@ -339,7 +339,7 @@ def test_a_broken_overlay_stops_the_round_until_a_user_goes_past_it() -> None:
 def test_a_replica_that_fails_on_the_emptied_node_stays_where_it_was() -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start(Work("true"), nodes=(B,))
-        await fleet.reach(Step.RUN)
+        await fleet.reach(RoundStep.RUN)
         del fleet.site.hosts[B].engine.images["web:1"]
         assert "a replica of web failed on its new node" in (await fleet.result()).error
         assert {node.availability for node in fleet.site.swarm.nodes.values()} == {"active"}
@@ -353,7 +353,7 @@ def test_a_replica_that_fails_on_the_emptied_node_stays_where_it_was() -> None:
 def test_a_node_whose_round_is_lost_with_the_store_needs_a_user() -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start(nodes=(B,))
-        await fleet.reach(Step.RUN)
+        await fleet.reach(RoundStep.RUN)
         await fleet.life.kill()
         await fleet.sim.store.delete("maintenance/managers")
         await fleet.begin()
@@ -369,8 +369,8 @@ def test_a_node_whose_round_is_lost_with_the_store_needs_a_user() -> None:
 # --- Users
 
 
-@pytest.mark.parametrize("step", [Step.RUN, *(pytest.param(one, marks=slow) for one in (None, Step.DRAIN))])
-def test_a_node_that_a_user_has_drained_stays_drained(step: Step | None) -> None:
+@pytest.mark.parametrize("step", [RoundStep.RUN, *(pytest.param(one, marks=slow) for one in (None, RoundStep.DRAIN))])
+def test_a_node_that_a_user_has_drained_stays_drained(step: RoundStep | None) -> None:
     async def test(fleet: Fleet) -> None:
         if step:
             await fleet.start(nodes=(B,))
@@ -399,11 +399,11 @@ def test_a_node_that_is_activated_in_mid_round_is_drained_again_before_its_reboo
     maintained(test)
 
 
-QUICK_CANCELS = (Step.DRAIN, Step.RUN)
+QUICK_CANCELS = (RoundStep.DRAIN, RoundStep.RUN)
 
 
-@pytest.mark.parametrize("step", [pytest.param(one, marks=() if one in QUICK_CANCELS else slow) for one in Step])
-def test_a_cancel_at_any_step_leaves_nothing_behind(step: Step) -> None:
+@pytest.mark.parametrize("step", [pytest.param(one, marks=() if one in QUICK_CANCELS else slow) for one in RoundStep])
+def test_a_cancel_at_any_step_leaves_nothing_behind(step: RoundStep) -> None:
     async def test(fleet: Fleet) -> None:
         def watch(what: str, by_us: bool) -> str | None:
             system, node = fleet.systems[B], fleet.node(B)
@@ -413,7 +413,7 @@ def test_a_cancel_at_any_step_leaves_nothing_behind(step: Step) -> None:
         fleet.sim.world.watch(watch)
         await fleet.start(nodes=(B,))
         await fleet.reach(step)
-        await fleet.clock.sleep(0.3 if step is not Step.ACTIVATE else 0)
+        await fleet.clock.sleep(0.3 if step is not RoundStep.ACTIVATE else 0)
         round = await fleet.cancel()
         assert (round.state, round.cancelled_by, fleet.lowest) == ("cancelled", "by ann", 5)
         await fleet.check_tidy()
@@ -462,22 +462,22 @@ def test_a_release_a_drain_and_a_group_get_their_turns_between_two_nodes() -> No
     async def test(fleet: Fleet) -> None:
         [idle], web = {D, E} - {fleet.db_host}, fleet.site.swarm.services.named("web")
         await fleet.start(nodes=(A, B, C))
-        await fleet.reach(Step.RUN, B)
+        await fleet.reach(RoundStep.RUN, B)
         await fleet.site.apply({**WEB, "Image": "web:2"})
-        await fleet.reach(Step.SETTLE, B)
+        await fleet.reach(RoundStep.SETTLE, B)
         assert web.image.startswith("web:1")
 
-        await fleet.reach(Step.RUN, C)
+        await fleet.reach(RoundStep.RUN, C)
         assert (web.image[:5], web.updating) == ("web:2", False)
         await fleet.core.nodes.drain(idle, "", BOB)
-        await fleet.reach(Step.SETTLE, C)
+        await fleet.reach(RoundStep.SETTLE, C)
         assert f"node {C} is being maintained" in (await fleet.core.nodes.find_alive(idle, "")).detail
 
         await fleet.until(lambda _: fleet.node(idle).availability == "drain")
         await fleet.core.nodes.activate(idle, "", BOB)
-        await fleet.reach(Step.RUN, A)
+        await fleet.reach(RoundStep.RUN, A)
         await fleet.site.apply(workers(fleet.db_host))
-        await fleet.reach(Step.SETTLE, A)
+        await fleet.reach(RoundStep.SETTLE, A)
         assert fleet.node(idle).availability == "active"
         assert (await fleet.result()).state == "succeeded"
         await fleet.sim.converged(300)

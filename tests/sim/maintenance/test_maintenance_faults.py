@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.maintenance import Step
+from skep.model.maintenance import RoundStep
 from skep.planner.maintenance import checks, steps
 from tests.sim.maintenance.maintained import Fleet, maintained
 from tests.sim.own_hosts import A, B, C
 from tests.sim.seeds import each
 
-QUICK = {(Step.RUN, "kill"), (Step.REBOOT, "leader"), (Step.MOVE, "kill")}
+QUICK = {(RoundStep.RUN, "kill"), (RoundStep.REBOOT, "leader"), (RoundStep.MOVE, "kill")}
 
 
 @pytest.mark.ci
@@ -18,11 +18,11 @@ QUICK = {(Step.RUN, "kill"), (Step.REBOOT, "leader"), (Step.MOVE, "kill")}
     ("step", "fault"),
     [
         pytest.param(step, fault, marks=() if (step, fault) in QUICK else pytest.mark.slow)
-        for step in Step
+        for step in RoundStep
         for fault in ("kill", "leader")
     ],
 )
-def test_a_new_server_continues_a_round_at_any_step(step: Step, fault: str) -> None:
+def test_a_new_server_continues_a_round_at_any_step(step: RoundStep, fault: str) -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start(nodes=(A,))
         await fleet.reach(step)
@@ -72,7 +72,7 @@ def test_lost_and_refused_calls_and_crashes_only_delay_a_whole_round(seed: int) 
 
 def _without_drain(stored, facts):
     return replace(
-        stored, round=replace(stored.round, step=Step.RUN), visit=replace(stored.visit, endpoint=f"ssh://{B}")
+        stored, round=replace(stored.round, step=RoundStep.RUN), visit=replace(stored.visit, endpoint=f"ssh://{B}")
     )
 
 
@@ -81,7 +81,7 @@ def test_the_checks_notice_a_missing_drain(monkeypatch: pytest.MonkeyPatch) -> N
         await fleet.start(nodes=(B,))
         await fleet.until(lambda _: fleet.runs()[B])
 
-    monkeypatch.setattr(steps, "_STEPS", {**steps._STEPS, Step.DRAIN: _without_drain})
+    monkeypatch.setattr(steps, "_STEPS", {**steps._STEPS, RoundStep.DRAIN: _without_drain})
     monkeypatch.setattr(steps, "_unsafe", lambda stored, facts: None)
     with pytest.raises(AssertionError, match="which is not empty"):
         maintained(test)

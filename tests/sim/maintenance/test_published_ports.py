@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.maintenance import PortReply, Step, Work
+from skep.model.maintenance import PortReply, RoundStep, Work
 from tests.fakes.host_control import Outcome
 from tests.sim.maintenance.maintained import HOSTS, Fleet, maintained
 from tests.sim.own_hosts import B, C
@@ -42,10 +42,10 @@ def test_the_ports_are_tried_again_after_the_replicas_are_spread() -> None:
     async def test(fleet: Fleet) -> None:
         await publish(fleet, "ingress")
         await fleet.start(Work("true"), nodes=(B,))
-        await fleet.reach(Step.MOVE)
+        await fleet.reach(RoundStep.MOVE)
         fleet.systems[B].ports.clear()
         round = await fleet.result()
-        assert (round.state, round.step, "port 80" in round.error) == ("stopped", Step.SPREAD, True)
+        assert (round.state, round.step, "port 80" in round.error) == ("stopped", RoundStep.SPREAD, True)
 
     maintained(test)
 
@@ -63,7 +63,7 @@ def test_ports_that_never_answered_are_only_a_warning() -> None:
 def test_a_node_that_does_not_forward_stops_the_round_before_a_port_moves_there() -> None:
     async def test(fleet: Fleet) -> None:
         await fleet.start(Work("true"), nodes=(B, C))
-        await fleet.reach(Step.RUN)
+        await fleet.reach(RoundStep.RUN)
         fleet.sim.world.probes.hosts[B].forwards = False
         assert ("net.ipv4.ip_forward=1" in (await fleet.result()).error, fleet.order) == (True, [B])
 

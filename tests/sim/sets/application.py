@@ -11,7 +11,7 @@ from itertools import count
 from typing import Any
 
 from skep.model.app_jobs import SCRATCH_PREFIX
-from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferPlanView, StackTransferRequest
+from skep.model.sets import StackTransfer, StackTransferKind, StackTransferPlanView, StackTransferRequest
 from skep.planner.backups.restic_tags import SEAL_TAG
 from tests.fakes.instances import Machine
 from tests.fakes.restic import REPOSITORY, Content, SimRepository, writers
@@ -61,13 +61,13 @@ class Application(Database):
     # --- Requests
 
     async def plan(self, kind: StackTransferKind, **fields: Any) -> StackTransferPlanView:
-        return await self.core.stack_transfers.plan(StackTransferRequest(kind, self.name, "ann", **fields))
+        return await self.core.sets.plan(StackTransferRequest(kind, self.name, "ann", **fields))
 
     async def start(self, kind: StackTransferKind, **fields: Any) -> StackTransfer:
-        return await self.core.stack_transfers.start(StackTransferRequest(kind, self.name, "ann", **fields))
+        return await self.core.sets.start(StackTransferRequest(kind, self.name, "ann", **fields))
 
     async def result(self, within_s: float = 3600) -> StackTransfer:
-        transfer = await self.core.stack_transfers.get(self.name, wait_s=within_s)
+        transfer = await self.core.sets.get(self.name, wait_s=within_s)
         assert not transfer.is_active, transfer
         return transfer
 
@@ -86,7 +86,7 @@ class Application(Database):
 
     async def reach(self, step: str) -> None:
         """Return as soon as the step is stored. `volumes:pin` is one of the inner transfer."""
-        outer, inner, reached = self.core.stack_transfers.records, self.core.transfers.records, asyncio.Event()
+        outer, inner, reached = self.core.sets.records, self.core.transfers.records, asyncio.Event()
 
         def look(*_: str) -> None:
             steps = [f"volumes:{stored.transfer.step}" for stored in inner.unfinished()]

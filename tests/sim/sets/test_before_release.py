@@ -5,7 +5,7 @@ import pytest
 from skep.controller.repository.stack_history import spared_sets, stack_of
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.images import unaliased
-from skep.model.stack_transfers import StackTransfer
+from skep.model.sets import StackTransfer
 from skep.model.transfers import TransferKind, TransferRequest
 from skep.model.views import ApplyOptions, Caller
 from skep.planner.stacks.before_release import FRESH_S
@@ -32,7 +32,7 @@ def image(app: Application) -> str:
 
 def backups(app: Application) -> list[StackTransfer]:
     """Those before releases, oldest first."""
-    return [transfer for transfer in app.core.stack_transfers.records.of("shop").transfers[::-1] if transfer.release]
+    return [transfer for transfer in app.core.sets.records.of("shop").transfers[::-1] if transfer.release]
 
 
 async def stated(app: Application, reason: str, within_s: int = 0) -> str:
@@ -108,7 +108,7 @@ def test_a_failed_backup_holds_the_deploy_until_a_retry() -> None:
         await opened(app)
         await app.send(rollback_on_failure=True)
         await app.reach("dump")
-        await app.core.stack_transfers.cancel("shop", "bob")
+        await app.core.sets.cancel("shop", "bob")
         assert "held, because the backup before it failed: cancelled by bob" in await stated(app, "DeployFailed", 60)
         await app.restart()
         assert await needs_you(app) == {"DeployFailed": "skep stack retry shop"}
@@ -192,7 +192,7 @@ async def test_a_crash_after_each_write_leaves_exactly_one_set(app: Application)
     await app.send()
 
     async def state() -> object:
-        return image(app), await app.core.catalog.require(SHOP), app.core.stack_transfers.records.document("shop")
+        return image(app), await app.core.catalog.require(SHOP), app.core.sets.records.document("shop")
 
     crashes = 0
     while image(app) == "web:1":
@@ -235,7 +235,7 @@ async def test_keep_spares_the_set_of_each_kept_revision(app: Application) -> No
     for _ in range(2):
         nightly = await app.do(BACKUP, due_s=app.sim.clock.wall_s())
         await app.sim.clock.sleep(60)
-    kept = {backup.id for backup in (await app.core.stack_transfers.backups("shop")).sets}
+    kept = {backup.id for backup in (await app.core.sets.backups("shop")).sets}
     assert kept == {transfer.set_id for transfer in (*backups(app), nightly)}
 
 
@@ -246,7 +246,7 @@ def test_an_automatic_rollback_names_the_set_and_restores_nothing() -> None:
         await app.send(rollback_on_failure=True)
         note = await stated(app, "DataNotRolledBack", 300)
         await app.settle()
-        [backup] = app.core.stack_transfers.records.of("shop").transfers
+        [backup] = app.core.sets.records.of("shop").transfers
         assert backup.set_id in note
         assert "DataNotRolledBack" in await needs_you(app)
         await app.do(RESTORE, set_id=backup.set_id, force=True)

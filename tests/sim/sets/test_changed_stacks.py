@@ -92,7 +92,7 @@ async def test_the_advice_after_a_broken_restore_finds_a_set_of_another_reposito
     await app.start(RESTORE, repository="second", force=True, no_save=True)
     await app.reach("volumes:restore")
     await app.sim.clock.sleep(1)
-    await app.core.stack_transfers.cancel("shop", "ann")
+    await app.core.sets.cancel("shop", "ann")
     await app.result()
     damage = app.core.transfers.records.of("managers", DATA).damage
     [(set_id, repository)] = re.findall(r"`skep stack restore shop --at (\w+) --from (\w+) --yes`", damage)

@@ -7,7 +7,7 @@ import pytest
 from skep.model.alerts import AlertState
 from skep.model.delivery import Delivery
 from skep.model.installed import Installed
-from skep.model.stack_transfers import Proof, StackTransfer, StackTransferKind
+from skep.model.sets import Proof, StackTransfer, StackTransferKind
 from tests.sim.sets.application import BACKUP, DATA, DRILL, UPLOADS, Application, with_application
 from tests.sim.site.installation import OPS
 from tests.sim.stack_files import SHOP
@@ -34,7 +34,7 @@ def told(app: Application) -> list[tuple[str, bool]]:
 
 def history(app: Application) -> list[StackTransfer]:
     """Oldest first."""
-    return [*app.core.stack_transfers.records.of("shop").transfers[::-1]]
+    return [*app.core.sets.records.of("shop").transfers[::-1]]
 
 
 async def sleep_past(app: Application, every_s: int, by_s: float) -> None:
@@ -54,7 +54,7 @@ async def test_a_backup_and_a_drill_that_are_due_together_take_turns(app: Applic
     assert [(view.name, view.backup_s) for view in volumes] == [(DATA, backup.set_s), (UPLOADS, backup.set_s)]
     [shown] = {view.stack_backups for view in volumes if view.stack_backups}
     assert (shown.set_id, shown.proof, shown.restore_s) == (drill.set_id, Proof.VERIFIED, drill.restore_s)
-    assert "drills run on the schedule" in (await app.core.stack_transfers.backups("shop", stored=True)).policy
+    assert "drills run on the schedule" in (await app.core.sets.backups("shop", stored=True)).policy
 
 
 @pytest.mark.parametrize(("first", "key", "role"), [(BACKUP, "drill", "dump"), (DRILL, "schedule", "load")])
@@ -112,7 +112,7 @@ async def test_work_that_never_succeeds_is_overdue(app: Application) -> None:
     for _ in range(2):
         for step in ("dump", "fetch"):
             await app.reach(step)
-            await app.core.stack_transfers.cancel("shop", "ann")
+            await app.core.sets.cancel("shop", "ann")
     assert {*await app.problems(215)} == {"BackupOverdue", "DrillOverdue"}
     assert await app.problems(150) == {}
 

@@ -11,7 +11,7 @@ import pytest
 from skep.controller.repository.records import RESTORED_PATH
 from skep.model import leadership
 from skep.model.errors import ConflictError, RefusedError
-from skep.model.stack_transfers import StackStep, StackTransfer
+from skep.model.sets import StackStep, StackTransfer
 from skep.planner.sets import graphs, steps
 from tests.fakes.instances import Machine
 from tests.sim.data.transfer_run import recover, suffer
@@ -147,9 +147,9 @@ def test_a_cancelled_transfer_takes_its_way_back(case: str, step: str) -> None:
         await trial.reach(step)
         if is_late:
             with pytest.raises(RefusedError, match="too late"):
-                await app.core.stack_transfers.cancel("shop", "bob")
+                await app.core.sets.cancel("shop", "bob")
         else:
-            await app.core.stack_transfers.cancel("shop", "bob")
+            await app.core.sets.cancel("shop", "bob")
         assert (await trial.check_end()).state == ("succeeded" if is_late else "cancelled")
         assert case != "backup" or len(app.sealed()) == is_late
 

@@ -34,14 +34,14 @@ async def test_a_set_is_taken_proven_and_restored(app: Application) -> None:
     backup, drill = await app.back_up_and_go_on(), await app.do(DRILL)
     assert [task.id for task in app.swarm.services.named("shop_db").tasks] == database
     assert (backup.services, drill.set_id, drill.proof) == (("shop_web",), backup.set_id, "verified")
-    [listed], [parts] = (await app.core.stack_transfers.backups("shop")).sets, app.sealed()
+    [listed], [parts] = (await app.core.sets.backups("shop")).sets, app.sealed()
     assert (listed.id, listed.proof, listed.restore_s) == (backup.set_id, "verified", drill.restore_s)
 
     restore = await app.do(RESTORE, force=True)
     for volume in (DATA, UPLOADS):
         assert [row for row in app.content(volume).rows if row <= app.late_row] == [*parts[volume].rows]
     assert all(part.saved_snapshot and part.saved_snapshot[:8] in str(restore.undo) for part in restore.parts)
-    assert (app.leftovers(), app.core.stack_transfers.records.of("shop").last_good) == ([], backup)
+    assert (app.leftovers(), app.core.sets.records.of("shop").last_good) == ([], backup)
 
 
 async def failure(app: Application, kind, **fields) -> str:
@@ -73,7 +73,7 @@ async def test_a_failed_dump_is_no_backup_and_stops_nothing(app: Application) ->
     await app.open()
     tasks, app.databases.failures["dump"] = app.tasks(), (1, "permission denied for table orders")
     assert "permission denied" in await failure(app, BACKUP)
-    assert (app.tasks(), app.sealed(), app.core.stack_transfers.records.of("shop").last_good) == (tasks, [], None)
+    assert (app.tasks(), app.sealed(), app.core.sets.records.of("shop").last_good) == (tasks, [], None)
     assert (await app.start(DRILL, due_s=5.0)).state == "skipped"
 
 
@@ -132,7 +132,7 @@ async def test_the_parts_of_a_cancelled_backup_go_after_the_next_one(app: Applic
     await app.open()
     first = await app.start(BACKUP)
     await app.reach("save")
-    await app.core.stack_transfers.cancel("shop", "bob")
+    await app.core.sets.cancel("shop", "bob")
     await app.result()
     assert (first.set_id in str(app.restic.repository.snapshots), app.sealed()) == (True, [])
     await app.do(BACKUP)
@@ -225,7 +225,7 @@ async def test_a_set_is_chosen_by_time_id_and_repository(app: Application) -> No
         await app.plan(RESTORE, at_s=first.set_s - 2)
     del app.file["x-skep"], app.db["x-skep"]
     await app.open()
-    assert len((await app.core.stack_transfers.backups("shop")).sets) == 3
+    assert len((await app.core.sets.backups("shop")).sets) == 3
     with pytest.raises(RefusedError, match="Add --to with offsite or second"):
         await app.plan(BACKUP)
 
@@ -281,7 +281,7 @@ def test_a_new_swarm_gets_its_data_without_force_and_only_once() -> None:
         restore = await app.do(RESTORE)
         await app.sim.until(lambda _: bool(app.serving(UPLOADS)), 100)
         assert {part.node for part in restore.parts} <= {node.host.name for node in app.workers}
-        assert app.core.stack_transfers.records.of("shop").last_good == restore
+        assert app.core.sets.records.of("shop").last_good == restore
         with pytest.raises(RefusedError, match="a rebuild never replaces"):
             await app.start(RESTORE, fill=((DATA, app.home(DATA).host.node_id),))
 
@@ -303,10 +303,10 @@ async def test_a_drill_finds_damage_and_takes_the_proof_back(app: Application) -
         lost.add(item)
         assert "fetching" in await failure(app, DRILL)
         lost.clear()
-    assert [view.proof for view in (await app.core.stack_transfers.backups("shop")).sets] == [None, None]
+    assert [view.proof for view in (await app.core.sets.backups("shop")).sets] == [None, None]
     repository.snapshots.remove(dump)
     assert "has lost its snapshot of shop_data" in await failure(app, DRILL, due_s=5.0)
-    assert "has lost its snapshot" in (await app.core.stack_transfers.backups("shop")).errors[0]
+    assert "has lost its snapshot" in (await app.core.sets.backups("shop")).errors[0]
     repository.snapshots = [snapshot for snapshot in repository.snapshots if backup.set_id not in str(snapshot.tags)]
     assert "is no longer in repository offsite" in await failure(app, DRILL, due_s=6.0)
 

@@ -7,9 +7,9 @@ from typing import Any
 
 from skep.model.alerts import Alert, AlertState, Receiver, ReceiverKind
 from skep.model.errors import UnavailableError
+from skep.model.sets import StackTransferKind, StackTransferRequest
 from skep.model.spec import StackSpec
 from skep.model.stack import ServiceOptions
-from skep.model.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.model.transfers import Transfer, TransferKind, TransferRequest
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
@@ -101,7 +101,7 @@ class Installation(Fleet):
         await self.core.commands.apply(request(StackSpec("wiki", contents)), ANN)
 
     async def transfer_wiki(self, kind: StackTransferKind) -> None:
-        await self.core.stack_transfers.start(StackTransferRequest(kind, "wiki", "ann", force=True))
+        await self.core.sets.start(StackTransferRequest(kind, "wiki", "ann", force=True))
 
     async def commit(self) -> None:
         while True:

@@ -11,8 +11,8 @@ from skep.controller.repository.records import RESTORED_PATH
 from skep.model.errors import BugError, SkepError
 from skep.model.maintenance import RoundState
 from skep.model.runs import RunRequest, RunState
+from skep.model.sets import StackTransferKind
 from skep.model.spec import Key
-from skep.model.stack_transfers import StackTransferKind
 from skep.model.transfers import TransferKind
 from tests.fakes.host_control import Outcome
 from tests.fakes.kernel import Faults
@@ -153,7 +153,7 @@ async def undone(site: Installation) -> set[str]:
     runs = [run.ended_s for run in (await site.core.runs.history("job")).runs if run.state is RunState.SUCCEEDED]
     backups = [snapshot.time_s for snapshot in site.restic.repository.tagged()]
     sealed_s = max((seal.time_s for seal in site.restic.repository.tagged("skep.seal")), default=0)
-    proof = site.core.stack_transfers.records.of("wiki").last_proof
+    proof = site.core.sets.records.of("wiki").last_proof
     has_happened = {
         "wiki": not site.has_wiki or (proof and now_s - min(sealed_s, proof.ended_s) < 3 * BACKUP_S),
         "job": now_s - max(runs, default=0) < 3 * JOB_S,

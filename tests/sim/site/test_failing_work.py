@@ -10,14 +10,14 @@ from skep.controller.alerts.courier import Courier
 from skep.controller.automation.backup_schedules import BackupSchedules
 from skep.controller.automation.doctor_schedules import DoctorSchedules
 from skep.controller.automation.run_schedules import RunSchedules
-from skep.controller.backups.driver import Driver
+from skep.controller.backups.driver import TransferDriver
 from skep.controller.disks.disks import Disks
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.node_facts.probes import Probes
 from skep.controller.operations.data_drains import DataDrains
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.runs.runner import Runner
-from skep.controller.sets.driver import StackDriver
+from skep.controller.sets.driver import StackTransferDriver
 from skep.controller.status.overview.monitor import Monitor
 from skep.controller.status.overview.readers import ClusterReader
 from skep.model.leadership import Host
@@ -88,8 +88,8 @@ def test_each_leader_task_fails_in_turn() -> None:
         (BackupSchedules, "take", "backup schedules", 700),
         (DoctorSchedules, "take", "checkups", 1000),
         (Runner, "_watch", "runs", 400),
-        (Driver, "_observe", "transfers", 700),
-        (StackDriver, "_observe", "stack transfers", 700),
+        (TransferDriver, "_observe", "transfers", 700),
+        (StackTransferDriver, "_observe", "stack transfers", 700),
         (Disks, "_check", "disks", 700),
         (Probes, "_remove_all", "the removal of probes", 400),
         (DrainQueue, "_drain", "drains", 300),

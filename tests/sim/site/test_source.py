@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from skep.model.installed import ExpectedServers, RepositoryAccess
-from skep.model.maintenance import Step
+from skep.model.maintenance import RoundStep
+from skep.model.sets import StackTransferKind
 from skep.model.spec import Key
-from skep.model.stack_transfers import StackTransferKind
 from skep.store.documents import REPOSITORY_ACCESS_PATH, encode
 from tests.fakes.restic import REPOSITORY
 from tests.sim.maintenance.maintained import ANN
@@ -56,7 +56,7 @@ async def test_a_push_during_a_backup_goes_on_under_a_new_leader(site: Installat
 @released
 async def test_a_push_during_a_patch_round_stops_neither(site: Installation) -> None:
     await site.start(nodes=(B,))
-    await site.reach(Step.RUN)
+    await site.reach(RoundStep.RUN)
     site.sim.git.push(TWO)
     assert ((await site.result()).state, site.alerts()) == ("succeeded", [])
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.maintenance import Step
+from skep.model.maintenance import RoundStep
 from skep.model.spec import Key
 from skep.model.transfers import TransferKind
 from tests.sim.maintenance.maintained import ANN
@@ -68,7 +68,7 @@ def test_a_node_that_was_drained_long_ago_hides_nothing() -> None:
 def test_a_round_stops_for_a_lost_url_under_a_new_leader(force: bool) -> None:
     async def body(site: Installation) -> None:
         await site.start(nodes=(B, C))
-        await site.reach(Step.RUN)
+        await site.reach(RoundStep.RUN)
         site.status = 502
         await site.hand_over()
         round = await site.result()
@@ -87,7 +87,7 @@ def test_a_round_awaits_no_url_that_was_broken_or_is_stopped(was_broken: bool) -
     async def body(site: Installation) -> None:
         site.status = 502 if was_broken else 200
         await site.start(nodes=(B,))
-        await site.reach(Step.RUN)
+        await site.reach(RoundStep.RUN)
         if not was_broken:
             await site.core.lifecycle.carry_out("stop", DB, (), ANN)
         assert (await site.result()).state == "succeeded"

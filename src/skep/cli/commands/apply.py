@@ -7,7 +7,7 @@ from typing import Any
 from skep.cli.api_requests import with_reason
 from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.spec_files import read_files, read_specs, show_plans, store
 from skep.cli.stack_files import StackFlags
 
@@ -180,7 +180,7 @@ def submit(
     if image is None:
         alone = [flag for flag, value in options.items() if value not in {None, ()}]
         if alone:
-            raise Failure(f"{', '.join(alone)} can only be used with --image, not with a spec file")
+            raise CommandError(f"{', '.join(alone)} can only be used with --image, not with a spec file")
         files = _files(source)
     else:
         files = [{"name": COMMAND_LINE, "text": _spec(source, image, count, cluster, environment, ports)}]
@@ -188,8 +188,8 @@ def submit(
         asked = {"resolve": True} if resolve else {}
         body = {"files": files, "kind": "workload", **asked}
         store(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
-    except Refusal as error:
-        raise Failure(with_option_names(str(error))) from error
+    except ServerRefusalError as error:
+        raise CommandError(with_option_names(str(error))) from error
 
 
 def with_option_names(faults: str) -> str:
@@ -202,8 +202,8 @@ def with_option_names(faults: str) -> str:
 def _files(source: str) -> list[dict[str, str]]:
     try:
         return read_files([source])
-    except Failure as error:
-        raise Failure(f"{error}; without a file: skep workload submit NAME --image IMAGE") from error
+    except CommandError as error:
+        raise CommandError(f"{error}; without a file: skep workload submit NAME --image IMAGE") from error
 
 
 def _spec(
@@ -226,5 +226,5 @@ def _variable(word: str) -> str:
     if "=" in word or not word:
         return word
     if word not in os.environ:
-        raise Failure(f"--env {word}: the variable is not set; export it, or write --env {word}=VALUE")
+        raise CommandError(f"--env {word}: the variable is not set; export it, or write --env {word}=VALUE")
     return f"{word}={os.environ[word]}"

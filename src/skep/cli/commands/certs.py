@@ -10,7 +10,7 @@ from skep.certificates.ca import Use, wanted
 from skep.certificates.folder import CertificateFolder, Listed
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.output import Table, emit, flush, moment, plain, show
 from skep.cli.tables import View
 from skep.system.folders import absolute, state_dir
@@ -142,9 +142,9 @@ def revoke(client: Client, name: str, undo: bool, folder: str | None, form: str)
     place = _open_folder(folder)
     try:
         made = client.post(REVOCATIONS, {"name": name})
-    except Refusal as error:
+    except ServerRefusalError as error:
         if error.status == 404:
-            raise Failure("nothing was revoked, because the server is too old: upgrade all servers") from error
+            raise CommandError("nothing was revoked, because the server is too old: upgrade all servers") from error
         raise
     emit(made, form, lambda: [f"revoked all certificates of {plain(name)}"])
     flush()
@@ -211,7 +211,7 @@ def _check(found: Sequence[View], within_days: int) -> None:
         elif one["state"] != "broken" and left < within_days:
             faults.append(f"{one['name']} expires on {_day(one['expiresSeconds'])}, in {left} days")
     if faults:
-        raise Failure("\n".join(faults))
+        raise CommandError("\n".join(faults))
 
 
 def _view(one: Listed, now_s: float) -> View:

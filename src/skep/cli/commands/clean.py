@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import Table, age, emit, plain, show_whole
 from skep.cli.tables import View
 from skep.model.disks import DiskUse
@@ -29,7 +29,7 @@ def clean(client: Client, name: str, dry_run: bool, why: str, form: str) -> None
     view = client.post(f"/v1/clusters/{quoted(name)}/clean", {"dryRun": dry_run, "why": why}, CLEAN_S)
     emit(view, form, lambda: lines(view, time.time()))
     if failed := [node["node"] for node in view["nodes"] if node["error"]]:
-        raise Failure(f"{'cannot' if dry_run else 'could not'} clean {', '.join(failed)}")
+        raise CommandError(f"{'cannot' if dry_run else 'could not'} clean {', '.join(failed)}")
 
 
 def lines(view: View, now_s: float) -> list[str]:

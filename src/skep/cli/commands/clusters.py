@@ -5,7 +5,7 @@ import click
 from skep.cli import tables
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.output import Table, emit, plain, say, show
 from skep.cli.tables import View, engines
 from skep.model.errors import did_you_mean
@@ -38,7 +38,7 @@ def cluster_describe(client: Client, name: str, form: str) -> None:
     if not found:
         names = [view["name"] for view in views]
         hint = did_you_mean(name, names) or f"; known: {', '.join(names) or 'none'}"
-        raise Failure(f"there is no cluster {name}{hint}")
+        raise CommandError(f"there is no cluster {name}{hint}")
     cluster = found[0]
     if cluster["kind"] == "swarm":
         listed = _nodes(client, name)
@@ -82,7 +82,7 @@ def _nodes(client: Client, cluster: str = "") -> View:
     """List the nodes. A refusal, as from an older server, becomes an error in the list."""
     try:
         listed: View = client.get(f"/v1/nodes?cluster={quoted(cluster)}")
-    except Refusal as refusal:
+    except ServerRefusalError as refusal:
         return {"nodes": [], "errors": [f"cannot list the nodes: {refusal}"]}
     return listed
 

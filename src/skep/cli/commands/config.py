@@ -8,7 +8,7 @@ from tomllib import loads
 from typing import Any
 
 from skep.cli.client import Client
-from skep.cli.errors import Failure, NoServer, Refusal, texts_of
+from skep.cli.errors import CommandError, NoServerError, ServerRefusalError, texts_of
 from skep.cli.find_server import socket_path
 from skep.cli.output import Table, emit, moment, show
 from skep.cli.settings_flags import Flag, check_store, given, settings_of
@@ -42,7 +42,7 @@ def check(names: tuple[str, ...], stack: str | None, form: str, **flags: Flag) -
         _collect_errors(lambda: apprise_process.check(settings.notify, str(settings.config)), faults)
     keys, asked = _checked_specs(names, stack, str(settings.socket) if settings else socket_path(None, None), faults)
     if faults:
-        raise Failure("\n".join(([f"{len(faults)} errors:"] if len(faults) > 1 else []) + faults))
+        raise CommandError("\n".join(([f"{len(faults)} errors:"] if len(faults) > 1 else []) + faults))
     rows = _origins(settings, flags)
     schedules = _next_runs_s(settings)
     found = {
@@ -76,11 +76,11 @@ def _checked_specs(names: tuple[str, ...], stack: str | None, socket: str, fault
         return [], False
     try:
         return post_files(Client(socket), "/v1/check", {"files": files}), True
-    except NoServer:
+    except NoServerError:
         return keys, False
-    except Refusal as error:
+    except ServerRefusalError as error:
         faults += str(error).splitlines()[1 if error.faults > 1 else 0 :]
-    except Failure as error:
+    except CommandError as error:
         faults.append(str(error))
     return [], True
 

@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import Table, emit, show_whole
 from skep.cli.tables import View
 
@@ -37,7 +37,7 @@ def doctor(client: Client, name: str, form: str) -> None:
         counts = Counter(one["result"] for one in view["findings"])
         parts = ((counts["failed"], "failed"), (counts["unknown"], "could not be made"))
         told = (f"{count} {'check' if count == 1 else 'checks'} {what}" for count, what in parts if count)
-        raise Failure(f"cluster {view['cluster']}: {', and '.join(told)}")
+        raise CommandError(f"cluster {view['cluster']}: {', and '.join(told)}")
 
 
 def _gap_lines(gaps: list[View]) -> list[str]:

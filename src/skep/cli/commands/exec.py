@@ -18,7 +18,7 @@ from websockets.frames import Frame, Opcode
 from websockets.uri import parse_uri
 
 from skep.cli.client import Client
-from skep.cli.errors import ConnectionLost, Failure
+from skep.cli.errors import CommandError, ConnectionLostError
 
 STDIN = 0
 STDOUT = 1
@@ -59,15 +59,15 @@ def exec_command(
       skep exec db.1 -- psql shop < shop.sql
     """
     if tty and no_tty:
-        raise Failure("--tty and --no-tty cannot be combined")
+        raise CommandError("--tty and --no-tty cannot be combined")
     name = name.removeprefix("workload/")
     if not name or "/" in name:
-        raise Failure(f"{name!r} is not a workload or a replica, such as web or web.3")
+        raise CommandError(f"{name!r} is not a workload or a replica, such as web or web.3")
     _open_standard_streams()
     has_keyboard = os.isatty(STDIN)
     if tty and not has_keyboard and (interactive or not command):
         # A terminal cannot signal the end of the input reliably, so a shell would wait forever.
-        raise Failure("stdin is not a terminal, so the session cannot be interactive: remove -t")
+        raise CommandError("stdin is not a terminal, so the session cannot be interactive: remove -t")
     tty = tty or (not no_tty and has_keyboard and os.isatty(STDOUT))
     # In `skep exec web -- cat log | less`, the keyboard belongs to less.
     stdin = interactive or tty or not has_keyboard or not command
@@ -76,16 +76,16 @@ def exec_command(
         session = _Session(client, connection, name, {**start, "env": _variables(environment)})
         last = session.run(signals)
     if last["type"] == "error":
-        raise Failure(last["error"])
+        raise CommandError(last["error"])
     if last["error"]:
-        Failure(f"{session.replica}: {last['error']}").show()
+        CommandError(f"{session.replica}: {last['error']}").show()
     return int(last["code"])
 
 
 def _variables(words: Sequence[str]) -> list[str]:
     """As in docker, a name without a value takes this process's value, and is skipped if there is none."""
     if any(word.startswith("=") for word in words):
-        raise Failure("--env needs a variable name, as in NAME=VALUE")
+        raise CommandError("--env needs a variable name, as in NAME=VALUE")
     return [
         word if "=" in word else f"{word}={os.environ[word]}" for word in words if "=" in word or word in os.environ
     ]
@@ -132,7 +132,7 @@ class _Session:
         try:
             self._protocol.send_text(json.dumps({"type": kind, **fields}, ensure_ascii=False).encode())
         except UnicodeEncodeError:
-            raise Failure("the command and its options must be valid UTF-8") from None
+            raise CommandError("the command and its options must be valid UTF-8") from None
 
     def _read_stdin(self) -> None:
         try:
@@ -141,7 +141,7 @@ class _Session:
             return
         except OSError as error:
             if error.errno != errno.EBADF:  # nohup opens stdin for writing
-                raise Failure(f"cannot read standard input: {error.strerror}") from error
+                raise CommandError(f"cannot read standard input: {error.strerror}") from error
             data = b""
         if data:
             self._protocol.send_binary(data)
@@ -178,13 +178,13 @@ class _Session:
             is_planned = close and close.code == SERVER_STOPS
             reason = "it is shutting down, or the leader has changed" if is_planned else close or "it stopped"
             note = "; the command may still be running" if self._requested else ""
-            raise ConnectionLost(f"lost the connection to the server at {self._client.path}: {reason}{note}")
+            raise ConnectionLostError(f"lost the connection to the server at {self._client.path}: {reason}{note}")
 
     def _on_handshake(self, response: Any) -> None:
         if response.status_code in (403, 503):
             self._client.decode(response.status_code, bytes(response.body))
         if self._protocol.handshake_exc is not None:
-            raise Failure(f"the server at {self._client.path} does not support exec: upgrade and restart it")
+            raise CommandError(f"the server at {self._client.path} does not support exec: upgrade and restart it")
         if self._protocol.close_rcvd is None:  # the server may close right after the handshake
             self._queue("start", **self._start, **_window_size())
             self._requested = True
@@ -234,7 +234,7 @@ def _write(descriptor: int, data: memoryview) -> None:
         except BrokenPipeError:
             raise
         except OSError as error:
-            raise Failure(f"cannot write the output: {error.strerror}") from error
+            raise CommandError(f"cannot write the output: {error.strerror}") from error
 
 
 def _window_size() -> dict[str, int]:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
 
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import Table, say, show_whole
 from skep.cli.ssh_client import LOGIN_S, login_command, needs_answer
 from skep.installation.folder import Folder, shown
@@ -63,7 +63,7 @@ def init(path: str, logins: tuple[str, ...], name: str | None, managers: int | N
       skep init prod root@a.example.org=10.0.0.2 --https ops@example.org
     """
     if not path or (name is None and ("@" in Path(path).name or is_address(path))):
-        raise Failure("name the folder before the hosts, as in `skep init prod admin@192.0.2.11`")
+        raise CommandError("name the folder before the hosts, as in `skep init prod admin@192.0.2.11`")
     scaffold = Scaffold(Path(path), Path(os.path.realpath(path)).name if name is None else name, email, os.environ)
     if managers is None:
         managers = USUAL_MANAGERS if len(logins) >= USUAL_MANAGERS else 1
@@ -115,11 +115,11 @@ def _visited(hosts: Sequence[NewHost]) -> list[NewHost]:
         address = host.address or (str(ip_address(named)) if is_address(named) else visit.reached)
         if why := _address_doubt(address, visit, is_given=bool(host.address) or is_address(named)):
             if host.address:
-                Failure(f"warning: {login}: {why}").show()
+                CommandError(f"warning: {login}: {why}").show()
             else:
                 faults.append(Fault(f"{why}. Name the Swarm's address: {login}=ADDRESS", login))
         if visit.warning:
-            Failure(f"warning: {login}: {visit.warning}").show()
+            CommandError(f"warning: {login}: {visit.warning}").show()
         found.append(replace(host, address=address))
     if faults := faults or list(_repeated(found)):
         raise InvalidError(faults)

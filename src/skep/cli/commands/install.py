@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from skep import __version__
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import RESUME, Rebuilder
@@ -62,7 +62,7 @@ def install(
     terminal = Terminal(is_confirmed=confirmed)
     allowed = Consent(**consent)
     if (empty or at_s) and not allowed.restore:
-        raise Failure(f"{'--at' if at_s else '--start-empty'} needs --restore")
+        raise CommandError(f"{'--at' if at_s else '--start-empty'} needs --restore")
     secrets = Secrets.unlock(folder)
     settings, stacks = _read(folder, secrets)
     handover = _handover(secrets, settings, allowed)

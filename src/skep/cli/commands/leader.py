@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Refusal, unreachable
+from skep.cli.errors import CommandError, ServerRefusalError, unreachable
 from skep.cli.output import Table, age, emit, plain, show
 from skep.cli.tables import View
 
@@ -35,7 +35,7 @@ def leader(client: Client, action: str | None, form: str) -> int:
     """
     servers = client.each()
     if action and len(servers) > 1:
-        raise Failure("\n".join(["name only the server that should lead:", *map(_choice, _ask_all(servers))]))
+        raise CommandError("\n".join(["name only the server that should lead:", *map(_choice, _ask_all(servers))]))
     views = _ask_all(servers) if len(servers) > 1 else [_ask(client, takes=bool(action))]
     if _conflict(views):
         time.sleep(SETTLE_S)
@@ -44,7 +44,7 @@ def leader(client: Client, action: str | None, form: str) -> int:
     notes = [plain(note) for note in (*_notes(views), failure) if note]
     emit(views, form, lambda: [*show(table(views)), *(["", *notes] if notes else [])])
     if failure and form in {"json", "yaml"}:
-        raise Failure(failure)
+        raise CommandError(failure)
     return 1 if failure else 0
 
 
@@ -58,9 +58,9 @@ def _ask(client: Client, *, takes: bool = False, **options: float) -> View:
     client.on_stale = lambda _: None  # the table says more
     try:
         view = client.post("/v1/leader/take") if takes else client.get("/v1/leader", **options)
-    except Refusal as error:
+    except ServerRefusalError as error:
         if error.status == 404:
-            raise Failure(f"the server at {client.path} is too old for `skep leader`: upgrade it") from error
+            raise CommandError(f"the server at {client.path} is too old for `skep leader`: upgrade it") from error
         raise
     return {"url": str(client.path), **view, "error": ""}
 
@@ -69,14 +69,16 @@ def _ask_all(servers: Sequence[Client]) -> list[View]:
     def ask(server: Client) -> View:
         try:
             return _ask(server, timeout_s=ASK_S)
-        except Failure as error:
+        except CommandError as error:
             reason = str(error).removeprefix(unreachable(server.path, ""))
             return {"url": str(server.path), "role": "unreachable", "error": reason}
 
     with ThreadPoolExecutor(len(servers)) as threads:
         views = list((map if any(one.may_prompt for one in servers) else threads.map)(ask, servers))
     if all(view["error"] for view in views):
-        raise Failure("\n".join(["cannot reach any server:", *(f"  {one['url']}: {one['error']}" for one in views)]))
+        raise CommandError(
+            "\n".join(["cannot reach any server:", *(f"  {one['url']}: {one['error']}" for one in views)])
+        )
     return views
 
 

@@ -5,7 +5,7 @@ from typing import Any
 
 from skep.cli.client import Client
 from skep.cli.commands.plugins import ANSWERING, Plugin, asked, plugins_folder
-from skep.cli.errors import Failure, NoServer
+from skep.cli.errors import CommandError, NoServerError
 from skep.cli.output import Table, emit, show
 from skep.infrakit.cli import client, json_text, log
 
@@ -49,12 +49,14 @@ def leftovers(client: Client, group: str, form: str) -> None:
     faults = [f"could not ask {one.name}: {one.detail}" for one in plugins if one.state != ANSWERING]
     if not sources:
         hint = "start one with `skep plugin start`, such as instance-cloud"
-        raise Failure("\n".join([f"no instance plugin program is running in {folder}: {hint}", *faults, *NOT_ASKED]))
+        raise CommandError(
+            "\n".join([f"no instance plugin program is running in {folder}: {hint}", *faults, *NOT_ASKED])
+        )
     listed: list[dict[str, str]] = []
     for source in sources:
         try:
             listed += _resources(source)
-        except Failure as error:
+        except CommandError as error:
             faults.append(str(error))
     managed = _managed(client, plugins, needs_server=not group)  # read last, so that it has each new group
     found = [r for r in listed if group in ("", r["group"]) and (r["kind"] != "machine" or r["group"] not in managed)]
@@ -63,7 +65,7 @@ def leftovers(client: Client, group: str, form: str) -> None:
     if found or not faults:
         emit(found, form, lambda: [*show(table), "", *scope, "", *ADVICE] if found else ["Found no leftovers.", *scope])
     if faults:
-        raise Failure("\n".join(["the list is incomplete:", *faults]))
+        raise CommandError("\n".join(["the list is incomplete:", *faults]))
 
 
 def _implements(plugin: Plugin, interface: str) -> bool:
@@ -74,9 +76,9 @@ def _managed(client: Client, plugins: list[Plugin], *, needs_server: bool) -> se
     """The groups of the server and of all group plugins."""
     try:
         groups = {view["name"] for view in client.get("/v1/groups")}
-    except NoServer as error:
+    except NoServerError as error:
         if needs_server:
-            raise NoServer(f"{error}. Without a server, name the group: skep plugin leftovers GROUP") from error
+            raise NoServerError(f"{error}. Without a server, name the group: skep plugin leftovers GROUP") from error
         groups = set()
     for plugin in plugins:
         if _implements(plugin, "Group"):
@@ -98,7 +100,7 @@ def _items(plugin: Plugin, method: str, params: str, name: str) -> list[dict[str
     """The objects in one field of a call's result. Their fields are in lower case, because Go ignores case."""
     try:
         result = client.BlockingClient(plugin.name, plugin.address, log.Log()).call(method, params, LIST_S)
-    except log.Failure as error:
-        raise Failure(f"could not ask {plugin.name}: {error}") from error
+    except log.FatalError as error:
+        raise CommandError(f"could not ask {plugin.name}: {error}") from error
     items = client.field(json_text.read(result), name) or ()
     return [{field.lower(): value for field, value in item.items()} for item in items]

@@ -6,7 +6,7 @@ from typing import Any
 from skep.cli.api_requests import path_of, with_reason
 from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
-from skep.cli.commands.jobs import wait_for_runs
+from skep.cli.commands.runs import wait_for_runs
 from skep.cli.output import flush
 from skep.cli.wait import Goal, wait_for
 

@@ -5,7 +5,7 @@ from typing import Any
 
 from skep.cli.api_requests import path_of
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import INDENT, Table, emit, flush, moment, plain, say, show_whole, without_controls
 from skep.cli.polling import poll
 from skep.cli.tables import View
@@ -67,25 +67,25 @@ def maintain(client: Client, name: str, detach: bool, wait: bool, form: str, **o
     emit(round, form, lambda: [*_round_lines(round)])
     flush()
     if round["state"] == "stopped":
-        raise Failure(_stop_text(round))
+        raise CommandError(_stop_text(round))
     if round["state"] == "cancelled" and action != "cancel":
-        raise Failure(plain(f"the round was cancelled {round['cancelledBy']}"))
+        raise CommandError(plain(f"the round was cancelled {round['cancelledBy']}"))
 
 
 def _action(options: Mapping[str, Any]) -> str:
-    """One of start, resume and cancel, or "" to show the round. Raises Failure for flags that do not fit together."""
+    """One of start, resume and cancel, or "" to show the round. Raises CommandError for flags that do not fit together."""
     given = [key for key in _FLAGS if options[key] is not None and options[key] is not False and options[key] != ()]
     given = [key for key in given if key != "why" or options[key]]
     if action := next((key for key in _TAKES if key in given), ""):
         if others := [_FLAGS[key] for key in given if key not in _TAKES[action]]:
-            raise Failure(f"--{action} cannot be combined with {', '.join(others)}")
+            raise CommandError(f"--{action} cannot be combined with {', '.join(others)}")
         return action
     if options["run"] == "":
-        raise Failure("the command of --run is empty")
+        raise CommandError("the command of --run is empty")
     if options["run"] or options["reboot"] not in (None, "never"):
         return "start"
     if given:
-        raise Failure("there is nothing to do on the hosts: add --run COMMAND, or --reboot always or if-required")
+        raise CommandError("there is nothing to do on the hosts: add --run COMMAND, or --reboot always or if-required")
     return ""
 
 
@@ -100,7 +100,7 @@ def _start(client: Client, path: str, options: Mapping[str, Any], form: str) -> 
         emit(plan, form, lambda: [*_plan_lines(plan), UNCHANGED])
         flush()
         if plan["obstacles"]:
-            raise Failure("\n".join(map(plain, [f"cannot maintain {plan['cluster']}:", *plan["obstacles"]])))
+            raise CommandError("\n".join(map(plain, [f"cannot maintain {plan['cluster']}:", *plan["obstacles"]])))
         return None
     if form == "table":
         say(*_plan_lines(plan))
@@ -136,7 +136,7 @@ def _follow(client: Client, path: str, round: View) -> View:
     try:
         for current in poll(client, lambda: client.get(path), progress.say, advice, outage_s=outage_s):
             if current["id"] != round["id"]:
-                raise Failure("the round has ended, and another one has begun. For its result, see `skep events`")
+                raise CommandError("the round has ended, and another one has begun. For its result, see `skep events`")
             told = _news(round)
             round = current
             if round["state"] != "running":

@@ -9,7 +9,7 @@ from itertools import chain
 from skep.cli import tables
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.output import Table, emit, flush, plain, say, show_whole
 from skep.cli.polling import poll
 from skep.cli.tables import View
@@ -40,7 +40,7 @@ def ls(client: Client, cluster: str, form: str) -> None:
     emit(nodes, form, lambda: show_whole(tables.nodes(nodes, form == "wide")) if nodes else nothing)
     if errors:
         flush()
-        raise Failure("\n".join(map(plain, errors)))
+        raise CommandError("\n".join(map(plain, errors)))
 
 
 def drain(
@@ -87,7 +87,7 @@ def drain(
         if not force and any(effect["needsForce"] for effect in effects):
             flush()
             flags = "--move-data or --force" if any(effect.get("pinned") for effect in effects) else "--force"
-            raise Failure(f"draining node {name} needs {flags}")
+            raise CommandError(f"draining node {name} needs {flags}")
     elif detach and node["availability"] == "draining":
         emit(change, form, lambda: [f"Node {name} is draining. To see its progress, run: skep node ls"])
     else:
@@ -98,7 +98,7 @@ def drain(
             flush()
             problem = f"{plain(change['node']['detail'])}: see `skep status`"
             if not force:
-                raise Failure(problem)
+                raise CommandError(problem)
             print(f"skep: {problem}", file=sys.stderr)
 
 
@@ -122,14 +122,14 @@ def activate(client: Client, name: str, cluster: str, why: str, form: str) -> No
 def _path(name: str, action: str) -> str:
     name = name.removeprefix("node/")
     if not name or "/" in name:
-        raise Failure(f"{name!r} is not a node's hostname, ID or address. List the nodes with `skep node ls`")
+        raise CommandError(f"{name!r} is not a node's hostname, ID or address. List the nodes with `skep node ls`")
     return f"/v1/nodes/{quoted(name)}/{action}"
 
 
 def _request_drain(client: Client, name: str, body: View, repository: str, *, move_data: bool) -> View:
     """An older server refuses the fields of --move-data, so they are sent only if needed."""
     if repository and not move_data:
-        raise Failure("--to is used only with --move-data")
+        raise CommandError("--to is used only with --move-data")
     if not move_data:
         return dict(client.post(_path(name, "drain"), body))
     client.tells_waits = False  # a healthy server needs seconds for each volume
@@ -169,7 +169,7 @@ def effects_table(effects: list[View]) -> Table:
 
 
 def _wait_until_drained(client: Client, node: View, timeout_s: float) -> View:
-    """Return the drained node. Raises Failure if the drain is cancelled or the time runs out."""
+    """Return the drained node. Raises CommandError if the drain is cancelled or the time runs out."""
     name = plain(node["name"])
     progress = PlainProgress()
     advice = f"The drain continues. To cancel it, run: skep activate {name}"
@@ -180,25 +180,25 @@ def _wait_until_drained(client: Client, node: View, timeout_s: float) -> View:
     try:
         for current in chain([node], polls):
             if current is None:
-                raise Failure(f"node {name} has left the Swarm")
+                raise CommandError(f"node {name} has left the Swarm")
             state = current["availability"]
             detail = plain(current["detail"])
             if state == "drained":
                 return current
             if state != "draining":
                 why = f"{detail}. To drain it anyway, use --force" if detail else "see `skep events`"
-                raise Failure(f"node {name} is {state} again: {why}")
+                raise CommandError(f"node {name} is {state} again: {why}")
             if detail:
                 progress.say(detail)
     except KeyboardInterrupt:
         progress.say(advice)
         raise
-    raise Failure(f"node {name} is not drained after {duration_text(timeout_s)}. {advice}")
+    raise CommandError(f"node {name} is not drained after {duration_text(timeout_s)}. {advice}")
 
 
 def _read(client: Client, node: View) -> View | None:
     """Fetch the node again, if its Swarm still has it. A Swarm that does not respond is an outage."""
     found = client.get(f"/v1/nodes?cluster={quoted(node['cluster'])}")
     if found["errors"]:
-        raise Refusal(HTTPStatus.SERVICE_UNAVAILABLE, {"error": found["errors"][0]})
+        raise ServerRefusalError(HTTPStatus.SERVICE_UNAVAILABLE, {"error": found["errors"][0]})
     return next((listed for listed in found["nodes"] if listed["id"] == node["id"]), None)

@@ -2,7 +2,7 @@
 
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import emit, flush, plain
 
 SEND_S = 60.0
@@ -19,7 +19,7 @@ def test(client: Client, name: str, form: str) -> None:
       skep notify test ops
     """
     if not name.strip(".") or "/" in name:
-        raise Failure(f"{name!r} is not a receiver's name. List the receivers with `skep config check`")
+        raise CommandError(f"{name!r} is not a receiver's name. List the receivers with `skep config check`")
     answer = client.post(f"/v1/receivers/{quoted(name)}/test", None, SEND_S)
     status = plain(answer["status"])
     detail = [plain(answer["detail"])] if answer["detail"] else []
@@ -28,4 +28,4 @@ def test(client: Client, name: str, form: str) -> None:
         return
     emit(answer, form, lambda: detail)
     flush()
-    raise Failure(f"the test did not reach receiver {name}: {status}")
+    raise CommandError(f"the test did not reach receiver {name}: {status}")

@@ -11,7 +11,7 @@ from pathlib import Path
 from signal import SIGTERM
 from typing import Self
 
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import Table, emit, say, show
 from skep.infrakit.cli import client, log
 from skep.model.errors import did_you_mean
@@ -47,9 +47,9 @@ class Plugin:
         try:
             self.kinds = tuple(" ".join(interface) for interface in rpc.handshake(ASK_S)[1])
             self.state = ANSWERING
-        except client.RpcFailure:
+        except client.PluginCallError:
             self.detail = "the process is not a plugin"
-        except log.Failure as error:
+        except log.FatalError as error:
             cause = error.__cause__ or error
             if isinstance(cause, ConnectionRefusedError | FileNotFoundError):
                 self.state = STALE
@@ -73,7 +73,7 @@ def _endpoints(folder: Path) -> list[discovery.Endpoint]:
     except (FileNotFoundError, NotADirectoryError):
         return []
     except OSError as error:
-        raise Failure(f"can't read {folder}: {error.strerror}") from error
+        raise CommandError(f"can't read {folder}: {error.strerror}") from error
 
 
 def asked(folder: Path) -> list[Plugin]:
@@ -150,9 +150,9 @@ def start(names: tuple[str, ...], flags: tuple[str, ...]) -> None:
     """
     wanted = _checked(names)
     if flags and len(wanted) > 1:
-        raise Failure(f"flags can be passed to only one plugin: start {', '.join(wanted)} one by one")
+        raise CommandError(f"flags can be passed to only one plugin: start {', '.join(wanted)} one by one")
     if any(flag.partition("=")[0] == "--name" for flag in flags):
-        raise Failure("--name cannot be passed as a flag: use `skep plugin start NAME`")
+        raise CommandError("--name cannot be passed as a flag: use `skep plugin start NAME`")
     folder = plugins_folder()
     begun = [_Start(folder, name, flags) for name in wanted]
     _all([one.wait for one in begun])
@@ -177,18 +177,18 @@ def _all(acts: Iterable[Callable[[], str]]) -> None:
     for act in acts:
         try:
             say(act())
-        except Failure as error:
+        except CommandError as error:
             faults.append(str(error))
     if faults:
-        raise Failure("\n".join(faults))
+        raise CommandError("\n".join(faults))
 
 
 def _checked(names: Iterable[str]) -> tuple[str, ...]:
-    """Remove duplicate names. Raises Failure if any name is invalid."""
+    """Remove duplicate names. Raises CommandError if any name is invalid."""
     wanted = tuple(dict.fromkeys(names))
     wrong = [repr(name) for name in wanted if _is_wrong(name)]
     if wrong:
-        raise Failure(f"{', '.join(wrong)} can't be the name of a plugin")
+        raise CommandError(f"{', '.join(wrong)} can't be the name of a plugin")
     return wanted
 
 
@@ -210,7 +210,7 @@ class _Start:
         if self._before is None:
             try:
                 self._process = self._spawn(_program(name))
-            except (Failure, OSError) as error:
+            except (CommandError, OSError) as error:
                 self._fault = f"can't start {name}: {error}"
 
     def _answering(self) -> Plugin | None:
@@ -233,16 +233,16 @@ class _Start:
     def wait(self) -> str:
         """Wait until the plugin responds, and return the message to print."""
         if self._fault:
-            raise Failure(self._fault)
+            raise CommandError(self._fault)
         if self._before is not None:
             kept = ", with the flags that it was started with" if self._flags else ""
             return f"{self._name} is already running as process {self._before.pid}{kept}"
         end_s = time.monotonic() + START_S
         while not self._is_ours(self._answering()):
             if self._process.poll() is not None:
-                raise Failure(f"{self._name} exited during startup:\n{self._log_tail()}")
+                raise CommandError(f"{self._name} exited during startup:\n{self._log_tail()}")
             if time.monotonic() > end_s:
-                raise Failure(
+                raise CommandError(
                     f"{self._name} (process {self._process.pid}) did not respond within {START_S:g} s: see {self._log}"
                 )
             time.sleep(POLL_S)
@@ -269,7 +269,7 @@ def _program(name: str) -> str:
     path = os.pathsep.join((str(Path(sys.executable).parent), os.environ.get("PATH", os.defpath)))
     if found := shutil.which(program, path=path):
         return found
-    raise Failure(f"there is no program {program}")
+    raise CommandError(f"there is no program {program}")
 
 
 def _stop(folder: Path, name: str) -> str:
@@ -277,7 +277,7 @@ def _stop(folder: Path, name: str) -> str:
     if found is None:
         names = [one.name for one in _endpoints(folder) if one.is_local]
         hint = did_you_mean(name, names) or f"; there are: {', '.join(names) or 'none'}"
-        raise Failure(f"there is no plugin {name} in {folder}{hint}")
+        raise CommandError(f"there is no plugin {name} in {folder}{hint}")
     mark = _mark(found)
     found.ask()
     if found.state == STALE:
@@ -285,17 +285,17 @@ def _stop(folder: Path, name: str) -> str:
             Path(found.address).unlink()
         return f"removed the stale socket of {name}"
     if found.pid <= 0:
-        raise Failure(f"cannot identify the process that listens on {found.address}: stop it manually")
+        raise CommandError(f"cannot identify the process that listens on {found.address}: stop it manually")
     try:
         os.kill(found.pid, SIGTERM)
     except ProcessLookupError:
         pass
     except PermissionError as error:
-        raise Failure(f"cannot stop {name}: process {found.pid} belongs to another user") from error
+        raise CommandError(f"cannot stop {name}: process {found.pid} belongs to another user") from error
     end_s = time.monotonic() + STOP_S
     while _mark(found) == mark:
         if time.monotonic() > end_s:
-            raise Failure(f"{name}, process {found.pid}, is still running {STOP_S:g} s after SIGTERM")
+            raise CommandError(f"{name}, process {found.pid}, is still running {STOP_S:g} s after SIGTERM")
         time.sleep(POLL_S)
     return f"stopped {name}, process {found.pid}"
 

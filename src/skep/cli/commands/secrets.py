@@ -6,7 +6,7 @@ import sys
 import termios
 import tty
 
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import Table, emit, printing, say, show
 from skep.installation.folder import Folder, shown
 from skep.installation.secrets import STORE_KEY_BYTES, Secrets, previous_files, secret_names
@@ -37,16 +37,16 @@ def set_secret(name: str, extra: tuple[str, ...], path: str | None, replace: boo
       openssl rand -hex 24 | skep secret set db-password --replace
     """
     if extra:
-        raise Failure(
+        raise CommandError(
             "other users can read arguments: pass only the name, and the value on standard input or at the prompt"
         )
     secrets = Secrets.unlock(Folder.open(path))
     if name == STORE_KEY and secrets.folder.marker.serial:  # until then, it may become the key of an adopted store
-        raise Failure(_PROTECTED)
+        raise CommandError(_PROTECTED)
     secrets.check_name(name, replace=replace)
     value = _read_value(name, raw=raw or name == STORE_KEY)
     if name == STORE_KEY and len(value) < STORE_KEY_BYTES:
-        raise Failure(f"the key of a store has at least {STORE_KEY_BYTES} bytes")
+        raise CommandError(f"the key of a store has at least {STORE_KEY_BYTES} bytes")
     kept = secrets.put(name, value, replace=replace)
     say(f"Wrote {shown(secrets.path(name))}.", *([f"The previous file is {shown(kept)}."] if kept else []))
 
@@ -62,7 +62,7 @@ def get(name: str, path: str | None, previous: bool) -> None:
     secrets = Secrets.unlock(Folder.open(path))
     files = previous_files(secrets.folder, name)
     if previous and not files:
-        raise Failure(f"the secret {name} has no previous file")
+        raise CommandError(f"the secret {name} has no previous file")
     value = secrets.decrypt(files[-1]) if previous else secrets.get(name)
     end = b"\n" if sys.stdout.isatty() and not value.endswith(b"\n") else b""
     printing(lambda: sys.stdout.buffer.write(value + end))
@@ -92,32 +92,32 @@ def rm(name: str, path: str | None) -> None:
       skep secret rm old-token
     """
     if name == STORE_KEY:
-        raise Failure(_PROTECTED)
+        raise CommandError(_PROTECTED)
     kept = Secrets.unlock(Folder.open(path)).remove(name)
     say(f"Removed the secret {name}. Its file is now {shown(kept)}.")
 
 
 def _read_value(name: str, *, raw: bool) -> bytes:
     if sys.stdin is None:
-        raise Failure("standard input is closed")
+        raise CommandError("standard input is closed")
     try:
         value = _prompted(name) if sys.stdin.isatty() else sys.stdin.buffer.read(VALUE_BYTES_MAX + 1)
     except (OSError, termios.error) as error:
-        raise Failure("cannot read the value; nothing was changed") from error
+        raise CommandError("cannot read the value; nothing was changed") from error
     if len(value) > VALUE_BYTES_MAX:
-        raise Failure(f"a secret may have at most {VALUE_BYTES_MAX} bytes, as in a Swarm")
+        raise CommandError(f"a secret may have at most {VALUE_BYTES_MAX} bytes, as in a Swarm")
     value = value if raw else _without_line_end(value)
     if not value:  # usually from a failed command before the pipe
-        raise Failure("the value is empty; nothing was changed")
+        raise CommandError("the value is empty; nothing was changed")
     return value
 
 
 def _prompted(name: str) -> bytes:
     value = _hidden_input(f"Value of {name}: ")
     if value != _hidden_input("Repeat it: "):
-        raise Failure("the values differ; nothing was changed")
+        raise CommandError("the values differ; nothing was changed")
     if len(value) >= PROMPT_BYTES_MAX or b"\n" in value:
-        raise Failure(f"the prompt takes one short line: run `skep secret set {name} < FILE`")
+        raise CommandError(f"the prompt takes one short line: run `skep secret set {name} < FILE`")
     return value
 
 

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from skep.cli.api_requests import with_reason
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import emit, flush, plain
 from skep.cli.polling import poll, wait_ended
 from skep.cli.source_tables import PATH, PLAN_S, plan_lines, progress_text, short, state_text, status_lines
@@ -55,9 +55,9 @@ def plan(client: Client, branch: str | None, form: str) -> int:
     emit(found, form, lambda: [*plan_lines(found)])
     flush()
     if found["hold"]:
-        raise Failure(plain(f"the commit would be held: {found['hold']}"))
+        raise CommandError(plain(f"the commit would be held: {found['hold']}"))
     if failed := [f"stack/{stack['name']}" for stack in found["stacks"] if stack["action"] == "fail"]:
-        raise Failure(plain(f"the commit would fail for {', '.join(failed)}"))
+        raise CommandError(plain(f"the commit would fail for {', '.join(failed)}"))
     has_changes = any(stack["action"] in ("deploy", "remove") for stack in found["stacks"])
     return 1 if has_changes or found["needsInstall"] else 0
 
@@ -136,7 +136,7 @@ class _AwaitedCommit:
 
 
 def _wait(client: Client, has_ended: Callable[[View], bool], timeout_s: float, form: str, commit: str = "") -> None:
-    """Print the last status. Raises Failure unless it is a success of `commit`, or of any commit if that is empty."""
+    """Print the last status. Raises CommandError unless it is a success of `commit`, or of any commit if that is empty."""
     deadline_s = time.monotonic() + timeout_s
     with open_progress() as progress:
         for view in poll(client, lambda: client.get(PATH), progress.say, GOES_ON, deadline_s=deadline_s):
@@ -149,6 +149,6 @@ def _wait(client: Client, has_ended: Callable[[View], bool], timeout_s: float, f
     if not is_over:
         raise wait_ended(f"no result after {duration_text(timeout_s)}: {text}", GOES_ON)
     if is_elsewhere and view["state"] != "paused":
-        raise Failure(f"another commit has taken the place of {short(commit)}; {progress_text(view)}")
+        raise CommandError(f"another commit has taken the place of {short(commit)}; {progress_text(view)}")
     if view["state"] != "synced":
-        raise Failure(f"source {state_text(view)}\n{_ADVICE.get(view['state'], GOES_ON)}")
+        raise CommandError(f"source {state_text(view)}\n{_ADVICE.get(view['state'], GOES_ON)}")

@@ -9,7 +9,7 @@ from skep.cli.changes import report_changes, report_plans
 from skep.cli.client import Client
 from skep.cli.commands.workload_logs import print_logs
 from skep.cli.describe import fetch_advice, volumes_of
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.last_output import last_outputs
 from skep.cli.output import emit, flush, plain, say, show, show_whole
 from skep.cli.spec_files import FILES_TIMEOUT_S
@@ -182,7 +182,7 @@ def rm(
     """
     check_detach(detach, wait)
     if if_generation is not None and len(names) > 1:
-        raise Failure("--if-generation requires exactly one stack")
+        raise CommandError("--if-generation requires exactly one stack")
     condition = "" if if_generation is None else f"if_generation={if_generation}"
     paths = dict.fromkeys(path_of("stack", name) for name in names)
     if dry_run:
@@ -194,12 +194,12 @@ def rm(
         try:
             summary = {} if form in {"json", "yaml"} else {"changed": _removal_lines(client, path)}
             changes += [{**one, **summary} for one in client.delete(with_query(path, why, condition))]
-        except Refusal as refusal:
+        except ServerRefusalError as refusal:
             errors.append(str(refusal))
     if changes:
         report_changes(client, changes, wait, timeout_s, form)
     if errors:
-        raise Failure("\n".join(errors))
+        raise CommandError("\n".join(errors))
 
 
 def _removal_lines(client: Client, path: str) -> list[str]:

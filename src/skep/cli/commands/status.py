@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import skep
 from skep.cli import source_tables, tables
 from skep.cli.client import Client
-from skep.cli.errors import Failure, NoAccess, NoServer, Refusal
+from skep.cli.errors import CommandError, NoAccessError, NoServerError, ServerRefusalError
 from skep.cli.output import Table, age, emit, plain, show, soon
 from skep.cli.tables import View
 
@@ -32,20 +32,20 @@ def status(client: Client, form: str) -> None:
 def _source(client: Client) -> list[str]:
     try:
         return [source_tables.summary(client.get(source_tables.PATH))]
-    except Failure as error:
+    except CommandError as error:
         return _omitted(error, "Cannot show the source")
 
 
-def _omitted(error: Failure, heading: str) -> list[str]:
+def _omitted(error: CommandError, heading: str) -> list[str]:
     """The status is worth printing without a part. A server that lacks it answers 404, or 403 to a viewer."""
-    is_absent = isinstance(error, Refusal) and error.status in (403, 404)
+    is_absent = isinstance(error, ServerRefusalError) and error.status in (403, 404)
     return [] if is_absent else f"{heading}: {plain(str(error))}".split("\n")
 
 
 def _unmanaged(client: Client) -> list[str]:
     try:
         stacks = client.get("/v1/unmanaged-stacks")
-    except Failure as error:
+    except CommandError as error:
         return _omitted(error, "\nCannot list the stacks that run without skep")
     rows = tuple((one["name"], one["cluster"], str(one["services"]), one["command"]) for one in stacks)
     lines = Table(("STACK", "CLUSTER", "SERVICES", "COMMAND"), rows).lines()
@@ -121,9 +121,9 @@ def version(client: Client, form: str) -> None:
     """
     try:
         server = client.get("/v1/status")["server"]["version"]
-    except NoServer:
+    except NoServerError:
         server = ""
-    except NoAccess as error:
+    except NoAccessError as error:
         error.show()
         server = ""
     rows = (("client", skep.__version__), ("server", server))

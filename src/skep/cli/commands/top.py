@@ -5,7 +5,7 @@ import sys
 from shutil import get_terminal_size
 
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.output import emit, say
 from skep.cli.top.screen import complete_frame
 from skep.cli.top.session import Session
@@ -32,9 +32,11 @@ def top(client: Client, once: bool, form: str) -> None:
     """
     try:
         _show(client, once, form)
-    except Refusal as error:
+    except ServerRefusalError as error:
         if error.status == 404:
-            raise Failure(f"the server at {client.path} is too old for `skep top`: upgrade and restart it") from error
+            raise CommandError(
+                f"the server at {client.path} is too old for `skep top`: upgrade and restart it"
+            ) from error
         raise
 
 

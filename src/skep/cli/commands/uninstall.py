@@ -8,7 +8,7 @@ from pathlib import Path
 
 from skep.cli.api_requests import path_of
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.find_server import installed_servers
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.output import say
@@ -34,7 +34,7 @@ def uninstall(
       skep uninstall --yes --backup ~/prod.db
     """
     if no_backup and backup is not None:
-        raise Failure("--backup and --no-backup cannot be combined")
+        raise CommandError("--backup and --no-backup cannot be combined")
     folder = Folder.open(path)
     name = folder.marker.name
     file = None if no_backup else _backup_file(folder, backup)
@@ -57,11 +57,11 @@ def _backup_file(folder: Folder, given: str | None) -> Path:
     usual = f"skep-{folder.marker.name}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.db"
     file = home_folder("--backup") / usual if given is None else absolute(given)
     if os.path.lexists(file):
-        raise Failure(f"{file} exists: name a new file with --backup")
+        raise CommandError(f"{file} exists: name a new file with --backup")
     if not os.access(file.parent, os.W_OK):
-        raise Failure(f"can't write into {file.parent}: name another file with --backup")
+        raise CommandError(f"can't write into {file.parent}: name another file with --backup")
     if file.resolve().is_relative_to(folder.path):
-        raise Failure(f"the backup holds secrets, and could be committed: name a --backup outside {folder.path}")
+        raise CommandError(f"the backup holds secrets, and could be committed: name a --backup outside {folder.path}")
     return file
 
 
@@ -75,7 +75,7 @@ def open_work(client: Client, cluster: str) -> list[str]:
         ]
         if client.get(f"{path_of('cluster', cluster)}/maintenance")["state"] in ("running", "stopped"):
             work.append(f"a patch round has not ended: see `skep maintain {cluster}`")
-    except Failure as error:
-        if not (isinstance(error, Refusal) and error.status == 404):
+    except CommandError as error:
+        if not (isinstance(error, ServerRefusalError) and error.status == 404):
             work.append(f"cannot tell whether a transfer or a patch round is running: {error}")
     return work

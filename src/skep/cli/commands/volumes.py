@@ -2,7 +2,7 @@
 
 from skep.cli.api_requests import quoted, volume_path
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import emit, flush, plain, show_whole
 from skep.cli.question import ask, can_ask
 from skep.cli.tables import View
@@ -32,7 +32,7 @@ def ls(client: Client, cluster: str, form: str) -> None:
     emit(volumes, form, lambda: volume_lines(volumes, show_whole) if volumes else nothing)
     if errors:
         flush()
-        raise Failure("\n".join(map(plain, errors)))
+        raise CommandError("\n".join(map(plain, errors)))
 
 
 def pin(client: Client, name: str, node: str, cluster: str, why: str, dry_run: bool, force: bool, form: str) -> None:
@@ -55,7 +55,7 @@ def pin(client: Client, name: str, node: str, cluster: str, why: str, dry_run: b
     done = f"Volume {name} is {state} to node {change['node']}."
     _show(change, form, "Nothing was changed." if dry_run and change["steps"] else done)
     if dry_run and change["losses"] and not force:
-        raise Failure(f"pinning volume {name} to node {change['node']} needs --force")
+        raise CommandError(f"pinning volume {name} to node {change['node']} needs --force")
 
 
 def rm(
@@ -97,11 +97,11 @@ def rm(
     done = f"T{data[1:]} is given up."
     _show(change, form, "Nothing was changed." if is_plan else "" if change["error"] else done)
     if change["error"]:
-        raise Failure(plain(change["error"]))
+        raise CommandError(plain(change["error"]))
     if is_plan and change["losses"] and not (force or node):
-        raise Failure(f"a service mounts volume {name}. Remove the service first, or use --force")
+        raise CommandError(f"a service mounts volume {name}. Remove the service first, or use --force")
     if is_plan and not dry_run:
-        raise Failure(f"to give {data} up, add {'--force' if change['losses'] else '--yes'}")
+        raise CommandError(f"to give {data} up, add {'--force' if change['losses'] else '--yes'}")
 
 
 def _show(change: View, form: str, end: str) -> None:

@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping, Sequence
 
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.keys import key_named, similar_name, validate_key
 from skep.cli.spec_files import STACK_START, read_specs
 from skep.cli.stack_files import StackFlags
@@ -53,7 +53,7 @@ def _goals(views: Mapping[str, View], keys: tuple[str, ...], gone: bool) -> list
     if missing:
         hints = (similar_name(views.values(), key) for key in missing)
         hint = next(filter(None, hints), "; to wait for a deletion, add --gone")
-        raise Failure(f"there is no {', no '.join(missing)}{hint}")
+        raise CommandError(f"there is no {', no '.join(missing)}{hint}")
     return [Goal(key, _awaited_generation(views[key]), gone=views[key]["removed"]) for key in named]
 
 

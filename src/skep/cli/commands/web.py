@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from skep.cli.client import TIMEOUT_S, Client
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.output import emit, flush
 
 REDIRECT_FILE = "web-open.html"
@@ -37,13 +37,13 @@ def open_page(client: Client, viewer: bool, user: str | None, rotate: bool, prin
     client = _on_socket(client)
     remote_uid, login = client.remote_user() or (None, [])
     if login and user and not (user == "any" or user.isdecimal()):
-        raise Failure(f"the users of {client.path} are not known here: pass a user ID or `any` to --user")
+        raise CommandError(f"the users of {client.path} are not known here: pass a user ID or `any` to --user")
     uid = _uid_of(user) if user else None if viewer else _login_uid() if remote_uid is None else remote_uid
     try:
         link = client.post("/v1/web/link", {"role": "viewer" if viewer else "admin", "uid": uid, "rotate": rotate})
-    except Refusal as error:
+    except ServerRefusalError as error:
         if error.status == 404:
-            raise Failure("the running server is too old for the web page: restart `skep serve`") from error
+            raise CommandError("the running server is too old for the web page: restart `skep serve`") from error
         raise
     emit(link, form, lambda: [link["url"]])
     flush()
@@ -71,11 +71,11 @@ def _on_socket(client: Client) -> Client:
         try:
             if server.is_local or server.remote_user():
                 return server
-        except Failure as error:
+        except CommandError as error:
             failures.append(str(error))
     if failures:
-        raise Failure("\n".join(failures))
-    raise Failure(
+        raise CommandError("\n".join(failures))
+    raise CommandError(
         "`skep open` needs the server's socket: use --server ssh://USER@HOST, or --socket on the server's host. "
         f"From here, import a certificate from `skep certs export` into your browser, and open {client.path}/"
     )
@@ -89,7 +89,7 @@ def _uid_of(user: str) -> int | None:
     try:
         return pwd.getpwnam(user).pw_uid
     except KeyError:
-        raise Failure(f"this host has no user {user!r}: pass a user name, a user ID or `any` to --user") from None
+        raise CommandError(f"this host has no user {user!r}: pass a user name, a user ID or `any` to --user") from None
 
 
 def _login_uid() -> int:
@@ -111,11 +111,11 @@ def _open_through_tunnel(url: str, login: list[str]) -> None:
         subprocess.Popen([*command, "echo skep-tunnel; cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as ssh,
     ):
         if not any(line.endswith(b"skep-tunnel\n") for line in ssh.stdout or ()):
-            raise Failure(f"ssh cannot open a tunnel at {address}. If one is open already, use the link above")
+            raise CommandError(f"ssh cannot open a tunnel at {address}. If one is open already, use the link above")
         sys.stderr.write(f"The link works through a tunnel to {login[-1]}. Press Ctrl-C to close it.\n")
         _open_browser(url, Path(folder))
         ssh.wait()
-    raise Failure(f"the tunnel to {login[-1]} has ended: run `skep open` again")
+    raise CommandError(f"the tunnel to {login[-1]} has ended: run `skep open` again")
 
 
 def _has_browser() -> bool:

@@ -11,7 +11,7 @@ from typing import Any, TextIO
 
 from skep.cli.api_requests import path_of
 from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
-from skep.cli.errors import Failure, NoServer, Refusal
+from skep.cli.errors import CommandError, NoServerError, ServerRefusalError
 from skep.cli.event_stream import EventStream
 from skep.cli.output import RESET, is_colourful, plain, printing, without_controls
 
@@ -57,7 +57,7 @@ def print_logs(
 ) -> int:
     """Print the log stream at the API path, and return the exit code. Messages refer to its source as `name`."""
     if previous and follow:
-        raise Failure("--previous and --follow cannot be combined")
+        raise CommandError("--previous and --follow cannot be combined")
     at_ns, ago_s = since
     now_ns = time.time_ns()
     since_ns = max(0, at_ns) if ago_s is None else now_ns - int(min(ago_s * 1e9, now_ns))
@@ -117,16 +117,18 @@ def _resuming(stream: EventStream, follow: bool) -> Iterator[tuple[str, Any]]:
                 yield kind, data
             if stream.closed:
                 raise BrokenPipeError
-            raise Failure("the server stopped before the end of the output")
-        except Failure as error:
-            is_permanent = isinstance(error, Refusal) and error.status < 500
-            may_start = is_outage(error) and not isinstance(error, NoServer) and time.monotonic() < start_by_s
+            raise CommandError("the server stopped before the end of the output")
+        except CommandError as error:
+            is_permanent = isinstance(error, ServerRefusalError) and error.status < 500
+            may_start = is_outage(error) and not isinstance(error, NoServerError) and time.monotonic() < start_by_s
             is_spent = failures >= RECONNECTS_MAX and not follow
             if not (started or may_start) or stream.closed or is_permanent or is_spent:
                 raise
             failures += 1
             if failures == 2:  # the first attempt is silent: the server disconnects a reader that pauses, like `less`
-                _notify(f"{error if isinstance(error, Refusal) else 'lost the connection to the server'}; reconnecting")
+                _notify(
+                    f"{error if isinstance(error, ServerRefusalError) else 'lost the connection to the server'}; reconnecting"
+                )
             time.sleep(RECONNECT_S)
 
 

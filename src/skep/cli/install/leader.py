@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from skep.cli.client import Client, is_outage
 from skep.cli.command_table import WAIT_S
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.find_server import installed_servers
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import Rebuilder
@@ -71,7 +71,7 @@ class ApiLeader:
                 self.machines.check_names(client, known)
             if client:
                 groups = self.machines.plan(client, skipped)
-        except Failure as error:
+        except CommandError as error:
             if is_final and not is_outage(error):
                 raise
         repositories = plan_repositories(client, self.settings, may_create=not self.rebuilder)
@@ -96,7 +96,7 @@ class ApiLeader:
         try:
             record = [] if is_recorded(client, self.build) else ["record the servers of an interrupted install"]
             return [*record, *self.machines.late(client)]
-        except Failure as error:
+        except CommandError as error:
             return [f"The state of the servers and groups could not be read: {plain(str(error))}"]
 
     def announce(self, servers: Sequence[SshTarget]) -> None:
@@ -139,11 +139,11 @@ class ApiLeader:
             failures += self._deliver_content(client, require_lock)
         try:
             self.handover.finish(client, expect, self.stacks, is_delivered=not failures)
-        except Failure as error:
+        except CommandError as error:
             failures.append(str(error))
         failures += self.machines.unready(client, skipped)
         if failures:
-            raise Failure("\n".join(failures))
+            raise CommandError("\n".join(failures))
 
     def _deliver_content(self, client: Client, require_lock: Callable[[], None]) -> list[str]:
         """A stack may serve a repository. So one that did not open is tried again, before the stacks that use it."""
@@ -182,6 +182,6 @@ class ApiLeader:
                 skipped=skipped,
                 require_lock=require_lock,
             )
-        except Failure as error:
+        except CommandError as error:
             return [str(error)]
         return []

@@ -8,7 +8,7 @@ from typing import Any
 from skep.cli.api_requests import quoted
 from skep.cli.changes import details
 from skep.cli.client import NOTICE_S, Client
-from skep.cli.errors import Failure, NoServer
+from skep.cli.errors import CommandError, NoServerError
 from skep.cli.output import INDENT, plain
 from skep.cli.polling import poll
 from skep.cli.spec_files import File, post_files
@@ -65,14 +65,14 @@ class Machines:
             )
 
         if self._adopt and not nodes and listed["errors"]:
-            raise NoServer(plain("; ".join(listed["errors"])))
+            raise NoServerError(plain("; ".join(listed["errors"])))
 
     def await_names(self, client: Client, known: Collection[str]) -> None:
-        """Like `check_names`, but waits for the server. Raises Failure unless the names were seen."""
+        """Like `check_names`, but waits for the server. Raises CommandError unless the names were seen."""
         try:
             next(self._poll(client, lambda: self.check_names(client, known), OUTAGE_S))
-        except Failure as error:
-            raise Failure(
+        except CommandError as error:
+            raise CommandError(
                 f"cannot compare the adopted store's names with the folder's, so the folder was not applied: {error}\n"
                 "Run `skep install --adopt` again."
             ) from error
@@ -83,7 +83,7 @@ class Machines:
         return [line for plan in plans if plan["change"] != "unchanged" or plan["actions"] for line in _lines(plan)]
 
     def apply(self, client: Client, skipped: Collection[str], staying: Collection[str]) -> None:
-        """Raises Failure unless all hosts but the `skipped` were seen in their places."""
+        """Raises CommandError unless all hosts but the `skipped` were seen in their places."""
 
         def send() -> Any:
             files = self._files(client, skipped, staying)
@@ -94,7 +94,7 @@ class Machines:
             for note in change["notes"] if change["change"] != "unchanged" else ():
                 self._tell(change["key"], note)
         if faults := self._wait(client, goals(changes), skipped):
-            raise Failure(
+            raise CommandError(
                 "\n".join([*faults, "The server keeps trying. Mend the cause, and run `skep install` again."])
             )
 
@@ -105,7 +105,7 @@ class Machines:
             keys = [str(group.key) for group in self._groups]
             late = [Goal(key, 0) for key in keys if not (key in views and views[key]["converged"])]
             return self._wait(client, late, skipped) if late else []
-        except Failure as error:
+        except CommandError as error:
             return [str(error)]
 
     def late(self, client: Client) -> list[str]:
@@ -137,7 +137,7 @@ class Machines:
             for goal in wanted:
                 view = views.get(goal.key)
                 if view is None:
-                    raise Failure(f"{goal.key} has been deleted meanwhile. Run `skep install` again")
+                    raise CommandError(f"{goal.key} has been deleted meanwhile. Run `skep install` again")
                 self._show(view, skipped)
                 if not (judge(goal, view, now_s - began_s).done or _lacks_only(view, skipped)):
                     late.append(view)

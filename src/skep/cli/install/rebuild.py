@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 from skep.cli.client import Client
 from skep.cli.command_table import WAIT_S
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.install.repositories import DELIVERY_S, deliver_repositories
 from skep.cli.install.servers import pause_site
 from skep.cli.install.stacks import deliver_stacks, files_of
@@ -61,7 +61,7 @@ class Rebuilder:
         self.is_paused = False
         self._told: Collection[str] = ()
         if unknown := [f"{name}{did_you_mean(name, self._covered)}" for name in empty if name not in self._covered]:
-            raise Failure(
+            raise CommandError(
                 "\n".join(f"--start-empty: no volume with a backup policy is named {text}" for text in unknown)
             )
 
@@ -99,7 +99,7 @@ class Rebuilder:
     def deliver(
         self, client: Client, require_lock: Callable[[], None], told: Collection[str] = (), **options: bool
     ) -> None:
-        """Raises Failure unless all stacks were seen ready. Those that serve a repository come back first."""
+        """Raises CommandError unless all stacks were seen ready. Those that serve a repository come back first."""
         used = {cover.repository for cover in self._covers}
         left = {spec.name for spec in self._specs}
         servers = {name: serving(self._settings.repositories[name], self._specs) for name in used}
@@ -127,13 +127,13 @@ class Rebuilder:
                 )
                 left = left - due
             next(poll(client, lambda: client.post(f"{PATH}/finish"), say))
-        except Failure as error:
-            raise Failure(f"{error}\n{_REPEAT}") from error
+        except CommandError as error:
+            raise CommandError(f"{error}\n{_REPEAT}") from error
 
     def _require_open(self, errors: Mapping[str, str]) -> None:
         if errors:
             volumes = {cover.volume for cover in self._covers if cover.repository in errors}
-            raise Failure("\n".join([*sorted({*errors.values()}), without_data(volumes)]))
+            raise CommandError("\n".join([*sorted({*errors.values()}), without_data(volumes)]))
 
     def _prepare(self, client: Client, stacks: Collection[str]) -> None:
         body = {

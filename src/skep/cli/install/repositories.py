@@ -3,7 +3,7 @@
 from base64 import b64encode
 
 from skep.cli.client import Client, is_outage
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import plain, say
 from skep.cli.polling import poll
 from skep.installation.server_settings import FolderSettings
@@ -35,7 +35,7 @@ def plan_repositories(client: Client | None, settings: FolderSettings, *, may_cr
     if client:
         try:
             changes = {planned["name"]: planned["change"] for planned in client.post(f"{PATH}/plan", _body(settings))}
-        except Failure as error:
+        except CommandError as error:
             if is_outage(error):  # A server that is still to be adopted refuses the request.
                 doubts.append(f"The repositories could not be compared with the server's: {plain(str(error))}")
     texts = _PLANNED if may_create else _PLANNED | _ONLY_OPENED
@@ -49,7 +49,7 @@ def deliver_repositories(client: Client, settings: FolderSettings, *, may_create
     body = {**_body(settings), "mayCreate": may_create}
     try:
         results = next(poll(client, lambda: client.post(PATH, body, timeout_s), say))
-    except Failure as error:
+    except CommandError as error:
         return dict.fromkeys(settings.repositories or [""], f"cannot deliver the secrets of the repositories: {error}")
     for result in results:
         subject = f"repository {result['name']}"

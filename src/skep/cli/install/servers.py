@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import say
 from skep.cli.polling import poll
 
@@ -18,7 +18,7 @@ ANNOUNCE_S = 4.0
 
 def announce_install(client: Client) -> None:
     """Keep the servers' restarts from becoming problems. A failure is ignored, because a repair needs no leader."""
-    with suppress(Failure):
+    with suppress(CommandError):
         client.post("/v1/installation/announce", timeout_s=ANNOUNCE_S)
 
 

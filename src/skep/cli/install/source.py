@@ -14,7 +14,7 @@ from pathlib import Path
 
 from skep.cli.client import Client
 from skep.cli.command_table import WAIT_S
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.install.machines import WHY
 from skep.cli.install.servers import RESUME_SOURCE, SERVERS_PATH
 from skep.cli.output import INDENT, plain, say
@@ -46,7 +46,7 @@ def source_of(client: Client) -> View | None:
     """None if the server has no source, or is too old for one."""
     try:
         return dict(client.get(PATH))
-    except Refusal as refusal:
+    except ServerRefusalError as refusal:
         if refusal.status != HTTPStatus.NOT_FOUND:
             raise
         return None
@@ -97,7 +97,7 @@ class Handover:
             if client and view and (view["hasSynced"] or view["paused"]):
                 return self._compare(client, view, stacks)
             return SourcePlan([self._start(self.options), *self._warnings()], has_work=True)
-        except Failure as error:
+        except CommandError as error:
             cause = f"The source's state cannot be read, and no stack is deployed until it can: {plain(str(error))}"
             return SourcePlan([cause] if self.options else [], has_work=bool(self.options), is_settled=False)
 
@@ -137,25 +137,27 @@ class Handover:
             next(poll(client, lambda: client.post(f"{PATH}/pause", {"why": "the site has a new Swarm"}), say))
 
     def hold(self, client: Client, expect: Expect) -> None:
-        """Afterwards the source either `has_stacks`, or waits for `finish`. Raises Failure if that is unknown."""
+        """Afterwards the source either `has_stacks`, or waits for `finish`. Raises CommandError if that is unknown."""
         try:
             view = self._look(client)
-        except Failure as error:
+        except CommandError as error:
             expect({})
-            raise Failure(f"no stack or repository was changed: the source's state cannot be read: {error}") from error
+            raise CommandError(
+                f"no stack or repository was changed: the source's state cannot be read: {error}"
+            ) from error
         if bool(view) != bool(self.options):
-            raise Failure(f"no stack was deployed, because {_OLD_LEADER}")
+            raise CommandError(f"no stack was deployed, because {_OLD_LEADER}")
         if not self.has_stacks:
             expect({})
             if view:
                 self._look(client)  # its first sync may have come in between
 
     def finish(self, client: Client, expect: Expect, stacks: Sequence[FolderStack], *, is_delivered: bool) -> None:
-        """Raises Failure unless the source is paused, or the leader was seen to read its branch."""
+        """Raises CommandError unless the source is paused, or the leader was seen to read its branch."""
         if not self.options:
             return
         if (view := self._look(client)) is None:
-            raise Failure(_OLD_LEADER)
+            raise CommandError(_OLD_LEADER)
         if view["paused"]:
             expect(self.setup)
             advice = "Leave it so while the old site runs. " if self.is_new else ""
@@ -169,7 +171,7 @@ class Handover:
             expect(self.setup)
             seen = self._await_first_sync(client)
         else:
-            raise Failure("the source starts once an install has delivered all repositories and stacks")
+            raise CommandError("the source starts once an install has delivered all repositories and stacks")
         say(f"The source deploys the stacks. Its branch is at {short(seen['commit']['id'])}: see `skep source status`.")
         say(*(f"warning: the branch has another {name}. Push this one, or pull" for name in seen["needsInstall"]))
 
@@ -186,15 +188,15 @@ class Handover:
                 return view
             if view["state"] != SourceState.SYNCING:
                 break
-        raise Failure(f"the source has not synced yet: {state_text(view)}. See `skep source status`")
+        raise CommandError(f"the source has not synced yet: {state_text(view)}. See `skep source status`")
 
 
 def _read_branch(client: Client, advice: str) -> View:
     """The source's plan, which changes nothing and retries no failed commit."""
     try:
         return dict(next(poll(client, lambda: client.post(f"{PATH}/plan", {}, PLAN_S), say, outage_s=RETRY_S)))
-    except Failure as error:
-        raise Failure(f"the servers cannot read the source: {error}\n{advice}") from error
+    except CommandError as error:
+        raise CommandError(f"the servers cannot read the source: {error}\n{advice}") from error
 
 
 def _require_same(plan: View, stacks: Sequence[FolderStack]) -> None:
@@ -207,4 +209,4 @@ def _require_same(plan: View, stacks: Sequence[FolderStack]) -> None:
     if causes:
         heading = f"the source was not started, because commit {short(plan['commit']['id'])} differs from this folder:"
         lines = (INDENT + plain(f"stack/{name}: {causes[name]}") for name in sorted(causes))
-        raise Failure("\n".join([heading, *lines, f"Push all their files, or pull the branch, and {_AGAIN}."]))
+        raise CommandError("\n".join([heading, *lines, f"Push all their files, or pull the branch, and {_AGAIN}."]))

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.install.machines import WHY
 from skep.cli.output import INDENT, plain
 from skep.cli.polling import poll
@@ -127,10 +127,10 @@ def _options(adopt: bool, no_backup: bool) -> dict[str, bool]:
 def _send(client: Client, route: str, stacks: Sequence[FolderStack], **body: Any) -> Any:
     try:
         return client.post(f"{route}?large=true", {"files": files_of(stacks), **body}, FILES_TIMEOUT_S)
-    except Refusal as refusal:
+    except ServerRefusalError as refusal:
         if not refusal.faults:
             raise
-        raise Failure(located(refusal, {stack.file: stack.stack for stack in stacks})) from refusal
+        raise CommandError(located(refusal, {stack.file: stack.stack for stack in stacks})) from refusal
 
 
 # --- The plan
@@ -144,7 +144,7 @@ def plan_stacks(
         return _uncompared(stacks, adopt, "")
     try:
         found = _Comparison(client, stacks)
-    except Failure as error:
+    except CommandError as error:
         return _uncompared(stacks, adopt, str(error))
     needs = needs_of(found.specs)
     lines = []
@@ -177,15 +177,15 @@ def _changes(client: Client, name: str, needed: Sequence[FolderStack], options: 
     """The request has the needed stacks too, because their networks may not exist yet."""
     try:
         plans = _send(client, "/v1/plan", needed, **options, cachedImages=True)
-    except Failure as error:
+    except CommandError as error:
         return _obstacles(error)
     return _effects(next(plan for plan in plans if plan["key"] == f"stack/{name}"))
 
 
-def _obstacles(error: Failure) -> list[str]:
+def _obstacles(error: CommandError) -> list[str]:
     """A policy's repository is no obstacle: the folder was seen to have it, and the servers get it first."""
     faults = str(error).splitlines()
-    if isinstance(refusal := error.__cause__, Refusal) and refusal.faults:
+    if isinstance(refusal := error.__cause__, ServerRefusalError) and refusal.faults:
         paths = (fault["path"] for fault in refusal.body["faults"])
         faults = [line for line, path in zip(faults, paths, strict=False) if not path.endswith("x-skep.backup.to")]
     if faults:
@@ -240,7 +240,7 @@ def deliver_stacks(
         after = deploys.patiently(lambda: _Comparison(client, stacks, skipped)) if found.due else found
         _print(note for note in after.notes() if note not in told)
     if failures := [*deploys.failures, *found.abandoned()]:
-        raise Failure("\n".join(failures))
+        raise CommandError("\n".join(failures))
 
 
 class _Deploys:
@@ -261,7 +261,7 @@ class _Deploys:
     def noting_failure(self, heading: str) -> Iterator[None]:
         try:
             yield
-        except Failure as error:
+        except CommandError as error:
             self.failures.append(f"{heading}{error}")
 
     def start(self, stacks: Sequence[FolderStack], *, shows_effects: bool) -> dict[str, Goal]:

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import flush, plain, say, without_controls
 from skep.cli.question import ask
 
@@ -34,7 +34,7 @@ class Terminal:
         if self._is_confirmed:
             return
         if sys.stdin is None or not sys.stdin.isatty():
-            raise Failure(f"{otherwise}: there is no terminal to ask on. To go ahead, add --yes")
+            raise CommandError(f"{otherwise}: there is no terminal to ask on. To go ahead, add --yes")
         ask(otherwise)
         self._began_s = time.monotonic()
 

@@ -11,7 +11,7 @@ from typing import Any
 from skep.cli.api_requests import path_of
 from skep.cli.client import NO_LEADER, Client
 from skep.cli.describe import description, failure_output
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.event_stream import EventStream
 from skep.cli.output import plain
 from skep.cli.tables import engines
@@ -52,7 +52,7 @@ class Feed:
         self._page_changed = threading.Event()
 
     def start(self) -> None:
-        """Wait for the first snapshot. Raises Failure if the server does not send it."""
+        """Wait for the first snapshot. Raises CommandError if the server does not send it."""
         for work in (self._follow_overview, self._follow_events, self._refresh_description):
             threading.Thread(target=self._repeat, args=(work,), daemon=True).start()
         self._started.wait()
@@ -108,8 +108,8 @@ class Feed:
                 self._started.set()
                 self._notify()
             else:
-                raise Failure(f"the server at {self._client.path} has stopped, or another server has taken over")
-        except Failure as error:
+                raise CommandError(f"the server at {self._client.path} has stopped, or another server has taken over")
+        except CommandError as error:
             if not self._started.is_set():
                 raise
             if not self._outage:
@@ -141,7 +141,7 @@ class Feed:
 
     def _follow_events(self) -> None:
         """Past events are loaded at once. A stream sends the oldest first, which would pass for the newest."""
-        with suppress(Failure):  # the overview's thread reports outages
+        with suppress(CommandError):  # the overview's thread reports outages
             past = self._client.get("/v1/events")
             self._events = deque(map(sanitize, past), maxlen=EVENTS_KEPT)
             self._notify()
@@ -162,7 +162,7 @@ class Feed:
             return
         try:
             lines = self._description(*subject, width)
-        except Failure as error:
+        except CommandError as error:
             lines = [plain(str(error))]
         self._descriptions = {subject: tuple(lines)}
         self._notify()

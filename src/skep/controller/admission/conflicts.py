@@ -218,7 +218,7 @@ class ConflictCheck:
     async def _is_swarm(self, cluster: str) -> bool:
         if not cluster or not self._static.has(cluster):
             return bool(cluster)
-        return (await self._static.sight(cluster)).kind is ClusterKind.SWARM
+        return (await self._static.snapshot(cluster)).kind is ClusterKind.SWARM
 
 
 def _groups(documents: Iterable[SpecDocument]) -> Iterator[GroupSpec]:

@@ -42,7 +42,7 @@ class ClusterKinds:
         if not self._static.has(cluster):
             return ClusterKind.SWARM if cluster in formed else ClusterKind.UNKNOWN
         known = self._static.known(cluster).kind
-        return (await self._static.sight(cluster)).kind if known is ClusterKind.UNKNOWN else known
+        return (await self._static.snapshot(cluster)).kind if known is ClusterKind.UNKNOWN else known
 
 
 class Validator:

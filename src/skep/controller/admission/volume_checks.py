@@ -262,7 +262,7 @@ class VolumeChecks:
         return [(one, read[name]) for one, name in zip(requests, names, strict=True)]
 
     async def _read(self, name: str, stored: Mapping[str, WorkloadSpec], volumes: Collection[str]) -> _Cluster:
-        if self.static.has(name) and (sight := await self.static.sight(name)).kind in CONTAINERS:
+        if self.static.has(name) and (sight := await self.static.snapshot(name)).kind in CONTAINERS:
             why = "a classic Swarm runs no jobs" if sight.kind is ClusterKind.CLASSIC else ""
             return _Cluster(name, False, stored, engines=len(sight.engines), no_backups=why)
         pins_volumes = name not in self.pins.shared

@@ -14,16 +14,16 @@ from skep.controller.backups.places import Places
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.repository.backups import TransferProgress, TransferRecords
 from skep.controller.repository.events import EventLog
-from skep.controller.repository.transfers import Progress, TransferRecords
 from skep.model.errors import NotReadyError, RejectedError, UnavailableError
 from skep.model.restic import JobState
 from skep.model.spec import Key, Kind
-from skep.model.transfers import Step, StoredJob, StoredTransfer, Transfer
+from skep.model.transfers import StoredJob, StoredTransfer, Transfer, TransferStep
 from skep.planner.backups import orders, steps
 from skep.planner.backups.records import noted
 from skep.planner.backups.reports import end_event
-from skep.planner.backups.steps import Facts, Wait
+from skep.planner.backups.steps import TransferFacts, Wait
 from skep.ports import Clock
 from skep.system.logs import log
 
@@ -38,7 +38,7 @@ class _Work(JobWork[StoredTransfer]):
     sight_s: float = -math.inf
 
 
-class Driver:
+class TransferDriver:
     """`wake` has a workload reconciled."""
 
     def __init__(
@@ -106,7 +106,7 @@ class Driver:
 
     async def _after_error(self, work: _Work, error: str) -> float:
         if work.stored.transfer.is_active:
-            await self._decide(work.stored, work, Facts(0.0, error=error))
+            await self._decide(work.stored, work, TransferFacts(0.0, error=error))
         return work.pause_s(has_failed=True)
 
     async def _turn(self, stored: StoredTransfer, work: _Work) -> None:
@@ -114,15 +114,15 @@ class Driver:
         await self._places.marks.recall(transfer.cluster)
         if self._records.document(transfer.cluster, transfer.volume).named(transfer.id) != stored:
             return
-        if transfer.is_active and transfer.step is not Step.DONE and not await self._has_cluster(transfer):
+        if transfer.is_active and transfer.step is not TransferStep.DONE and not await self._has_cluster(transfer):
             await self._abandon(transfer, f"cluster {transfer.cluster} no longer exists")
             return
-        if not transfer.is_active or transfer.step is Step.DONE:
+        if not transfer.is_active or transfer.step is TransferStep.DONE:
             stored = await self._sweep(stored, work)
         if not transfer.is_active:
             return
         await self._places.marks.set_due(stored)
-        for cargo in stored.cargo:
+        for cargo in stored.items:
             document = self._records.document(transfer.cluster, cargo.volume)
             if noted(stored, cargo, document) != document:
                 await self._records.change(transfer.cluster, cargo.volume, partial(noted, stored, cargo))
@@ -133,35 +133,35 @@ class Driver:
             await self._act(stored, work, facts)
             await self._sweep(stored, work)
 
-    async def _prepare_stop(self, stored: StoredTransfer, work: _Work, facts: Facts) -> Facts:
+    async def _prepare_stop(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> TransferFacts:
         """This takes time, so the users are observed again."""
         self._records.show(stored.transfer, _progress(stored, steps.PREPARE_STOP, {}))
-        check = await self._places.stops.prepare(stored, facts.sight or await self._places.sight(stored))
+        check = await self._places.stops.prepare(stored, facts.observed or await self._places.observe(stored))
         return replace(await self._observe(stored, work), stop_check=check)
 
     async def _has_cluster(self, transfer: Transfer) -> bool:
         return transfer.cluster in await self._places.clusters.names()
 
-    async def _observe(self, stored: StoredTransfer, work: _Work) -> Facts:
+    async def _observe(self, stored: StoredTransfer, work: _Work) -> TransferFacts:
         jobs = {
             job.name: work.refused.get(job.name) or await self._jobs.watch(orders.order_of(stored, job))
             for job in stored.jobs
         }
         work.note_bytes(jobs.values())
         is_running = bool(jobs) and all(one and not one.outcome for one in jobs.values())
-        if not steps.needs_sight(stored) or (is_running and work.since(work.sight_s) < SIGHT_S):
-            return Facts(0.0, jobs=jobs)
+        if not steps.needs_observation(stored) or (is_running and work.since(work.sight_s) < SIGHT_S):
+            return TransferFacts(0.0, jobs=jobs)
         work.sight_s = self._clock.monotonic_s()
-        return Facts(0.0, jobs=jobs, sight=await self._places.sight(stored))
+        return TransferFacts(0.0, jobs=jobs, observed=await self._places.observe(stored))
 
-    def _completed(self, stored: StoredTransfer, work: _Work, facts: Facts) -> Facts:
+    def _completed(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> TransferFacts:
         others = [one for one in self._records.unfinished() if one.transfer != stored.transfer]
         idle_s = work.idle_s
         term = self._records.term
         new = [other.repository for other in self._records.reservations() if other.creates_repository]
         return replace(facts, now_s=self._clock.wall_s(), term=term, idle_s=idle_s, others=others, being_created=new)
 
-    async def _decide(self, stored: StoredTransfer, work: _Work, facts: Facts) -> bool:
+    async def _decide(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> bool:
         """Store the next state. Returns True if there is none yet, so that the present one is to be carried out."""
         transfer = stored.transfer
         waits: list[Wait] = []
@@ -185,17 +185,17 @@ class Driver:
             log.info("transfer", volume=transfer.volume, kind=transfer.kind.value, step=after.transfer.step.value)
         return bool(waits)
 
-    async def _act(self, stored: StoredTransfer, work: _Work, facts: Facts) -> None:
+    async def _act(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> None:
         for job in (job for job in stored.jobs if facts.jobs[job.name] is None):
             with work.creating(job.name):
                 await self._jobs.create(orders.order_of(stored, job))
-        for user in facts.sight.users if facts.sight and stored.transfer.step is Step.STOP else ():
+        for user in facts.observed.users if facts.observed and stored.transfer.step is TransferStep.STOP else ():
             if user.is_unsettled and user.name not in stored.queued:
                 self._wake(Key(Kind.WORKLOAD, user.name))
         if pins := steps.due_pins(stored, self._completed(stored, work, facts)):
             await self._places.pin(stored.transfer.cluster, pins)
             self._tasks.wake(_key(stored.transfer))
-        elif stored.transfer.step is Step.CONSTRAIN:
+        elif stored.transfer.step is TransferStep.CONSTRAIN:
             await self._places.constrain(stored.transfer.cluster, stored.transfer.volumes)
 
     # --- Spent jobs
@@ -239,13 +239,13 @@ def _key(transfer: Transfer) -> str:
     return f"{transfer.cluster}/{transfer.volume} {transfer.id}"
 
 
-def _progress(stored: StoredTransfer, wait: Wait, jobs: Mapping[str, JobState | None]) -> Progress:
+def _progress(stored: StoredTransfer, wait: Wait, jobs: Mapping[str, JobState | None]) -> TransferProgress:
     """The total of a restore's job grows while it compares files, so the snapshot's size counts until it is reached."""
     step = stored.transfer.step
     states = [one for one in jobs.values() if one]
     done = sum(one.done_bytes for one in states)
     total = sum(one.total_bytes for one in states)
-    if step is Step.READ or (total and step in (Step.FIRST_RESTORE, Step.RESTORE)):
+    if step is TransferStep.READ or (total and step in (TransferStep.FIRST_RESTORE, TransferStep.RESTORE)):
         volumes = {job.volume for job in stored.jobs}
-        total = max(total, sum(one.size_bytes or 0 for one in stored.cargo if one.volume in volumes))
-    return Progress(step, wait.why, min(done, total) if step is Step.READ else done, total)
+        total = max(total, sum(one.size_bytes or 0 for one in stored.items if one.volume in volumes))
+    return TransferProgress(step, wait.why, min(done, total) if step is TransferStep.READ else done, total)

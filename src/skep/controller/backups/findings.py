@@ -5,11 +5,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
+from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.documents import Documents
-from skep.controller.repository.stack_transfers import StackTransferRecords
-from skep.controller.repository.transfers import TransferRecords
+from skep.controller.repository.sets import StackTransferRecords
 from skep.model.errors import RefusedError
-from skep.model.restic import Cause, Failure, JobState, Order, Repository
+from skep.model.restic import Cause, JobFailure, JobState, Order, Repository
 from skep.model.upkeep import UpkeepRecord
 from skep.planner.backups import findings
 from skep.planner.backups.upkeep import node_of
@@ -28,7 +28,7 @@ class Findings:
 
     async def note(self, repository: Repository, order: Order, state: JobState) -> None:
         """This can be repeated. An unreadable record stops only the repository's upkeep, which reports it."""
-        failure = state.outcome if isinstance(state.outcome, Failure) else None
+        failure = state.outcome if isinstance(state.outcome, JobFailure) else None
         now_s = self.clock.wall_s()
         new = UpkeepRecord(repository.name, now_s)
         with suppress(RefusedError):

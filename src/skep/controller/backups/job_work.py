@@ -8,8 +8,8 @@ from typing import Generic, TypeVar
 
 from skep.controller.loop.late_calls import LATE_S
 from skep.model.errors import RejectedError, UnavailableError
-from skep.model.restic import Cause, Failure, JobState
-from skep.model.stack_transfers import StoredStackTransfer
+from skep.model.restic import Cause, JobFailure, JobState
+from skep.model.sets import StoredStackTransfer
 from skep.model.transfers import StoredTransfer
 from skep.ports import Clock
 
@@ -82,7 +82,7 @@ class JobWork(Generic[Stored]):
         try:
             yield
         except RejectedError as error:
-            self.refused[job] = JobState(Failure(Cause.NOT_STARTED, str(error)))
+            self.refused[job] = JobState(JobFailure(Cause.NOT_STARTED, str(error)))
         except UnavailableError:
             self.doubt(job)
             raise

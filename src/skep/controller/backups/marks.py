@@ -61,7 +61,7 @@ class Marks:
 
     async def _engines(self, cluster: str) -> list[str]:
         """The sources of the plain Engines that respond, or "" for a Swarm."""
-        seen = await self._jobs.static.sight(cluster) if self._jobs.static.has(cluster) else None
+        seen = await self._jobs.static.snapshot(cluster) if self._jobs.static.has(cluster) else None
         if seen and seen.kind in (ClusterKind.ENGINE, ClusterKind.CLASSIC):
             may_have_jobs = self._has_repositories and seen.kind is ClusterKind.ENGINE
             return [engine.source for engine in seen.engines if may_have_jobs and engine.answers]

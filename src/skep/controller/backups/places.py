@@ -29,15 +29,15 @@ from skep.model.service_stop import is_stopped
 from skep.model.service_update import has_completed
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import Dependency
-from skep.model.transfers import Dependant, Step, StoredTransfer, StoredTransfers, TransferKind, TransferRequest
+from skep.model.transfers import Dependant, StoredTransfer, StoredTransfers, TransferKind, TransferRequest, TransferStep
 from skep.model.volumes import local_volumes, volumes_on
 from skep.planner.backups import plans, turns
+from skep.planner.backups.observation import TransferObservation, User, guarded_volumes, watched_nodes, will_start
 from skep.planner.backups.plans import EngineVolumes, Route
 from skep.planner.backups.records import concerns, disturbs, keeps_stopped, mounted
-from skep.planner.backups.sight import Sight, User, guarded_volumes, watched_nodes, will_start
 from skep.planner.render.service_spec import WORKLOAD_LABEL, canary_name
 from skep.planner.stacks.on_engine import with_restart
-from skep.planner.volumes.changes import Survey, survey_of, would_rerun
+from skep.planner.volumes.changes import VolumeSurvey, survey_of, would_rerun
 from skep.planner.volumes.sites import SwarmData, pin_to, site_of
 from skep.ports import Engine
 from skep.store.documents import SpecDocument, spec_of
@@ -105,7 +105,7 @@ class Places:
             return plans.route_on_engines(request, engines, await self.specs(cluster))
         return plans.route_on_swarm(request, *await self.survey(cluster, request.node))
 
-    async def survey(self, cluster: str, node: str) -> tuple[Survey, Node | None]:
+    async def survey(self, cluster: str, node: str) -> tuple[VolumeSurvey, Node | None]:
         """A Swarm, and its node with this name, if any is given."""
         if cluster in self.pins.shared:
             raise RefusedError(f"the volumes of cluster {cluster} are on no node: its settings say shared_volumes")
@@ -121,7 +121,7 @@ class Places:
 
     async def engine_volumes(self, cluster: str) -> Sequence[EngineVolumes] | None:
         """The volumes of each plain Engine, or None if the cluster is of another kind."""
-        if not self.static.has(cluster) or (seen := await self.static.sight(cluster)).kind is not ClusterKind.ENGINE:
+        if not self.static.has(cluster) or (seen := await self.static.snapshot(cluster)).kind is not ClusterKind.ENGINE:
             return None
         return await asyncio.gather(*(self._volumes_of(cluster, one) for one in seen.engines))
 
@@ -159,15 +159,15 @@ class Places:
 
     # --- Users
 
-    async def sight(self, stored: StoredTransfer) -> Sight:
+    async def observe(self, stored: StoredTransfer) -> TransferObservation:
         """The workloads are read first. Once one has taken notice of the stop, the cluster shows all that it did."""
-        if stored.transfer.stack and stored.transfer.step in (Step.QUEUED, Step.WAIT):
+        if stored.transfer.stack and stored.transfer.step in (TransferStep.QUEUED, TransferStep.WAIT):
             stored = replace(stored, dependants=await self._dependants(stored) if will_start(stored) else ())
         declared = await self._declared(stored)
-        sight = await (self._on_swarm if stored.on_swarm else self._on_engine)(stored, declared)
-        users = {name: one.user for name, one in declared.items()} | {one.name: one for one in sight.users}
+        observed = await (self._on_swarm if stored.on_swarm else self._on_engine)(stored, declared)
+        users = {name: one.user for name, one in declared.items()} | {one.name: one for one in observed.users}
         users |= {one.name: one for one in self._runs(stored, declared)}
-        return replace(sight, users=tuple(users.values()), dependants=stored.dependants)
+        return replace(observed, users=tuple(users.values()), dependants=stored.dependants)
 
     async def _dependants(self, stored: StoredTransfer) -> tuple[Dependant, ...]:
         """A user of the volumes may belong to another stack."""
@@ -220,13 +220,13 @@ class Places:
 
     def _runs(self, stored: StoredTransfer, workloads: Collection[str]) -> Iterator[User]:
         """The runs that the transfer waits for. Later ones wait for it."""
-        if stored.transfer.step not in (Step.QUEUED, Step.WAIT):
+        if stored.transfer.step not in (TransferStep.QUEUED, TransferStep.WAIT):
             return
         for runs in filter(None, map(self.runs.known, workloads)):
             earlier = (run for run in runs.history.runs if run.state.is_active and run.created_s <= stored.since_s)
             yield from (User(run.name, is_busy=True) for run in earlier)
 
-    async def _on_swarm(self, stored: StoredTransfer, declared: Mapping[str, _Declared]) -> Sight:
+    async def _on_swarm(self, stored: StoredTransfer, declared: Mapping[str, _Declared]) -> TransferObservation:
         transfer = stored.transfer
         nodes = watched_nodes(stored)
         volumes = transfer.volumes
@@ -242,24 +242,28 @@ class Places:
         ]
         others = (service for service in data.services if service.name in declared and service not in services)
         users += [_service_user(data, service, declared, alive, pins) for service in others if transfer.stack]
-        if transfer.step in (Step.QUEUED, Step.WAIT):
+        if transfer.step in (TransferStep.QUEUED, TransferStep.WAIT):
             users += await self._strangers(stored, [one for one in data.nodes if one.id in nodes])
         changes = plans.node_changes(stored)
         specs = await self.specs(transfer.cluster) if changes else ()
-        return Sight(
+        return TransferObservation(
             users,
-            misfit=next(filter(None, (plans.late_misfit(change, data, specs) for change in changes)), ""),
-            is_blank=transfer.step is Step.STOP and await self._is_blank(stored, data),
+            placement_fault=next(
+                filter(None, (plans.late_placement_fault(change, data, specs) for change in changes)), ""
+            ),
+            is_blank=transfer.step is TransferStep.STOP and await self._is_blank(stored, data),
             marks={task.id for one in services for task in data.tasks_of(one) if task.node_id in nodes},
             nodes={one.id: plans.closed_why(one) for one in data.nodes},
             pins=pins,
             strays={pin.volume: pin.strayed_to for pin in found if pin.strayed_to},
-            loose=[one.name for one in _loose(data, volumes)] if transfer.step in (Step.QUEUED, Step.CONSTRAIN) else (),
+            loose=[one.name for one in _loose(data, volumes)]
+            if transfer.step in (TransferStep.QUEUED, TransferStep.CONSTRAIN)
+            else (),
             labels={volume: one.id for one in data.nodes for volume in volumes_on(one) if pins.get(volume) == one.id},
         )
 
     async def _is_blank(self, stored: StoredTransfer, data: SwarmData) -> bool:
-        for cargo in stored.cargo:
+        for cargo in stored.items:
             node = data.node(cargo.target_id) if cargo.is_new else None
             if not (node and (await self.pins.look_for(stored.transfer.cluster, cargo.volume, [node])).lacks):
                 return False
@@ -268,7 +272,7 @@ class Places:
     async def _strangers(self, stored: StoredTransfer, nodes: Sequence[Node]) -> list[User]:
         """Containers that belong to no service. Only a node's own engine shows them, and a copy needs no way to it."""
         found: list[Container] = []
-        for node in nodes if Step.STOP in stored.steps else ():
+        for node in nodes if TransferStep.STOP in stored.steps else ():
             with suppress(SkepError, TimeoutError):
                 async with asyncio.timeout(LOOK_S):
                     engine = await self.engine_of(stored.transfer.cluster, node)
@@ -276,7 +280,7 @@ class Places:
         strangers = (one for one in found if TASK_LABEL not in one.labels and one.state not in _ENDED)
         return [User(f"container {one.name}", is_managed=False, is_active=True) for one in strangers]
 
-    async def _on_engine(self, stored: StoredTransfer, declared: Mapping[str, _Declared]) -> Sight:
+    async def _on_engine(self, stored: StoredTransfer, declared: Mapping[str, _Declared]) -> TransferObservation:
         [source] = watched_nodes(stored)
         containers = _mounting(await self.static.engine(stored.transfer.cluster, source).containers({}), stored)
         users = {name: one.user for name, one in declared.items()}
@@ -290,7 +294,9 @@ class Places:
                 user = users[name]
                 restart = with_restart(declared[name].spec).restart
                 is_up = one.state == "running" and one.health in ("", "healthy")
-                is_up = is_up or (restart.is_one_shot and one.state == "exited" and stored.transfer.step is Step.START)
+                is_up = is_up or (
+                    restart.is_one_shot and one.state == "exited" and stored.transfer.step is TransferStep.START
+                )
                 users[name] = replace(
                     user,
                     is_active=user.is_active or runs,
@@ -302,7 +308,7 @@ class Places:
             else:
                 users[one.name] = User(f"container {one.name}", is_managed=False, is_active=runs, is_up=runs)
             marks.add(one.id)
-        return Sight(tuple(users.values()), marks, {source: ""})
+        return TransferObservation(tuple(users.values()), marks, {source: ""})
 
     def _adopter(self, container: Container, workloads: Collection[str]) -> str:
         """The workload that has adopted a container, which therefore lacks skep's labels, or ""."""

@@ -7,10 +7,10 @@ from dataclasses import replace
 
 from skep.controller.backups.policies import Policies
 from skep.controller.loop.alarm import CLOCK_CHECK_S, Alarm
+from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.documents import Documents
+from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.site_pause import SitePause
-from skep.controller.repository.stack_transfers import StackTransferRecords
-from skep.controller.repository.transfers import TransferRecords
 from skep.model.backup_policy import CoveredVolume, full_name
 from skep.model.errors import RefusedError
 from skep.model.overview import ProblemView

@@ -21,8 +21,8 @@ from skep.model.restic import (
     Backup,
     Cause,
     CopyVolume,
-    Failure,
     Forget,
+    JobFailure,
     JobState,
     Listing,
     ListSets,
@@ -121,7 +121,7 @@ class ResticJobs:
         for driver in self._drivers(order, place).values():
             parts = await driver.observe()
             state = None if parts is None else await self._state(order, place, driver, parts)
-            if not (state and isinstance(state.outcome, Failure) and state.outcome.cause is Cause.NO_VOLUME):
+            if not (state and isinstance(state.outcome, JobFailure) and state.outcome.cause is Cause.NO_VOLUME):
                 break
         return state
 
@@ -178,18 +178,20 @@ class ResticJobs:
             return state.outcome
         cause = Cause.NOT_STARTED if not state.has_started else Cause.UNREACHABLE if state.detail else Cause.OTHER
         detail = f": {state.detail}" if state.detail else ""
-        return Failure(cause, f"restic did not {'end' if state.has_started else 'start'} within {limit_s:g} s{detail}")
+        return JobFailure(
+            cause, f"restic did not {'end' if state.has_started else 'start'} within {limit_s:g} s{detail}"
+        )
 
-    async def measure(self, cluster: str, node: str, volume: str) -> Space | Failure:
+    async def measure(self, cluster: str, node: str, volume: str) -> Space | JobFailure:
         outcome = await self._look(cluster, node, "", Measure(volume), PROBE_S)
-        assert isinstance(outcome, Space | Failure)
+        assert isinstance(outcome, Space | JobFailure)
         return outcome
 
     async def listing(
         self, cluster: str, node: str, repository: str, action: ListSnapshots | ListSets, limit_s: float = PROBE_S
-    ) -> Listing | Failure:
+    ) -> Listing | JobFailure:
         outcome = await self._look(cluster, node, repository, action, limit_s)
-        assert isinstance(outcome, Listing | Failure)
+        assert isinstance(outcome, Listing | JobFailure)
         return outcome
 
     async def _look(self, cluster: str, node: str, repository: str, action: Action, limit_s: float) -> Outcome:
@@ -212,12 +214,12 @@ class ResticJobs:
                             await self._sweep(order)
                             await self.create(order)
                             exists = True
-                        gone = Failure(Cause.INTERRUPTED, f"job {order.name} was removed")
+                        gone = JobFailure(Cause.INTERRUPTED, f"job {order.name} was removed")
                         state = await self.observe(order) or JobState(gone)
                         if not order.candidate and used == self._used_by(order):  # its address may have changed
                             await self._tell(order, state)
                     except RejectedError as error:
-                        state = JobState(Failure(Cause.NOT_STARTED, str(error)))
+                        state = JobState(JobFailure(Cause.NOT_STARTED, str(error)))
                     except _RETRIED as error:
                         state = state if state.has_started else replace(state, detail=str(error))
                     if state.outcome is None:
@@ -254,7 +256,7 @@ class ResticJobs:
         static = self._jobs.static
         if static.has(cluster):
             seen = static.known(cluster)
-            seen = await static.sight(cluster) if seen.kind is ClusterKind.UNKNOWN else seen
+            seen = await static.snapshot(cluster) if seen.kind is ClusterKind.UNKNOWN else seen
             if seen.kind is ClusterKind.ENGINE:
                 engine = _engine_of(order, seen.engines)
                 return _Place(engine.id, engine.source)
@@ -323,7 +325,7 @@ class ResticJobs:
         log: Sequence[LogLine] = ()
         if restic_output.has_result(action) if has_succeeded else part.end.exit_code is not None:
             if part.task and (part.node is None or part.node.state == "down"):
-                return JobState(Failure(Cause.NODE_DOWN, f"node {part.node_name} is down"), False, True)
+                return JobState(JobFailure(Cause.NODE_DOWN, f"node {part.node_name} is down"), False, True)
             with suppress(NotFoundError, RejectedError):
                 log = await driver.output(part, restic_output.lines_needed(action, part.end))
         if has_succeeded or restic_output.lacks_only_deleted_files(action, part.end, log):
@@ -361,7 +363,7 @@ def _stored_labels(order: Order, place: _Place) -> dict[str, str]:
 
 
 def _is_lost(state: JobState) -> bool:
-    return isinstance(state.outcome, Failure) and state.outcome.cause is Cause.NODE_DOWN
+    return isinstance(state.outcome, JobFailure) and state.outcome.cause is Cause.NODE_DOWN
 
 
 def _engine_of(order: Order, engines: Sequence[EngineState]) -> EngineState:

@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from functools import partial
 
 from skep.controller.backups.policies import Policies, owner_of
+from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.documents import Documents
+from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.controller.repository.stack_workloads import workloads_of
-from skep.controller.repository.transfers import TransferRecords
 from skep.model.backup_policy import full_name
 from skep.model.errors import RefusedError
 from skep.model.restic import Confirm, JobState, Order, Repository, Seal

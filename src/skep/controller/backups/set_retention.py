@@ -4,14 +4,14 @@ from dataclasses import dataclass, replace
 from random import Random
 
 from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.repository.backups import TransferRecords
+from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import policy_of, spared_sets, stack_of
-from skep.controller.repository.stack_transfers import StackTransferRecords
-from skep.controller.repository.transfers import TransferRecords
 from skep.model.backup_policy import Keep
-from skep.model.restic import Cause, Done, Failure, Forget, Listing, Order, Outcome
+from skep.model.restic import Cause, Done, Forget, JobFailure, Listing, Order, Outcome
+from skep.model.sets import StackTransferRecord
 from skep.model.spec import Key, Kind
-from skep.model.stack_transfers import StackTransferRecord
 from skep.planner.backups.members import CoveredStack
 from skep.planner.sets.retention import Retention, needed_sets, surplus
 from skep.ports import Clock
@@ -40,12 +40,12 @@ class SetRetention:
             if not isinstance(listing, Listing):
                 return listing
             if listing.unread:  # if one is a seal, its parts look abandoned
-                return Failure(Cause.OTHER, f"restic cannot read {listing.unread} of the repository's snapshots")
+                return JobFailure(Cause.OTHER, f"restic cannot read {listing.unread} of the repository's snapshots")
             rules = await self._rules(covered, before)
             if not (ids := surplus(listing, rules, self.clock.wall_s()) if rules else []):
                 return Done()
             outcome = await self.jobs.run(replace(self._renamed(order), action=Forget((*ids[:FORGET_MAX],))), limit_s)
-            if isinstance(outcome, Failure) or len(ids) <= FORGET_MAX:
+            if isinstance(outcome, JobFailure) or len(ids) <= FORGET_MAX:
                 return outcome
 
     def _renamed(self, order: Order) -> Order:
@@ -61,7 +61,7 @@ class SetRetention:
         keep = covered.policy.keep
         if before.last_good and before.last_good.release and _previous_keep(document) != keep:
             keep = None
-        read = {cargo.snapshot for stored in self.transfers.unfinished() for cargo in stored.cargo}
+        read = {cargo.snapshot for stored in self.transfers.unfinished() for cargo in stored.items}
         spared = needed_sets(before, record, covered.policy) | spared_sets(document) | read
         return Retention(covered.cluster, covered.name, keep, spared, record.transfers)
 

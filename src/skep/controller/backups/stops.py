@@ -5,8 +5,8 @@ from dataclasses import dataclass, replace
 
 from skep.controller.node_facts.mounts import RealMounts
 from skep.model.errors import RefusedError
-from skep.model.transfers import Step, StoredTransfer
-from skep.planner.backups.sight import Sight
+from skep.model.transfers import StoredTransfer, TransferStep
+from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.steps import StopCheck
 
 
@@ -17,11 +17,11 @@ class Stops:
     mounts: RealMounts
     save_logs: Callable[[Iterable[str]], Awaitable[None]]
 
-    async def plan(self, stored: StoredTransfer, sight: Sight) -> tuple[StoredTransfer, list[str]]:
+    async def plan(self, stored: StoredTransfer, observed: TransferObservation) -> tuple[StoredTransfer, list[str]]:
         """Returns the notes of the plan too. Raises RefusedError if the stop would delete data."""
         transfer = stored.transfer
-        report = await self.mounts.for_request(transfer.cluster, _services(stored, sight))
-        if Step.STOP not in stored.steps:
+        report = await self.mounts.for_request(transfer.cluster, _services(stored, observed))
+        if TransferStep.STOP not in stored.steps:
             hidden = (files for files in report.files if files.covered in transfer.volumes)
             missed = [f"the snapshot lacks {files.place}" for files in hidden]
             return replace(stored, transfer=replace(transfer, warning="; ".join(missed))), [*missed, *report.notes]
@@ -29,15 +29,15 @@ class Stops:
             raise RefusedError("\n".join(report.refusals))
         return stored, report.notes
 
-    async def prepare(self, stored: StoredTransfer, sight: Sight) -> StopCheck:
+    async def prepare(self, stored: StoredTransfer, observed: TransferObservation) -> StopCheck:
         """Look again, since the plan may be hours old. Unlike a request, this waits for a checkup that is running."""
-        services = _services(stored, sight)
+        services = _services(stored, observed)
         report = await self.mounts.look(stored.transfer.cluster, services)
         if not report.refusals:
             await self.save_logs(services)
         return StopCheck("; ".join(report.refusals), "; ".join(report.warnings))
 
 
-def _services(stored: StoredTransfer, sight: Sight) -> list[str]:
+def _services(stored: StoredTransfer, observed: TransferObservation) -> list[str]:
     """A transfer waits for the end of a job."""
-    return [user.name for user in sight.users if stored.on_swarm and user.is_managed and not user.is_busy]
+    return [user.name for user in observed.users if stored.on_swarm and user.is_managed and not user.is_busy]

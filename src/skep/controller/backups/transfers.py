@@ -12,12 +12,11 @@ from skep.controller.repository.revisions import attribution
 from skep.model import restic
 from skep.model.backup_policy import BackupPolicy
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
-from skep.model.restic import Cause, Failure, Listing, SnapshotKind, Space
+from skep.model.restic import Cause, JobFailure, Listing, SnapshotKind, Space
 from skep.model.spec import Mount
 from skep.model.transfers import (
     Reservation,
     SnapshotView,
-    Step,
     StoredTransfer,
     StoredTransfers,
     Transfer,
@@ -26,18 +25,19 @@ from skep.model.transfers import (
     TransferRecord,
     TransferRequest,
     TransferState,
+    TransferStep,
     VolumeHistoryView,
 )
 from skep.model.volumes import is_local
 from skep.planner.backups import plans, steps
+from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.records import with_transfer
 from skep.planner.backups.reports import end_event, start_event, subject_of
-from skep.planner.backups.sight import Sight
 from skep.planner.volumes.pins import linked
 from skep.ports import Clock
 
-_Listings = dict[str, Listing | Failure]
+_Listings = dict[str, Listing | JobFailure]
 """The snapshots of one volume, by repository."""
 
 
@@ -84,47 +84,47 @@ class Transfers:
         route = await self._places.route(request, cluster)
         policy = await self._policy(cluster, request.volume)
         repository = plans.repository_for(request, policy, self._jobs.repositories)
-        records = {one.volume: self.records.of(cluster, one.volume) for one in route.cargo}
+        records = {one.volume: self.records.of(cluster, one.volume) for one in route.items}
         bare = plans.bare_transfer(request, cluster, repository, self._clock.wall_s())
         stored = plans.new_transfer(bare, request, route, policy, records)
         if active := self._rival(stored.transfer):
             raise RefusedError(plans.busy_refusal(active))
-        sight = await self._places.sight(stored)
-        refusals = [*route.refusals, *plans.refusals(stored, sight, records, self._jobs.repositories[repository])]
+        observed = await self._places.observe(stored)
+        refusals = [*route.refusals, *plans.refusals(stored, observed, records, self._jobs.repositories[repository])]
         if route.on_swarm and (fault := await self._jobs.access_fault(cluster, repository)):
             refusals.append(fault)
         if request.kind is not TransferKind.RESTORE and self._jobs.pause.is_on:
             refusals.append(self._jobs.pause.refusal())
         if refusals:
             raise RefusedError("\n".join(refusals))
-        stored, of_mounts = await self._places.stops.plan(stored, sight)
-        stored = plans.with_constraints_first(stored, sight)
+        stored, of_mounts = await self._places.stops.plan(stored, observed)
+        stored = plans.with_constraints_first(stored, observed)
         notes: list[str] = []
         if request.kind is TransferKind.RESTORE:
-            stored, notes = await self._probe_restore(stored, request, sight)
+            stored, notes = await self._probe_restore(stored, request, observed)
         elif request.kind is TransferKind.MOVE and probe:
             nodes = (stored.transfer.source_id, stored.transfer.target_id)
             stored, notes = plans.with_space(stored, *await asyncio.gather(*(self._measure(stored, n) for n in nodes)))
         if request.kind is TransferKind.MOVE and self._jobs.repositories[repository].folder:
             notes.append(f"repository {repository} is a folder, so the move works only if both nodes share that")
-        return stored, plans.plan_view(stored, sight, [*of_mounts, *notes])
+        return stored, plans.plan_view(stored, observed, [*of_mounts, *notes])
 
     def _rival(self, new: Transfer) -> Reservation | None:
         return self.records.holder(new.cluster, (new.volume, *new.volumes))
 
     async def _probe_restore(
-        self, stored: StoredTransfer, request: TransferRequest, sight: Sight
+        self, stored: StoredTransfer, request: TransferRequest, observed: TransferObservation
     ) -> tuple[StoredTransfer, list[str]]:
         transfer = stored.transfer
         listings = (self._listings(transfer, request, one) for one in (transfer.volume, *transfer.volumes[1:]))
         found, spaces = await asyncio.gather(asyncio.gather(*listings), self._measure(stored, transfer.target_id))
         unread = [*_unread(request, found)]
         read = [{name: one for name, one in each.items() if isinstance(one, Listing)} for each in found]
-        is_stopped = bool(sight.users) and not any(user.is_wanted for user in sight.users)
+        is_stopped = bool(observed.users) and not any(user.is_wanted for user in observed.users)
         stored, notes = plans.with_snapshots(stored, request, read, is_stopped=is_stopped)
         stored, more = plans.with_space(stored, (), spaces)
         plans.require_whole(stored)
-        if self._jobs.pause.is_on and not request.no_save and any(cargo.must_save for cargo in stored.cargo):
+        if self._jobs.pause.is_on and not request.no_save and any(cargo.must_save for cargo in stored.items):
             raise RefusedError(self._jobs.pause.refusal("To replace the data without saving it first, add --no-save"))
         return stored, [*unread, *notes, *more]
 
@@ -139,13 +139,13 @@ class Transfers:
         found = await asyncio.gather(*(self._snapshots(cluster, one, volume, transfer.target_id) for one in names))
         return dict(zip(names, found, strict=True))
 
-    async def _measure(self, stored: StoredTransfer, node: str) -> Sequence[Space | Failure]:
+    async def _measure(self, stored: StoredTransfer, node: str) -> Sequence[Space | JobFailure]:
         transfer = stored.transfer
         return await asyncio.gather(*(self._jobs.measure(transfer.cluster, node, name) for name in transfer.volumes))
 
-    async def _snapshots(self, cluster: str, repository: str, volume: str, node: str = "") -> Listing | Failure:
+    async def _snapshots(self, cluster: str, repository: str, volume: str, node: str = "") -> Listing | JobFailure:
         outcome = await self._jobs.listing(cluster, node, repository, restic.ListSnapshots(volume))
-        return Listing(()) if isinstance(outcome, Failure) and outcome.cause is Cause.NO_REPOSITORY else outcome
+        return Listing(()) if isinstance(outcome, JobFailure) and outcome.cause is Cause.NO_REPOSITORY else outcome
 
     # --- Starting and cancelling
 
@@ -200,9 +200,9 @@ class Transfers:
         policy = await self._policy(cluster, request.volume)
         now_s = self._clock.wall_s()
         bare = plans.bare_transfer(request, cluster, request.repository or (policy.to if policy else ""), now_s)
-        ended = replace(bare, state=state, step=Step.DONE, ended_s=now_s)
+        ended = replace(bare, state=state, step=TransferStep.DONE, ended_s=now_s)
         is_failed = state is TransferState.FAILED
-        ended = replace(ended, error=why, failed_step=Step.QUEUED) if is_failed else replace(ended, message=why)
+        ended = replace(ended, error=why, failed_step=TransferStep.QUEUED) if is_failed else replace(ended, message=why)
         return await self._add(request, StoredTransfer(ended))
 
     async def _add(self, request: TransferRequest, stored: StoredTransfer) -> Transfer:
@@ -301,7 +301,7 @@ class Transfers:
         errors = []
         found = await asyncio.gather(*(self._snapshots(record.cluster, one, volume) for one in names))
         for name, listing in zip(names, found, strict=True):
-            if isinstance(listing, Failure):
+            if isinstance(listing, JobFailure):
                 errors.append(f"cannot read repository {name}: {listing.message}")
                 snapshots += (one for one in known if one.repository == name)
             else:
@@ -312,7 +312,7 @@ class Transfers:
 def _unread(request: TransferRequest, found: Sequence[_Listings]) -> Iterator[str]:
     """Notes on the repositories that cannot be read. One may have the last backup, so only `--from` leaves it out."""
     readable = [name for name, one in found[0].items() if isinstance(one, Listing)]
-    failures = {name: one for each in found for name, one in each.items() if isinstance(one, Failure)}
+    failures = {name: one for each in found for name, one in each.items() if isinstance(one, JobFailure)}
     for name, failure in failures.items():
         error = f"cannot read repository {name}: {failure.message}"
         if request.repository in ("", name):

@@ -13,11 +13,11 @@ from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.set_retention import SetRetention
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.events import EventLog
-from skep.controller.repository.transfers import TransferRecords
-from skep.model.restic import Failure, Order, Outcome, Repository
-from skep.model.stack_transfers import StackTransferRecord
+from skep.model.restic import JobFailure, Order, Outcome, Repository
+from skep.model.sets import StackTransferRecord
 from skep.model.transfers import TransferRecord
 from skep.model.upkeep import UpkeepRecord
 from skep.planner.backups import upkeep
@@ -113,8 +113,8 @@ class Upkeep:
 
     async def _do(self, repository: Repository, record: UpkeepRecord, task: Task) -> None:
         outcomes = [await self._run_one(task, orders) for orders in upkeep.orders(repository, record, task)]
-        outcome = next((one for one in outcomes if isinstance(one, Failure)), outcomes[0])
-        if isinstance(outcome, Failure):
+        outcome = next((one for one in outcomes if isinstance(one, JobFailure)), outcomes[0])
+        if isinstance(outcome, JobFailure):
             log.warning("upkeep has failed", repository=record.name, chore=task.chore, error=outcome.message)
         self._unsaved[record.name] = partial(upkeep.after, task=task, outcome=outcome, now_s=self._clock.wall_s())
         await self._save(record.name)

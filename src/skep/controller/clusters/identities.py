@@ -58,7 +58,7 @@ class Identities:
         """Probe the hidden names too, whose endpoints may have changed. Returns the wall time of the next update."""
         static = self._static
         if len(self._clusters.standing()) + len(static.second_names) > 1:
-            await asyncio.gather(*map(static.sight, static.second_names), *map(self._id, static.names()))
+            await asyncio.gather(*map(static.snapshot, static.second_names), *map(self._id, static.names()))
         found = await self._compare(self._observations.records().known)
         return self._clock.wall_s() + TRUST_S if found else math.inf
 

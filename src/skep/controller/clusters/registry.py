@@ -159,7 +159,7 @@ class ClusterRegistry:
 
     async def _static_state(self, name: str) -> ClusterState:
         """The leader remembers the first Swarm that it finds. After a failed or cancelled write, it tries again."""
-        state = _state_of(await self._static.sight(name))
+        state = _state_of(await self._static.snapshot(name))
         async with self._storing[name]:
             if self._term and state.id and self._static.has(name) and not self._static.swarm_id(name):
                 try:
@@ -199,7 +199,7 @@ class ClusterRegistry:
         await self._store.put(SWARMS_PATH + name, swarm_id.encode(), term=self._term)
         self._static.expect(name, swarm_id)
         self._last_good.pop(name, None)
-        await self._static.sight(name)
+        await self._static.snapshot(name)
 
     async def confirm(self, name: str, manager: Engine) -> None:
         """Raise UnavailableError unless a cached manager still belongs to the cluster's Swarm.

@@ -248,7 +248,7 @@ class StaticClusters:
             return ""
         return next((e.other_swarm for e in endpoints if e.other_swarm), "")
 
-    async def sight(self, name: str) -> ClusterSnapshot:
+    async def snapshot(self, name: str) -> ClusterSnapshot:
         """Probe the engines that are due, concurrently, and return the cluster's state.
 
         Concurrent callers share a probe. Results later than PATIENCE_S are reported through `changed`.
@@ -274,7 +274,7 @@ class StaticClusters:
         """Return the cluster's state without probing. It stays the same object until the state changes."""
         cluster = self._cluster(name)
         self._judge(cluster)
-        return _sight(cluster)
+        return _snapshot(cluster)
 
     def is_large(self, name: str) -> bool:
         return self._cluster(name).is_large
@@ -463,7 +463,7 @@ class StaticClusters:
         cluster.announcing = False
         cluster.wakes = False
         self._judge(cluster)
-        seen = _sight(cluster)
+        seen = _snapshot(cluster)
         shown = replace(seen, engines=tuple(replace(e, error="") if e.error else e for e in seen.engines))
         if shown != cluster.shown:
             same = set(cluster.shown.engines) if cluster.shown and cluster.is_large else set()
@@ -543,7 +543,7 @@ def kind_of(info: EngineInfo) -> ClusterKind:
     return ClusterKind.SWARM if is_manager or info.swarm_state == "locked" else ClusterKind.WORKER
 
 
-def _sight(cluster: _Cluster) -> ClusterSnapshot:
+def _snapshot(cluster: _Cluster) -> ClusterSnapshot:
     if cluster.sight is None:
         states = tuple(e.state for e in cluster.endpoints.values())
         kind = ClusterKind.SWARM if cluster.swarm_id else _kind_of_all(states)

@@ -83,7 +83,7 @@ class Sweeps:
         """All nodes or engines in any state, sorted by name."""
         if why := unplaced(cluster, await self.clusters.names()):
             raise NotFoundError(why)
-        sight = await self.static.sight(cluster) if self.static.has(cluster) else None
+        sight = await self.static.snapshot(cluster) if self.static.has(cluster) else None
         if sight and sight.kind is ClusterKind.CLASSIC:
             raise RefusedError(f"cluster {cluster} is a classic Swarm. Cleaning needs Swarm mode or plain Engines")
         if sight and sight.kind is ClusterKind.ENGINE:

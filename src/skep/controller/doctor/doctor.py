@@ -66,7 +66,7 @@ class Doctor:
         jobs = self.facts.jobs
         if why := unplaced(cluster, await jobs.clusters.names()):
             raise NotFoundError(why)
-        if jobs.static.has(cluster) and (kind := (await jobs.static.sight(cluster)).kind) in NO_SWARM:
+        if jobs.static.has(cluster) and (kind := (await jobs.static.snapshot(cluster)).kind) in NO_SWARM:
             raise RefusedError(f"cluster {cluster} is not a Swarm: {NO_SWARM[kind]}")
         await jobs.clusters.manager(cluster)
 

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 
 from skep.controller.automation.backup_schedules import BackupSchedules
-from skep.controller.backups.driver import Driver
+from skep.controller.backups.driver import TransferDriver
 from skep.controller.backups.findings import Findings
 from skep.controller.backups.mount_watch import MountWatch
 from skep.controller.backups.places import Places
@@ -13,7 +13,7 @@ from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.restored_keeps import RestoredKeeps
 from skep.controller.backups.searches import BackupSearches
 from skep.controller.backups.set_retention import SetRetention
-from skep.controller.backups.stack_cargo import StackCargo
+from skep.controller.backups.stack_volumes import StackVolumes
 from skep.controller.backups.stops import Stops
 from skep.controller.backups.transfers import Transfers
 from skep.controller.backups.upkeep import Upkeep
@@ -50,8 +50,8 @@ class BackupFeature(Feature):
         self.places = places
         jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock, world.rng)
         self.jobs = jobs
-        self._driver = Driver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)
-        self.stack_cargo = StackCargo(places, jobs, clock)
+        self._driver = TransferDriver(records, places, jobs, events, clock, world.wakeups.wake, core.supervisor)
+        self.stack_volumes = StackVolumes(places, jobs, clock)
         self.transfers = Transfers(places, jobs, events, clock)
         policies = Policies(core.catalog, core.topology, core.pins)
         self.policies = policies

@@ -34,9 +34,9 @@ from skep.controller.operations.node_engines import NodeEngines, Replicas
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.restic_repositories import ResticRepositories
+from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.controller.runs.copies import Copies
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs

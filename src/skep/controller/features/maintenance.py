@@ -4,9 +4,9 @@ from skep.controller.automation.maintenance_schedules import MaintenanceSchedule
 from skep.controller.features.core import Core, Feature
 from skep.controller.features.drains import DrainFeature
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.maintenance.observation import MaintenanceParts
 from skep.controller.maintenance.problems import MaintenanceProblems
 from skep.controller.maintenance.rounds import Rounds
-from skep.controller.maintenance.sight import MaintenanceParts
 from skep.controller.urls import Urls
 from skep.controller.workloads.swarm.group_readiness import GroupReadiness
 

@@ -1,11 +1,11 @@
 """Builds the parts that back up, restore and drill whole stacks."""
 
-from skep.controller.automation.stack_schedules import StackSchedules
+from skep.controller.automation.set_schedules import SetSchedules
 from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.sets.app_jobs import AppJobs
-from skep.controller.sets.driver import StackDriver
+from skep.controller.sets.driver import StackTransferDriver
 from skep.controller.sets.plans import StackPlans
 from skep.controller.sets.scratch import Scratch
 from skep.controller.sets.sweeps import Sweeps
@@ -20,18 +20,16 @@ class SetFeature(Feature):
         clock = core.clock
         supervisor = core.supervisor
         self._is_shared = core.options.host is not None
-        plans = StackPlans(records, backups.places, backups.policies, backups.stack_cargo, backups.jobs)
+        plans = StackPlans(records, backups.places, backups.policies, backups.stack_volumes, backups.jobs)
         apps = AppJobs(
             core.jobs, core.catalog, core.client_logins, core.helper_image, clock, engine_of=core.node_engines.if_known
         )
         scratch = Scratch(core.jobs, core.node_engines.if_known, core.helper_image, clock)
-        self._driver = StackDriver(plans, apps, scratch, core.event_log, clock, supervisor)
+        self._driver = StackTransferDriver(plans, apps, scratch, core.event_log, clock, supervisor)
         self._sweeps = Sweeps(plans, scratch, clock, supervisor)
         core.pins.transfers.reservations = records.reservations
         self.transfers = StackTransfers(plans, core.event_log, clock)
-        self._scheduler = core.scheduler(
-            StackSchedules(backups.policies, self.transfers, core.maintenance_holds, clock)
-        )
+        self._scheduler = core.scheduler(SetSchedules(backups.policies, self.transfers, core.maintenance_holds, clock))
 
     async def begin(self, *, is_restored: bool) -> None:
         await self._driver.begin(is_restored=is_restored, is_shared=self._is_shared)

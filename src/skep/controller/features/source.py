@@ -11,9 +11,9 @@ from skep.controller.loop.reconciler import AUTHOR
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.source.changes import StackChanges
 from skep.controller.source.driver import SYNCS, SourceDriver, SourceParts
+from skep.controller.source.observation import StackObserver
 from skep.controller.source.records import SourceRecords
 from skep.controller.source.source import Source
-from skep.controller.source.standings import StackObserver
 from skep.model.errors import RefusedError
 from skep.model.source import SourcePause
 from skep.model.spec import Key, Kind

@@ -12,7 +12,7 @@ from skep.model.state import Desired, Ledger, Member, MoveAdvice, Observed
 from skep.planner.backups.targets import after_move, movable, name_of, targets
 from skep.planner.data_holds import holds_data
 from skep.planner.planner import departing
-from skep.planner.volumes.changes import Survey, survey_of
+from skep.planner.volumes.changes import VolumeSurvey, survey_of
 
 
 async def departing_nodes(observations: Observations, groups: Iterable[Key]) -> set[str]:
@@ -53,7 +53,7 @@ class MoveAdviser:
         )
         return replace(observed, members=tuple(members))
 
-    async def _survey(self, cluster: str) -> Survey | None:
+    async def _survey(self, cluster: str) -> VolumeSurvey | None:
         try:
             data = await self.pins.read(cluster, await self.clusters.manager(cluster))
         except (NotFoundError, NotReadyError, UnavailableError):
@@ -61,7 +61,7 @@ class MoveAdviser:
         return survey_of(data, await self.pins.declared(cluster), await self.pins.sites(cluster, data))
 
 
-def _moves(survey: Survey, sources: Iterable[str], avoided: set[str]) -> dict[str, tuple[MoveAdvice, ...]]:
+def _moves(survey: VolumeSurvey, sources: Iterable[str], avoided: set[str]) -> dict[str, tuple[MoveAdvice, ...]]:
     """Each move takes its room on the target, so that the advice can be followed as a whole."""
     found: dict[str, tuple[MoveAdvice, ...]] = dict.fromkeys(sources, ())
     for source in filter(None, map(survey.data.node, found)):

@@ -11,8 +11,8 @@ from skep.controller.backups.searches import SEARCH_S
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.image_digests import answer_of
+from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.images import CHECK_S
 from skep.controller.volume_pins import Pins
@@ -21,9 +21,9 @@ from skep.model.engine import Node, PinnedImage
 from skep.model.errors import RefusedError
 from skep.model.lookups import LookupFailure, RegistryError
 from skep.model.rebuild import Rebuild, RebuildView
-from skep.model.restic import Cause, Failure, Listing, ListSnapshots
+from skep.model.restic import Cause, JobFailure, Listing, ListSnapshots
+from skep.model.sets import StackTransferKind
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
-from skep.model.stack_transfers import StackTransferKind
 from skep.model.state import ServiceImage
 from skep.model.transfers import BackupSearch, TransferState
 from skep.planner.backups.records import old_copies_by_node
@@ -122,7 +122,7 @@ class Rebuilds:
             good = (transfer for transfer in self.records.of(fill.stack).transfers if transfer.state is succeeded)
             last = next((transfer for transfer in good if transfer.kind is StackTransferKind.RESTORE), None)
             if last and last.set_id != fill.id:
-                if isinstance(listing := await self._list(last.repository, findings.nodes), Failure):
+                if isinstance(listing := await self._list(last.repository, findings.nodes), JobFailure):
                     raise RefusedError(f"cannot read repository {last.repository}: {listing.message}")
                 sets += [backup for backup in listing.sets if backup.id == last.set_id]
         return sets
@@ -163,7 +163,7 @@ class Rebuilds:
         missing = [cover for cover in covers if cover.volume not in (*holders, *empty)]
         names = sorted({cover.repository for cover in missing})
         outcomes = dict(zip(names, await asyncio.gather(*(self._list(name, nodes) for name in names)), strict=True))
-        if unread := {name: outcome for name, outcome in outcomes.items() if isinstance(outcome, Failure)}:
+        if unread := {name: outcome for name, outcome in outcomes.items() if isinstance(outcome, JobFailure)}:
             errors = (f"cannot read repository {name}: {failure.message}" for name, failure in unread.items())
             way_out = plans.without_data({cover.volume for cover in missing if cover.repository in unread})
             raise RefusedError("\n".join([*errors, way_out]))
@@ -193,9 +193,9 @@ class Rebuilds:
             )
         return whole, frozenset({pin.node_id}) if pin else seen.has
 
-    async def _list(self, repository: str, nodes: Sequence[Node]) -> Listing | Failure:
+    async def _list(self, repository: str, nodes: Sequence[Node]) -> Listing | JobFailure:
         """Not all nodes may reach the repository, or have its folder."""
-        failure = Failure(Cause.NOT_STARTED, "no node is ready to run restic")
+        failure = JobFailure(Cause.NOT_STARTED, "no node is ready to run restic")
         for node in filter(is_open, nodes):
             outcome = await self.restic.listing(self.cluster, node.id, repository, ListSnapshots(), SEARCH_S)
             if isinstance(outcome, Listing):

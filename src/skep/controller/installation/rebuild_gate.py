@@ -18,8 +18,8 @@ from skep.controller.volume_pins import Pins
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
 from skep.model.images import same_image
 from skep.model.rebuild import Fill, Rebuild
+from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRequest
 from skep.model.spec import Key, Kind
-from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRequest
 from skep.model.transfers import Transfer, TransferKind, TransferRequest
 from skep.planner.installation.rebuild import awaited_volumes
 from skep.planner.stacks.delivery import needs_of
@@ -45,7 +45,7 @@ class RebuildGate:
     clusters: ClusterRegistry
     pins: Pins
     transfers: Transfers
-    stack_transfers: StackTransfers
+    sets: StackTransfers
     clock: Clock
 
     async def __call__(self, document: SpecDocument, cluster: str) -> Gated:
@@ -63,7 +63,7 @@ class RebuildGate:
         states = [*await asyncio.gather(*(self._advance(document, cluster, fill) for fill in fills))]
         if failures := [state.failure for state in states if state.failure]:
             return Gated(failure=f"no service was started: {'; '.join(failures)}")
-        if active := self.stack_transfers.records.of(stack).active:
+        if active := self.sets.records.of(stack).active:
             states += [_restoring(active)] * (active.kind is StackTransferKind.RESTORE)
         return states[0] if states else await self._after_needs(stack)
 
@@ -119,8 +119,8 @@ class RebuildGate:
             images=tuple((image.service, image.image) for image in current_deploy(document).images),
             id=id,
         )
-        active = self.stack_transfers.records.of(fill.stack).active
-        return active or await self.stack_transfers.start(request, fill.backup)
+        active = self.sets.records.of(fill.stack).active
+        return active or await self.sets.start(request, fill.backup)
 
     async def _restore_volume(self, document: SpecDocument, cluster: str, fill: Fill, id: str) -> Transfer:
         [(volume, node)] = fill.nodes.items()

@@ -12,10 +12,10 @@ from random import Random
 
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.searches import SEARCH_S
+from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.restic_repositories import ResticRepositories
-from skep.controller.repository.stack_transfers import StackTransferRecords
-from skep.controller.repository.transfers import TransferRecords
+from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.runs.jobs import Jobs
 from skep.model.errors import ConflictError, RefusedError, RejectedError
 from skep.model.installed import RepositoryAccess, RepositoryChange, RepositoryDelivery, RepositoryOffer
@@ -24,8 +24,8 @@ from skep.model.restic import (
     PASSWORD_VARIABLES,
     Action,
     Cause,
-    Failure,
     Init,
+    JobFailure,
     ListSnapshots,
     Order,
     Outcome,
@@ -128,10 +128,12 @@ class RepositoryDeliveries:
         if is_new and not may_create:
             raise RefusedError("its address has no repository, and --restore creates none. Check skep.toml")
         outcome = await self._create(candidate, offer, node) if is_new else outcomes[node]
-        if isinstance(outcome, Failure):
+        if isinstance(outcome, JobFailure):
             advice = ". To change a password, first add the new one with `restic key add`" if may_create else ""
             raise RefusedError(outcome.message + (advice if outcome.cause is Cause.WRONG_PASSWORD else ""))
-        errors = (other.message for other in outcomes.values() if isinstance(other, Failure) and not is_absent(other))
+        errors = (
+            other.message for other in outcomes.values() if isinstance(other, JobFailure) and not is_absent(other)
+        )
         if not is_new:
             return RepositoryDelivery(candidate.name, RepositoryChange.OPENED, tuple(errors))
         warnings = (*errors, *left_behind(candidate.name, self.transfers.all(), self.stacks.all()))

@@ -12,15 +12,15 @@ from skep.controller.loop.reconciler import Actions
 from skep.controller.operations.logs.stream import WorkloadLogs
 from skep.controller.repository.leader_store import STARTING
 from skep.controller.repository.records import RecordRepository
+from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.stack_history import retried, rollback_target, rotated_objects
-from skep.controller.repository.stack_transfers import StackTransferRecords
 from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.preview import ServicePreview
 from skep.controller.stacks.reconciler import Gate, StackReconciler, WorkloadAccess
 from skep.controller.stacks.requests import StackRequests, data_request
-from skep.controller.stacks.survey import Survey, Surveyor
+from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.status.status import Status
 from skep.model.delivery import Delivery
 from skep.model.errors import Fault, RefusedError, SkepError, UnavailableError
@@ -46,7 +46,7 @@ STACK_REMOVED = "removes the stack's networks, configs and secrets, and keeps it
 class _Candidate:
     requests: StackRequests
     spec: StackSpec
-    survey: Survey
+    survey: StackSurvey
     request: Sequence[Spec]
     options: ApplyOptions
 

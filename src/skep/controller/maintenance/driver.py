@@ -7,15 +7,15 @@ import math
 from dataclasses import dataclass, field, replace
 
 from skep.controller.loop.keyed_tasks import KeyedTasks
+from skep.controller.maintenance.observation import MaintenanceParts, error_text, observe, with_rivals
 from skep.controller.maintenance.records import MaintenanceRecords
-from skep.controller.maintenance.sight import MaintenanceParts, error_text, observe, with_rivals
 from skep.model.engine import Node
 from skep.model.errors import RejectedError, SkepError, StaleTermError, UnavailableError
-from skep.model.maintenance import Round, RoundState, Step, StoredRound
+from skep.model.maintenance import Round, RoundState, RoundStep, StoredRound
 from skep.model.nodes import Drain
 from skep.planner.maintenance import steps
 from skep.planner.maintenance.checks import is_paused
-from skep.planner.maintenance.steps import Act, Facts, Next, Patience, Wait
+from skep.planner.maintenance.steps import Act, Next, RoundFacts, Wait, WaitTimer
 from skep.system.logs import log
 
 POLL_MIN_S = 0.5
@@ -31,13 +31,13 @@ class _Stage:
 
     stored: StoredRound
     since_s: float
-    patience: Patience = field(default_factory=Patience)
+    patience: WaitTimer = field(default_factory=WaitTimer)
     message: str = ""
     output: str = ""
     error: str = ""
 
 
-class Driver:
+class RoundDriver:
     """A leader task. Each act follows a write of the round, which fails once another server leads."""
 
     def __init__(self, records: MaintenanceRecords, parts: MaintenanceParts) -> None:
@@ -118,7 +118,7 @@ class Driver:
         stored = stage.stored
         parts = self._parts
         facts = await observe(parts, stored)
-        if stored.round.step in (Step.CHECK, Step.SPREAD):
+        if stored.round.step in (RoundStep.CHECK, RoundStep.SPREAD):
             scope = await parts.scope(stored.round.cluster)
             async with parts.observations.drains().turn(scope):
                 following = await self._decide(stage, await with_rivals(parts, scope, facts))
@@ -131,7 +131,7 @@ class Driver:
         elif following and following.round.node_id != stored.round.node_id:
             await self._forget_commands(stored)
 
-    async def _decide(self, stage: _Stage, facts: Facts) -> Next | None:
+    async def _decide(self, stage: _Stage, facts: RoundFacts) -> Next | None:
         """Store the next state, if there is one. Returns None if a request has changed the round meanwhile."""
         stored = stage.stored
         following = steps.advance(stored, facts)

@@ -5,9 +5,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from skep.controller.groups.hosts.backend import HostGroups
-from skep.controller.maintenance.driver import Driver
+from skep.controller.maintenance.driver import RoundDriver
+from skep.controller.maintenance.observation import MaintenanceParts, error_text
 from skep.controller.maintenance.records import MaintenanceRecords
-from skep.controller.maintenance.sight import MaintenanceParts, error_text
 from skep.controller.node_facts.mounts import likely
 from skep.controller.operations.nodes import Nodes
 from skep.controller.repository.events import EventLog
@@ -22,13 +22,13 @@ from skep.model.maintenance import (
     RoundPlan,
     RoundRequest,
     RoundState,
-    Step,
+    RoundStep,
     StoredRound,
 )
 from skep.model.nodes import GROUP_LABEL, serves
 from skep.model.views import Caller
 from skep.planner.maintenance import plans, steps
-from skep.planner.maintenance.plans import HostSurvey, Survey
+from skep.planner.maintenance.plans import HostSurvey, RoundSurvey
 from skep.planner.maintenance.reports import reason_of, with_due, with_round
 
 LOGINS_AT_ONCE = 8
@@ -44,7 +44,7 @@ class Rounds:
         self, records: MaintenanceRecords, parts: MaintenanceParts, nodes: Nodes, hosts: HostGroups, events: EventLog
     ) -> None:
         self.records = records
-        self.driver = Driver(records, parts)
+        self.driver = RoundDriver(records, parts)
         self._parts = parts
         self._nodes = nodes
         self._hosts = hosts
@@ -95,7 +95,7 @@ class Rounds:
         await self.records.change(request.cluster, started)
         return round
 
-    async def _survey(self, request: RoundRequest) -> Survey:
+    async def _survey(self, request: RoundRequest) -> RoundSurvey:
         cluster = request.cluster
         parts = self._parts
         await self._nodes.names(cluster)
@@ -111,7 +111,7 @@ class Rounds:
         elif not request.nodes:
             chosen = {node.id for node in swarm.nodes}
         machines = await self._machines(cluster, swarm.nodes)
-        survey = Survey(swarm, await parts.queue.predictor(cluster), chosen, ignored, machines, mounts=mounts)
+        survey = RoundSurvey(swarm, await parts.queue.predictor(cluster), chosen, ignored, machines, mounts=mounts)
         nodes = [one for one in swarm.nodes if one.id in chosen and serves(one) and not plans.left_out(one, survey)]
         turns = asyncio.Semaphore(LOGINS_AT_ONCE)
         answers = await asyncio.gather(*(self._examine(request, node, turns) for node in nodes))
@@ -172,7 +172,12 @@ class Rounds:
             round = stored.round
             if round.cancelled_by:
                 raise RefusedError(f"the round of cluster {cluster} is being cancelled")
-            if round.node and round.node.id in ids and round.state is RoundState.RUNNING and round.step != Step.CHECK:
+            if (
+                round.node
+                and round.node.id in ids
+                and round.state is RoundState.RUNNING
+                and round.step != RoundStep.CHECK
+            ):
                 raise RefusedError(f"the round is working on node {round.node.name}. To end it, use --cancel")
             return steps.resumed(stored, ids, force=force)
 

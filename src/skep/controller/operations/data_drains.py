@@ -34,7 +34,7 @@ from skep.planner.backups.reports import subject_of
 from skep.planner.backups.targets import after_move, movable, targets
 from skep.planner.explain.drain_effects import harm
 from skep.planner.explain.problems import data_drain_problem
-from skep.planner.volumes.changes import Survey, survey_of
+from skep.planner.volumes.changes import VolumeSurvey, survey_of
 from skep.ports import Clock
 from skep.store.documents import DATA_DRAINS_PATH
 
@@ -126,7 +126,12 @@ class DataDrains:
         return tuple(moves)
 
     async def _plan_move(
-        self, request: TransferRequest, survey: Survey, volumes: tuple[str, ...], source: Node, departing: set[str]
+        self,
+        request: TransferRequest,
+        survey: VolumeSurvey,
+        volumes: tuple[str, ...],
+        source: Node,
+        departing: set[str],
     ) -> DrainMove:
         """A node that its group will replace comes last. A refusal that repeats is not due to the target."""
         nodes, obstacle = targets(survey, volumes, source)

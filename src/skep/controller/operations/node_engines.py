@@ -162,7 +162,7 @@ def task_replica(workload: str, cluster: str, task: Task, node: Node | None, fai
 def _containers(key: Key, seen: LastReconcile, actuator: ContainerActuator) -> list[Replica]:
     slots = {member.id: member.slot for member in seen.observed.members}
     exited = {member.id for member in seen.observed.members if member.life is Life.DEAD and not member.completed}
-    hostnames = names_of(actuator.sight())
+    hostnames = names_of(actuator.snapshot())
     return [
         Replica(
             name=f"{key.name}.{slots[found.container.id]}",
@@ -286,7 +286,7 @@ class NodeEngines:
 
     async def _configured_endpoint(self, cluster: str, node: Node) -> str:
         """Return the endpoint of the node if the cluster's settings list it, or ""."""
-        configured = (await self._static.sight(cluster)).engines if self._static.has(cluster) else ()
+        configured = (await self._static.snapshot(cluster)).engines if self._static.has(cluster) else ()
         return next((engine.endpoint for engine in configured if engine.node_id == node.id), "")
 
     def _template_endpoint(self, cluster: str, node: Node) -> str:

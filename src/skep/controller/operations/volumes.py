@@ -11,7 +11,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
 from skep.controller.operations.nodes import LIST_S, Nodes
 from skep.controller.repository.events import EventLog
-from skep.controller.repository.stack_transfers import StackTransferRecords
+from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.sets.gaps import Gaps
 from skep.controller.volume_pins import LOOK_S, Pins, change_mark, constrain
 from skep.model.copy_marks import CopyState, marked
@@ -42,8 +42,8 @@ from skep.planner.backups.problems import failed_backups
 from skep.planner.backups.records import old_copies_by_node, pinned, stopper_of, with_old_copy, without_old_copy
 from skep.planner.sets.problems import with_stack
 from skep.planner.volumes import changes
-from skep.planner.volumes.changes import Survey
-from skep.planner.volumes.pins import Sightings
+from skep.planner.volumes.changes import VolumeSurvey
+from skep.planner.volumes.pins import VolumePresence
 from skep.planner.volumes.sites import SwarmData, pin_to, sites
 from skep.ports import Clock, Engine
 
@@ -246,7 +246,7 @@ class Volumes:
         )
         return (note,)
 
-    async def _survey(self, cluster: str, manager: Engine) -> Survey:
+    async def _survey(self, cluster: str, manager: Engine) -> VolumeSurvey:
         await self._places.marks.recall(cluster)
         data = await self._pins.read(cluster, manager)
         specs = () if cluster in self._pins.shared else await self._pins.declared(cluster)
@@ -327,7 +327,7 @@ class Volumes:
                 await self._announce(request, plan, "Pinned", f"is pinned to node {plan.node}")
         return plan
 
-    def _partial_copies(self, cluster: str, survey: Survey, volumes: Sequence[str], node: Node) -> Iterator[str]:
+    def _partial_copies(self, cluster: str, survey: VolumeSurvey, volumes: Sequence[str], node: Node) -> Iterator[str]:
         for volume in volumes:
             if (old := self._old_copies(cluster, volume, survey.data.nodes).get(node.id)) and not old.is_whole:
                 yield f"the copy of volume {volume} on node {node.name} is incomplete, from an interrupted transfer"
@@ -378,7 +378,7 @@ class Volumes:
             )
         return found.cluster, found.id
 
-    def _require_pinnable(self, cluster: str, survey: Survey, volume: str) -> None:
+    def _require_pinnable(self, cluster: str, survey: VolumeSurvey, volume: str) -> None:
         """The next reconcile would release these pins again."""
         if cluster in self._pins.shared:
             raise RefusedError(f"cluster {cluster} needs no pins: its settings say shared_volumes = true")
@@ -386,14 +386,16 @@ class Volumes:
         if users and not any(volume in kept_volumes(one) for one in users):
             raise RefusedError(f"volume {volume} is disposable. To pin it, deploy {users[0].name} without that mark")
 
-    async def _look(self, cluster: str, survey: Survey, volume: str, node_id: str) -> Sightings:
+    async def _look(self, cluster: str, survey: VolumeSurvey, volume: str, node_id: str) -> VolumePresence:
         """Ask the nodes, unless the volume stays where it is."""
         site = survey.site(volume)
         if site.node and node_id in ("", site.node.id) and not changes.moves(site, site.node):
-            return Sightings()
+            return VolumePresence()
         return await self._pins.look_for(cluster, volume, survey.data.nodes)
 
-    async def _pin_all(self, cluster: str, manager: Engine, survey: Survey, volumes: Sequence[str], node: Node) -> None:
+    async def _pin_all(
+        self, cluster: str, manager: Engine, survey: VolumeSurvey, volumes: Sequence[str], node: Node
+    ) -> None:
         """The labels come first: a constraint without its label stops the service."""
         for volume in volumes:
             if node.id in self._old_copies(cluster, volume, survey.data.nodes):
@@ -403,7 +405,7 @@ class Volumes:
         for service in changes.to_constrain(survey, volumes):
             await constrain(manager, service, volumes)
 
-    async def _note_pin(self, cluster: str, survey: Survey, site: VolumeSite, node: Node) -> None:
+    async def _note_pin(self, cluster: str, survey: VolumeSurvey, site: VolumeSite, node: Node) -> None:
         """A return to an old copy makes the present one old. So does a pin away from a half-restored one."""
         document = self._transfers.document(cluster, site.volume)
         pin = site.pin
@@ -465,7 +467,9 @@ class Volumes:
             )
             return replace(plan, error=f"volume {volume} is given up, but not deleted: {error}" if error else "")
 
-    async def _remove_copy(self, request: VolumeRequest, cluster: str, survey: Survey, name: str) -> VolumeChangeView:
+    async def _remove_copy(
+        self, request: VolumeRequest, cluster: str, survey: VolumeSurvey, name: str
+    ) -> VolumeChangeView:
         volume = request.volume
         data = survey.data
         site = survey.site(volume)
@@ -548,7 +552,7 @@ def _by_hand(volume: str, node: str) -> str:
     return f"To delete it, run `docker volume rm {volume}` on node {node}"
 
 
-def _pin_plan(cluster: str, survey: Survey, seen: Mapping[str, Sightings], node: Node) -> VolumeChangeView:
+def _pin_plan(cluster: str, survey: VolumeSurvey, seen: Mapping[str, VolumePresence], node: Node) -> VolumeChangeView:
     """The plan for the volumes in `seen`, of which the user has named the first."""
     volumes = [*seen]
     unpinned = changes.to_constrain(survey, volumes)
@@ -568,21 +572,23 @@ def _pin_plan(cluster: str, survey: Survey, seen: Mapping[str, Sightings], node:
 
 
 def _removal_plan(
-    cluster: str, survey: Survey, site: VolumeSite, seen: Sightings, holder: Node | None, target: Node | None
+    cluster: str, survey: VolumeSurvey, site: VolumeSite, seen: VolumePresence, holder: Node | None, target: Node | None
 ) -> VolumeChangeView:
     """`holder` is the node on which skep deletes the volume, and `target` the one on which its services start anew."""
     volume = site.volume
     plan = VolumeChangeView(volume, cluster, steps=(f"remove the pin of volume {volume}",))
     if target:
         plan = _pin_plan(cluster, survey, {volume: seen}, target)
-        fate = "lose all data" if holder else "go on without the data"
-        lost = f"{', '.join(site.services)} will {fate} of volume {volume}, and start empty on node {plan.node}"
+        workload_state = "lose all data" if holder else "go on without the data"
+        lost = (
+            f"{', '.join(site.services)} will {workload_state} of volume {volume}, and start empty on node {plan.node}"
+        )
         plan = replace(plan, losses=(lost,))
     deletion = [f"delete volume {volume} and all its data on node {holder.name}"] if holder else []
     return replace(plan, steps=(*deletion, *plan.steps), notes=(*plan.notes, *_kept(survey, site, seen, holder)))
 
 
-def _kept(survey: Survey, site: VolumeSite, seen: Sightings, holder: Node | None) -> Iterator[str]:
+def _kept(survey: VolumeSurvey, site: VolumeSite, seen: VolumePresence, holder: Node | None) -> Iterator[str]:
     """The copies that a removal does not delete."""
     volume = site.volume
     pin = site.pin

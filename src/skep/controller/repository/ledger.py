@@ -12,9 +12,9 @@ from skep.model.plan import REMOVALS, Action, ActionKind
 from skep.model.state import (
     EVERYTHING,
     HEALTH,
+    ActionFailure,
     Desired,
     Entry,
-    Failure,
     Ledger,
     Life,
     Member,
@@ -109,7 +109,7 @@ class Listing:
         """The number of members that stay, and their requests. `settle` adds pending creations to the number."""
 
 
-_NONE = Failure("", ActionKind.CREATE, 0, 0.0, "")
+_NONE = ActionFailure("", ActionKind.CREATE, 0, 0.0, "")
 """Placeholder for no failure."""
 
 
@@ -135,7 +135,7 @@ class FailureCounter:
         key = (subject(entry, self._sight.desired), entry.kind)
         if isinstance(outcome.error, NotReadyError):
             count = self.failures[key].count if key in self.failures else 0
-            self.failures[key] = Failure(*key, count, self.now_s + NOT_READY_RETRY_S, remembered(outcome.error))
+            self.failures[key] = ActionFailure(*key, count, self.now_s + NOT_READY_RETRY_S, remembered(outcome.error))
         elif self._sight.desired.numbered and entry.kind is ActionKind.CREATE:
             self._remember_numbered(entry, outcome.error)
         elif self._sight.desired.numbered and entry.kind is ActionKind.START:
@@ -168,7 +168,7 @@ class FailureCounter:
         count = self.failures[key].count + 1 if key in self.failures else 1
         retry_s = self.now_s + delay_s(count, self._unit)
         is_refused = isinstance(error, SpecRefusedError)
-        self.failures[key] = Failure(*key, count, retry_s, remembered(error), request, refused=is_refused)
+        self.failures[key] = ActionFailure(*key, count, retry_s, remembered(error), request, refused=is_refused)
 
     def _remember_numbered(self, entry: Entry, error: Exception | None) -> None:
         """Record the outcome of creating a container.
@@ -215,7 +215,7 @@ class FailureCounter:
             self.failures[on_source] = replace(known, settled=is_old)
             return
         retry_s = self.now_s + start_delay_s(known.count + 1, self._unit)
-        self.failures[on_source] = Failure(
+        self.failures[on_source] = ActionFailure(
             *on_source, known.count + 1, retry_s, remembered(error), pull=True, settled=is_old
         )
 
@@ -274,7 +274,7 @@ class FailureCounter:
             return replace(ledger, streak=0, failures=tuple(f for f in failures if f.subject or is_exit_count(f)))
         return ledger
 
-    def _setbacks(self, failures: tuple[Failure, ...]) -> tuple[Setbacks, ...]:
+    def _setbacks(self, failures: tuple[ActionFailure, ...]) -> tuple[Setbacks, ...]:
         """Update the failure history used for placement. A deleted key needs none (W34)."""
         desired = self._sight.desired
         before = self._ledger
@@ -294,13 +294,13 @@ class FailureCounter:
         is_given = desired.in_place and any(not m.rolled_back and not m.failed for m in given)
         return desired.fingerprint if is_given else self._applied
 
-    def _delays_stop(self, failure: Failure) -> bool:
+    def _delays_stop(self, failure: ActionFailure) -> bool:
         """Exit counts stay too, so that a start does not run a failed job again."""
         member = self.listing.by_id.get(failure.subject)
         runs = member is not None and member.life is Life.RUNNING
         return is_exit_count(failure) or (runs and failure.kind is not ActionKind.UPDATE)
 
-    def _still_matters(self, failure: Failure) -> bool:
+    def _still_matters(self, failure: ActionFailure) -> bool:
         desired = self._sight.desired
         observed = self._sight.observed
         if failure.kind is ActionKind.CREATE:
@@ -316,7 +316,7 @@ class FailureCounter:
             return member.rolled_back or bool(member.failed)
         return not (failure.kind in (ActionKind.START, ActionKind.STOP) and member.healthy)
 
-    def _is_of_a_source(self, failure: Failure) -> bool:
+    def _is_of_a_source(self, failure: ActionFailure) -> bool:
         """Whether a creation failure still counts. An engine's failures expire (W34)."""
         if not failure.subject:
             return True

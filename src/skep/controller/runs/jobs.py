@@ -13,7 +13,7 @@ from skep.model import placeholders
 from skep.model.engine import Container, Service, Task
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
 from skep.model.logs import LogLine, LogOptions
-from skep.model.restic import Cause, Failure
+from skep.model.restic import Cause, JobFailure
 from skep.model.runs import RUN_LABEL, Job, JobPart, StoredRun
 from skep.planner.render import container_spec
 from skep.planner.render.service_spec import CONTROLLER_LABEL
@@ -80,16 +80,16 @@ class Jobs:
         """The labels by which a driver knows its job."""
         return {RUN_LABEL: name, CONTROLLER_LABEL: self.controller}
 
-    async def closed_node(self, cluster: str, id: str) -> Failure | None:
+    async def closed_node(self, cluster: str, id: str) -> JobFailure | None:
         """Why the node takes no task. A node is `unknown` for a moment after an election."""
         async with self.manager(cluster) as manager:
             node = next(iter(await manager.nodes({"id": [id]})), None)
         if node is None:
-            return Failure(Cause.NODE_DOWN, f"node {id} has left the Swarm")
+            return JobFailure(Cause.NODE_DOWN, f"node {id} has left the Swarm")
         if node.state == "down":
-            return Failure(Cause.NODE_DOWN, f"node {node.name} is down")
+            return JobFailure(Cause.NODE_DOWN, f"node {node.name} is down")
         if node.availability != "active":
-            return Failure(
+            return JobFailure(
                 Cause.NOT_STARTED, f"node {node.name} takes no jobs: its availability is {node.availability}"
             )
         return None

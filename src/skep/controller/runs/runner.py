@@ -49,7 +49,7 @@ RUNS = "runs"
 """The name of this work."""
 
 
-class _Fate(Enum):
+class _WorkloadState(Enum):
     """What has become of a run's workload."""
 
     EXISTS = auto()
@@ -114,12 +114,12 @@ class Runner:
     async def review(self, workload: str) -> None:
         """Start the work that the workload's runs need."""
         runs = await self._records.get(workload)
-        fate = await self._fate(runs)
+        workload_state = await self._workload_state(runs)
         extra = surplus(runs)
         for one in runs.runs:
-            if fate is not _Fate.EXISTS or one.stage is not Stage.CLOSED or one.run.name in extra:
+            if workload_state is not _WorkloadState.EXISTS or one.stage is not Stage.CLOSED or one.run.name in extra:
                 self.attend(one.run)
-        if fate is not _Fate.EXISTS and not runs.runs:
+        if workload_state is not _WorkloadState.EXISTS and not runs.runs:
             await self._records.erase_if_empty(workload)
             self._supervisor.forget(RUNS, workload)
 
@@ -144,7 +144,7 @@ class Runner:
         await self.review(workload)
         runs = await self._records.get(workload)
         now_s = self._clock.monotonic_s()
-        is_deleted = await self._fate(runs) is _Fate.DELETED
+        is_deleted = await self._workload_state(runs) is _WorkloadState.DELETED
         awaited = []
         for run in (one.run for one in runs.runs if is_deleted or not one.run.state.is_active):
             work = self._tasks.get(run.name)
@@ -160,14 +160,14 @@ class Runner:
             return work.parts
         return await (await self._jobs.of(stored)).observe() or ()
 
-    async def _fate(self, runs: StoredRuns) -> _Fate:
+    async def _workload_state(self, runs: StoredRuns) -> _WorkloadState:
         document = await self._catalog.get(Key(Kind.WORKLOAD, runs.workload))
         if document and not document.removed:
-            return _Fate.EXISTS
+            return _WorkloadState.EXISTS
         if not runs.stack:
-            return _Fate.DELETED if document else _Fate.LEFT
+            return _WorkloadState.DELETED if document else _WorkloadState.LEFT
         stack = await self._catalog.get(Key(Kind.STACK, runs.stack))
-        return _Fate.DELETED if stack and stack.removed else _Fate.LEFT
+        return _WorkloadState.DELETED if stack and stack.removed else _WorkloadState.LEFT
 
     # --- The task of a run
 
@@ -211,12 +211,12 @@ class Runner:
 
     async def _step(self, stored: StoredRun, runs: StoredRuns, work: _Work) -> float | None:
         name = stored.run.name
-        fate = await self._fate(runs)
+        workload_state = await self._workload_state(runs)
         if stored.verdict is None and stored.run.state.is_active:
-            if fate is _Fate.DELETED:
+            if workload_state is _WorkloadState.DELETED:
                 return await self._decide(stored, Verdict(RunState.CANCELLED, message="its workload was deleted"))
             return await (self._launch(stored, work) if stored.stage is Stage.NEW else self._watch(stored, work))
-        removal_s = surplus(runs).get(name) if fate is _Fate.EXISTS else 0.0
+        removal_s = surplus(runs).get(name) if workload_state is _WorkloadState.EXISTS else 0.0
         if removal_s is not None and removal_s <= self._clock.wall_s() and not stored.run.state.is_active:
             await (await self._jobs.of(stored)).remove()
             await self._records.change_run(runs.workload, name, lambda _: None)

@@ -16,7 +16,7 @@ from skep.model.app_jobs import OWNER_LABEL, AppOrder, AppRole
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.logs import LogLine
-from skep.model.restic import Done, Failure, JobState
+from skep.model.restic import Done, JobFailure, JobState
 from skep.model.runs import Job, JobPart, Verdict
 from skep.model.service_stop import is_stopped
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
@@ -80,7 +80,7 @@ class AppJobs:
             await self._driver(order).create(Job(order.cluster, body, login=self._logins.for_image(image_of(body))))
 
     async def observe(self, order: AppOrder) -> JobState | None:
-        """None if the job does not exist. A healthy copy is `Done`, and runs on. A stall is a `Failure`."""
+        """None if the job does not exist. A healthy copy is `Done`, and runs on. A stall is a `JobFailure`."""
         if (parts := await self._driver(order).observe()) is None:
             return None
         part = parts[0] if parts else None
@@ -97,7 +97,7 @@ class AppJobs:
                 return JobState(app_outcomes.failure(order, chore.node_name, chore.end))
         return await self._waiting(order, part)
 
-    async def finish(self, order: AppOrder) -> Done | Failure | None:
+    async def finish(self, order: AppOrder) -> Done | JobFailure | None:
         """Stop a loaded copy. `Done` if it has exited cleanly, and has left its data in the volume. None until then."""
         if (checks := await self._driver(order, _CHORE).observe()) is None:
             return await self._stop_and_check(order)
@@ -176,7 +176,7 @@ class AppJobs:
                 return container is not None and container.state == "running" and not container.health
         return False
 
-    async def _stop_and_check(self, order: AppOrder) -> Failure | None:
+    async def _stop_and_check(self, order: AppOrder) -> JobFailure | None:
         parts = await self._driver(order).stop()
         if is_stopping(parts):
             return await self._unfinished(order)
@@ -187,7 +187,7 @@ class AppJobs:
         await self._create_chore(order, "check", volume, app_requests.other_data(original))
         return None
 
-    async def _unfinished(self, order: AppOrder) -> Failure | None:
+    async def _unfinished(self, order: AppOrder) -> JobFailure | None:
         closed = await self._jobs.closed_node(order.cluster, order.node)
         return closed or self._stall(order, JobState(has_started=True))
 
@@ -208,7 +208,7 @@ class AppJobs:
         now_s = self._clock.monotonic_s()
         return self._watches.setdefault(order.name, _Watch(JobState(), now_s, now_s))
 
-    def _stall(self, order: AppOrder, state: JobState) -> Failure | None:
+    def _stall(self, order: AppOrder, state: JobState) -> JobFailure | None:
         watch = self._watch(order)
         now_s = self._clock.monotonic_s()
         if (progress := replace(state, detail="")) != watch.state:
@@ -216,7 +216,7 @@ class AppJobs:
             watch.since_s = now_s
         return app_outcomes.stall(order, state, now_s - watch.since_s)
 
-    async def _failure(self, order: AppOrder, part: JobPart, end: Verdict) -> Failure:
+    async def _failure(self, order: AppOrder, part: JobPart, end: Verdict) -> JobFailure:
         """Without the stack, its hidden values are unknown, and so the log stays out."""
         with suppress(RejectedError):
             if end.exit_code is not None:

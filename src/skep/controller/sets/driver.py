@@ -18,24 +18,24 @@ from skep.controller.sets.app_jobs import AppJobs
 from skep.controller.sets.plans import StackPlans
 from skep.controller.sets.scratch import Scratch
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
-from skep.model.restic import Cause, Failure, JobState, Order
+from skep.model.restic import Cause, JobFailure, JobState, Order
+from skep.model.sets import StackStep, StackTransfer, StoredStackTransfer, StoredStep
 from skep.model.spec import Key, Kind
-from skep.model.stack_transfers import StackStep, StackTransfer, StoredStackTransfer, StoredStep
 from skep.planner.backups.steps import STALL_S, Wait
 from skep.planner.sets import graphs, steps
 from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, app_order, job_name
+from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.plans import require_consent
 from skep.planner.sets.records import reservation_of
 from skep.planner.sets.reports import event_of
-from skep.planner.sets.sight import StackSight
-from skep.planner.sets.steps import Facts
+from skep.planner.sets.steps import StackTransferFacts
 from skep.ports import Clock
 from skep.system.logs import log
 
 _Work = JobWork[StoredStackTransfer]
 
 
-class StackDriver:
+class StackTransferDriver:
     """A transfer has a task until its clean-up is done."""
 
     def __init__(
@@ -53,13 +53,13 @@ class StackDriver:
         self._event_log = event_log
         self._clock = clock
         self._records = planning.records
-        self._cargo = planning.cargo
+        self._volumes = planning.volumes
         self._jobs = planning.jobs
         self._places = planning.places
         self._tasks = KeyedTasks(supervisor, "stack transfers", self._step, self._after_error)
         self._is_shared = False
         self._records.listeners.append(lambda stack: self._attend())
-        self._cargo.records.listeners.append(self._wake_owner)
+        self._volumes.records.listeners.append(self._wake_owner)
 
     async def begin(self, *, is_restored: bool, is_shared: bool) -> None:
         """As for the transfers of volumes, a restored store resumes nothing."""
@@ -88,7 +88,7 @@ class StackDriver:
 
     def _wake_owner(self, cluster: str, volume: str) -> None:
         for stored in self._records.unfinished():
-            if stored.transfer.cluster == cluster and volume in stored.cargo:
+            if stored.transfer.cluster == cluster and volume in stored.items_by_volume:
                 self._tasks.wake(_key(stored))
 
     # --- The task of a transfer
@@ -104,7 +104,7 @@ class StackDriver:
 
     async def _after_error(self, work: _Work, error: str) -> float:
         if work.stored.transfer.is_active:
-            await self._decide(work.stored, work, Facts(error=error))
+            await self._decide(work.stored, work, StackTransferFacts(error=error))
         return work.pause_s(has_failed=True)
 
     async def _turn(self, stored: StoredStackTransfer, work: _Work) -> None:
@@ -115,28 +115,28 @@ class StackDriver:
         await self._places.marks.recall(transfer.cluster)
         facts = await self._observe(stored, work)
         wait = await self._decide(stored, work, facts)
-        if wait is steps.REPLAN and facts.sight:
-            await self._replan(stored, facts.sight)
+        if wait is steps.REPLAN and facts.observed:
+            await self._replan(stored, facts.observed)
         elif wait:
             await self._act(stored, work, facts)
 
-    async def _observe(self, stored: StoredStackTransfer, work: _Work) -> Facts:
+    async def _observe(self, stored: StoredStackTransfer, work: _Work) -> StackTransferFacts:
         """A stop or a removal is repeated until it shows its result, so these count as observations."""
         transfer = stored.transfer
         if transfer.step is StackStep.ABORT:
             await self._abort(stored)
-            return Facts()
+            return StackTransferFacts()
         if transfer.step is StackStep.CLEAN:
-            return Facts() if stored.is_rebuild else await self._clean(stored, work)
+            return StackTransferFacts() if stored.is_rebuild else await self._clean(stored, work)
         jobs = {
             step.number: work.refused.get(job_name(stored, step)) or await self._job(stored, step)
             for step in stored.running
         }
         work.note_bytes(jobs[step.number] for step in stored.running if step.kind in RESTIC_STEPS)
-        facts = Facts(jobs=jobs, is_removed=await self._plans.document(transfer.stack) is None)
-        if facts.is_removed or not steps.needs_sight(stored, self._completed(stored, work, facts)):
+        facts = StackTransferFacts(jobs=jobs, is_removed=await self._plans.document(transfer.stack) is None)
+        if facts.is_removed or not steps.needs_observation(stored, self._completed(stored, work, facts)):
             return facts
-        return replace(facts, sight=await self._plans.sight(await self._plans.stack(transfer.stack)))
+        return replace(facts, observed=await self._plans.observe(await self._plans.stack(transfer.stack)))
 
     async def _job(self, stored: StoredStackTransfer, step: StoredStep) -> JobState | None:
         if step.kind is StackStep.FINISH:
@@ -148,18 +148,18 @@ class StackDriver:
     def _order(self, stored: StoredStackTransfer, step: StoredStep) -> Order:
         return graphs.restic_order(stored, step, self._scratch.labels(stored.owner))
 
-    def _completed(self, stored: StoredStackTransfer, work: _Work, facts: Facts) -> Facts:
+    def _completed(self, stored: StoredStackTransfer, work: _Work, facts: StackTransferFacts) -> StackTransferFacts:
         return replace(
             facts,
             now_s=self._clock.wall_s(),
             idle_s=work.idle_s,
-            inner=self._cargo.find(stored.transfer.cluster, stored.transfer.stack, stored.owner),
+            inner=self._volumes.find(stored.transfer.cluster, stored.transfer.stack, stored.owner),
             others=[other for other in self._records.unfinished() if other.owner != stored.owner],
             is_pruning=self._jobs.is_pruning(stored.transfer.repository),
-            of_volumes=self._cargo.records.unfinished(),
+            of_volumes=self._volumes.records.unfinished(),
         )
 
-    async def _decide(self, stored: StoredStackTransfer, work: _Work, facts: Facts) -> Wait | None:
+    async def _decide(self, stored: StoredStackTransfer, work: _Work, facts: StackTransferFacts) -> Wait | None:
         """Store the next state. If there is none yet, the present one is to be carried out."""
         waits: list[Wait] = []
 
@@ -184,19 +184,19 @@ class StackDriver:
         elif after and after.transfer.step is not before.step:
             log.info("stack transfer", stack=before.stack, kind=before.kind.value, step=after.transfer.step.value)
 
-    async def _replan(self, stored: StoredStackTransfer, sight: StackSight) -> None:
+    async def _replan(self, stored: StoredStackTransfer, observed: StackObservation) -> None:
         async def store(new: StoredStackTransfer) -> None:
             await self._records.change_transfer(stored.transfer, lambda now: new if now == stored else now)
 
         try:
-            planned, plan = await self._plans.prepare(stored, sight)
+            planned, plan = await self._plans.prepare(stored, observed)
             require_consent(planned, plan)
-            async with self._cargo.reserving(reservation_of(planned.transfer)):
+            async with self._volumes.reserving(reservation_of(planned.transfer)):
                 await store(planned)
         except RefusedError as error:
             await store(steps.failed(stored, "; ".join(str(error).splitlines())))
 
-    async def _act(self, stored: StoredStackTransfer, work: _Work, facts: Facts) -> None:
+    async def _act(self, stored: StoredStackTransfer, work: _Work, facts: StackTransferFacts) -> None:
         for step in (step for step in stored.running if facts.jobs.get(step.number) is None):
             with work.creating(job_name(stored, step)):
                 if step.kind in APP_STEPS:
@@ -210,34 +210,34 @@ class StackDriver:
         assert stored.volumes is not None
         own = stored.transfer.cluster, stored.transfer.stack, stored.owner
         try:
-            inner = self._cargo.find(*own) or await self._cargo.start(stored.volumes)
+            inner = self._volumes.find(*own) or await self._volumes.start(stored.volumes)
         except RefusedError as error:
-            work.refused[job_name(stored, step)] = JobState(Failure(Cause.NOT_STARTED, str(error)))
+            work.refused[job_name(stored, step)] = JobState(JobFailure(Cause.NOT_STARTED, str(error)))
             return
         if inner.may_load and steps.is_loaded(stored):
-            await self._cargo.loaded(*own)
+            await self._volumes.loaded(*own)
 
     # --- The way back, and the clean-up
 
     async def _abort(self, stored: StoredStackTransfer) -> None:
         transfer = stored.transfer
         with suppress(RefusedError):
-            await self._cargo.cancel(transfer.cluster, transfer.stack, stored.owner, transfer.error)
+            await self._volumes.cancel(transfer.cluster, transfer.stack, stored.owner, transfer.error)
         for step in graphs.writers(stored):
             await self._apps.stop(app_order(stored, step))
 
-    async def _clean(self, stored: StoredStackTransfer, work: _Work) -> Facts:
+    async def _clean(self, stored: StoredStackTransfer, work: _Work) -> StackTransferFacts:
         """A copy on a real volume stays until it has certainly ended, and no late request can create it again."""
         for order in (app_order(stored, step) for step in graphs.writers(stored)):
             if not await self._apps.stop(order) or work.is_doubted(order.name):
-                return Facts(is_held=True)
+                return StackTransferFacts(is_held=True)
         leftovers = await self._scratch.remove(stored.transfer.cluster, stored.owner, graphs.scratch_volumes(stored))
         for step in stored.steps if leftovers is not None else ():  # this drops their progress from memory
             if step.kind in APP_STEPS:
                 await self._apps.remove(app_order(stored, step))
             elif step.kind in RESTIC_STEPS:
                 await self._jobs.remove(self._order(stored, step))
-        return Facts(leftovers=leftovers)
+        return StackTransferFacts(leftovers=leftovers)
 
     async def _clean_later(self, stored: StoredStackTransfer, work: _Work) -> None:
         has_cluster = stored.transfer.cluster in await self._places.clusters.names()
@@ -250,7 +250,7 @@ def _key(stored: StoredStackTransfer) -> str:
     return f"{stored.transfer.stack} {stored.transfer.id}"
 
 
-def _progress(stored: StoredStackTransfer, wait: Wait, facts: Facts) -> StackTransfer:
+def _progress(stored: StoredStackTransfer, wait: Wait, facts: StackTransferFacts) -> StackTransfer:
     counts = [(job.done_bytes, job.total_bytes) for job in facts.jobs.values() if job]
     counts += [(facts.inner.transfer.bytes_done, facts.inner.transfer.bytes_total)] if facts.inner else []
     is_known = all(total or not done for done, total in counts)

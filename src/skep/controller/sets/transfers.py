@@ -11,9 +11,8 @@ from skep.controller.sets.plans import Planned, StackPlans
 from skep.model.backup_sets import BackupSet
 from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
-from skep.model.restic import Cause, Failure
-from skep.model.spec import Key, Kind
-from skep.model.stack_transfers import (
+from skep.model.restic import Cause, JobFailure
+from skep.model.sets import (
     SetView,
     StackBackupsView,
     StackStep,
@@ -25,14 +24,15 @@ from skep.model.stack_transfers import (
     StoredStackTransfer,
     StoredStackTransfers,
 )
+from skep.model.spec import Key, Kind
 from skep.model.transfers import StoredTransfer, TransferState
 from skep.planner.backups.plans import busy_refusal, new_id, repository_for
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.reports import subject_of
 from skep.planner.sets import plans, records, steps
 from skep.planner.sets.choice import sets_of
+from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.reports import event_of
-from skep.planner.sets.sight import StackSight
 from skep.planner.sets.steps import BACKUP, DRILL
 from skep.planner.stacks.deploy import OPEN, Gated
 from skep.ports import Clock
@@ -47,7 +47,7 @@ class StackTransfers:
         self._event_log = event_log
         self._clock = clock
         self.records = planning.records
-        self._cargo = planning.cargo
+        self._volumes = planning.volumes
         self._observations = planning.places.observations
         self._changed = asyncio.Event()
         self.records.listeners.append(self._note_change)
@@ -61,18 +61,18 @@ class StackTransfers:
     async def plan(self, request: StackTransferRequest) -> StackTransferPlanView:
         """What `start` would do. Raises RefusedError with a line for each refusal. Its jobs only read."""
         self._observations.require_started()
-        return (await self._prepare(request, await self._sight(request)))[1]
+        return (await self._prepare(request, await self._observe(request)))[1]
 
-    async def _sight(self, request: StackTransferRequest) -> StackSight:
-        return await self._plans.sight(await self._plans.stack(request.stack, declared=request.kind is not BACKUP))
+    async def _observe(self, request: StackTransferRequest) -> StackObservation:
+        return await self._plans.observe(await self._plans.stack(request.stack, declared=request.kind is not BACKUP))
 
     async def _prepare(
-        self, request: StackTransferRequest, sight: StackSight, known: BackupSet | None = None
+        self, request: StackTransferRequest, observed: StackObservation, known: BackupSet | None = None
     ) -> Planned:
         self._require_idle(request.stack)
-        repository = repository_for(request, sight.stack.policy, self._plans.jobs.repositories)
-        bare = plans.bare_transfer(request, sight.stack.cluster, repository, self._clock.wall_s())
-        return await self._plans.prepare(bare, sight, known)
+        repository = repository_for(request, observed.stack.policy, self._plans.jobs.repositories)
+        bare = plans.bare_transfer(request, observed.stack.cluster, repository, self._clock.wall_s())
+        return await self._plans.prepare(bare, observed, known)
 
     def _require_idle(self, stack: str) -> None:
         if active := self.records.of(stack).active:
@@ -89,25 +89,25 @@ class StackTransfers:
         self._observations.require_started()
         if known := records.repeated(request, self.records.document(request.stack)):
             return known
-        sight = await self._sight(request)
+        observed = await self._observe(request)
         try:
-            stored, plan = await self._prepare(request, sight, known_set)
+            stored, plan = await self._prepare(request, observed, known_set)
             plans.require_consent(stored, plan)
-            async with self._cargo.reserving(records.reservation_of(stored.transfer)):
+            async with self._volumes.reserving(records.reservation_of(stored.transfer)):
                 return await self._add(request, stored)
         except (RefusedError, NotFoundError, UnavailableError) as error:
             if not request.due_s or (isinstance(error, UnavailableError) and request.kind is BACKUP):
                 raise
             if (active := self.records.of(request.stack).active) and active.kind is not request.kind:
                 return active
-            if excuse := self._excuse(request, sight, error):
+            if excuse := self._excuse(request, observed, error):
                 return await self._record(request, TransferState.SKIPPED, excuse)
             return await self._record(request, TransferState.FAILED, "; ".join(str(error).splitlines()))
 
-    def _excuse(self, request: StackTransferRequest, sight: StackSight, error: Exception) -> str:
+    def _excuse(self, request: StackTransferRequest, observed: StackObservation, error: Exception) -> str:
         """Why the refusal of a due time is no failure, or "". If that goes on, the schedule becomes overdue."""
-        stack = sight.stack
-        of_volumes = self._cargo.records
+        stack = observed.stack
+        of_volumes = self._volumes.records
         if active := self.records.of(stack.name).active:
             return f"{subject_of(active)} was running"
         if request.kind is DRILL:
@@ -117,10 +117,12 @@ class StackTransfers:
         volumes = [member.volume for member in stack.members]
         if holder := of_volumes.holder(stack.cluster, volumes, stack.name):
             return f"a {holder.kind} of its volumes was running"
-        new = [of_volumes.document(stack.cluster, volume) for volume in volumes if volume not in sight.data.pins]
+        new = [of_volumes.document(stack.cluster, volume) for volume in volumes if volume not in observed.data.pins]
         if any(document.search and document.search.snapshot_s for document in new):
             return "its services waited for a restore"
-        is_early = (sight.is_deploying or not sight.revision) and (new or not self.records.of(stack.name).last_good)
+        is_early = (observed.is_deploying or not observed.revision) and (
+            new or not self.records.of(stack.name).last_good
+        )
         return "its deploy had not created its volumes yet" if is_early else ""
 
     async def pass_over(
@@ -182,7 +184,7 @@ class StackTransfers:
         return stored.transfer if stored else transfer
 
     def _inner(self, stored: StoredStackTransfer) -> StoredTransfer | None:
-        return self._cargo.find(stored.transfer.cluster, stored.transfer.stack, stored.owner)
+        return self._volumes.find(stored.transfer.cluster, stored.transfer.stack, stored.owner)
 
     async def gate(self, document: SpecDocument, cluster: str) -> Gated:
         """Hold a deploy that would disturb the stack's transfer."""
@@ -228,7 +230,7 @@ class StackTransfers:
         used = {covered.policy.to, *(transfer.repository for transfer in good)}.intersection(every)
         names = [repository] if repository else sorted(used or every)
         known = [view for view in records.known_sets(record) if view.repository in names]
-        sets, errors = (known, []) if stored else await self._listed(await self._plans.sight(covered), names, known)
+        sets, errors = (known, []) if stored else await self._listed(await self._plans.observe(covered), names, known)
         views = (records.with_proof(view, record) for view in sorted(sets, key=lambda view: -view.time_s))
         policy = policy_text(covered.policy if covered.policy.to else None, self._clock.wall_s())
         return StackBackupsView(
@@ -236,20 +238,20 @@ class StackTransfers:
         )
 
     async def _listed(
-        self, sight: StackSight, names: list[str], known: list[SetView]
+        self, observed: StackObservation, names: list[str], known: list[SetView]
     ) -> tuple[list[SetView], list[str]]:
         """The whole sets of these repositories, and the errors. A repository exists only after its first backup."""
         sets: list[SetView] = []
         errors: list[str] = []
-        listings = await asyncio.gather(*(self._plans.listing(sight, name) for name in names))
+        listings = await asyncio.gather(*(self._plans.listing(observed, name) for name in names))
         for name, found in zip(names, listings, strict=True):
-            if isinstance(found, Failure):
+            if isinstance(found, JobFailure):
                 expected = [view for view in known if view.repository == name]
                 is_absent = found.cause is Cause.NO_REPOSITORY
                 errors += [f"cannot read repository {name}: {found.message}"] if expected or not is_absent else []
                 sets += [] if is_absent else expected
                 continue
-            for backup in sets_of(found, sight.stack.cluster, sight.stack.name):
+            for backup in sets_of(found, observed.stack.cluster, observed.stack.name):
                 if backup.is_whole:
                     sets.append(records.listed_set(backup, name))
                 else:

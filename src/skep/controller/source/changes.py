@@ -11,7 +11,7 @@ from skep.controller.commands.dry_runs import DryRuns
 from skep.controller.node_facts.mounts import RealMounts
 from skep.controller.repository.restic_repositories import ResticRepositories
 from skep.controller.stacks.requests import StackRequests
-from skep.controller.stacks.survey import Survey
+from skep.controller.stacks.survey import StackSurvey
 from skep.model.commit import CommitStack
 from skep.model.errors import (
     ConflictError,
@@ -148,21 +148,21 @@ class StackChanges:
 
     # --- The cluster
 
-    async def _survey(self, spec: StackSpec, request: Sequence[StackSpec]) -> Survey:
+    async def _survey(self, spec: StackSpec, request: Sequence[StackSpec]) -> StackSurvey:
         """Without the cluster, the content of a stored deploy's secrets would wait only in this leader's memory."""
         survey = await self.requests.survey(spec, request)
         if survey.unreachable:
             raise UnavailableError(survey.unreachable)
         return survey
 
-    async def _unsaved(self, survey: Survey) -> list[tuple[UnsavedFiles, WorkloadSpec]]:
+    async def _unsaved(self, survey: StackSurvey) -> list[tuple[UnsavedFiles, WorkloadSpec]]:
         """As for a restart, only the files of services with a named volume count. Many images keep a cache there."""
         specs = {spec.name: spec for spec in survey.workloads if spec.name in survey.services}
         report = await self.mounts.look(survey.cluster.name, specs, wanted=lambda container, _: container.has_data)
         found = ((files, specs[files.service]) for files in report.files if files.container.has_data)
         return [(files, spec) for files, spec in found if not is_disposable(spec.mounts, files.path)]
 
-    async def _losses(self, survey: Survey, services: Collection[str]) -> list[str]:
+    async def _losses(self, survey: StackSurvey, services: Collection[str]) -> list[str]:
         """The reasons why no commit could undo the removal of these services."""
         taken_over = await self.requests.taken_over(survey.spec.name)
         foreign = (name for name in services if name in taken_over or not survey.own_workload(name))

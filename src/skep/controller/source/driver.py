@@ -13,8 +13,8 @@ from skep.controller.loop.reconciler import AUTHOR
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.source.changes import OBSTACLES, StackChanges, blocked_by
+from skep.controller.source.observation import StackObserver
 from skep.controller.source.records import SourceRecords
-from skep.controller.source.standings import StackObserver
 from skep.model.commit import Commit, CommitInfo, CommitRefusedError
 from skep.model.errors import NotFoundError, UnavailableError, shortened
 from skep.model.installed import ExpectedServers
@@ -22,7 +22,7 @@ from skep.model.source import SourceOptions, SourcePause, SourceRecord, SyncStat
 from skep.model.views import Caller
 from skep.planner.explain.installed_problems import is_installing
 from skep.planner.source import commits, progress
-from skep.planner.source.progress import ABSENT, DETAIL_MAX, Blocked, Standings, Syncs
+from skep.planner.source.progress import ABSENT, DETAIL_MAX, Blocked, StackStates, Syncs
 from skep.planner.source.reports import title
 
 SYNCS = "the deploys from git"
@@ -81,11 +81,11 @@ class SourceDriver:
         is_due = record.requests != self._served or self._clock.monotonic_s() >= self._poll_s
         if is_due and await self._is_active(record):
             await self._poll(record)
-        syncs, standings = await self._follow(record.stacks)
+        syncs, states = await self._follow(record.stacks)
         is_active = await self._is_active(record)  # an install may have begun meanwhile
-        record = await self._store(syncs, standings, is_active)
+        record = await self._store(syncs, states, is_active)
         if is_active and isinstance(self._newest, Commit) and record.commit == self._newest.info and not record.held:
-            await self._start_due(record, self._newest, standings)
+            await self._start_due(record, self._newest, states)
         wait_s = self._poll_s - self._clock.monotonic_s() if is_active else RETRY_S
         is_deploying = any(sync.state is SyncState.DEPLOYING for sync in record.stacks.values())
         return self._clock.wall_s() + min(wait_s, LOOK_S if is_deploying else RETRY_S)
@@ -114,44 +114,44 @@ class SourceDriver:
         self._outage, self._served, self._poll_s = outage, record.requests, self._clock.monotonic_s() + wait_s
         self.polled_at_s = self.polled_at_s if outage else self._clock.wall_s()
 
-    async def _follow(self, syncs: Syncs) -> tuple[Syncs, Standings]:
+    async def _follow(self, syncs: Syncs) -> tuple[Syncs, StackStates]:
         """Find the results of earlier work, and confirm its successes."""
         observer = self._parts.observer
-        standings = await observer.observe([name for name, sync in syncs.items() if sync.state is SyncState.DEPLOYING])
-        syncs = progress.followed(syncs, standings, self._clock.wall_s())
+        states = await observer.observe([name for name, sync in syncs.items() if sync.state is SyncState.DEPLOYING])
+        syncs = progress.followed(syncs, states, self._clock.wall_s())
         for name in (name for name, sync in syncs.items() if sync.state is SyncState.SYNCED):
-            if (delivery := standings[name].delivery) and not delivery.confirmed:
+            if (delivery := states[name].delivery) and not delivery.confirmed:
                 confirmed = await observer.deliveries.confirm(name, delivery.mark)
-                standings = {**standings, name: replace(standings[name], delivery=confirmed)}
-        return syncs, standings
+                states = {**states, name: replace(states[name], delivery=confirmed)}
+        return syncs, states
 
-    async def _store(self, syncs: Syncs, standings: Standings, is_active: bool) -> SourceRecord:
+    async def _store(self, syncs: Syncs, states: StackStates, is_active: bool) -> SourceRecord:
         """Add the work of the newest commit, unless a request has come since its poll."""
         setup = (await self._parts.installed()).setup
 
         def caught_up(stored: SourceRecord) -> SourceRecord:
             stored = replace(stored, stacks=syncs)
             is_current = is_active and not stored.paused and stored.requests == self._served
-            return self._with_poll(stored, standings, setup) if is_current else stored
+            return self._with_poll(stored, states, setup) if is_current else stored
 
         return await self._records.change(caught_up)
 
-    def _with_poll(self, record: SourceRecord, standings: Standings, setup: Mapping[str, str]) -> SourceRecord:
+    def _with_poll(self, record: SourceRecord, states: StackStates, setup: Mapping[str, str]) -> SourceRecord:
         since_s = (record.outage_s or self._clock.wall_s()) if self._outage else 0.0
         record = replace(record, served=self._served, outage=self._outage, outage_s=since_s)
         if isinstance(self._newest, Commit):
-            return commits.accepted(record, self._newest, standings, setup, prune=self._parts.options.prune)
+            return commits.accepted(record, self._newest, states, setup, prune=self._parts.options.prune)
         return commits.refused(record, self._newest) if self._newest else record
 
     # --- Acting
 
-    async def _start_due(self, record: SourceRecord, commit: Commit, standings: Standings) -> None:
+    async def _start_due(self, record: SourceRecord, commit: Commit, states: StackStates) -> None:
         """Even a bug in the work for one stack holds back no other."""
         syncs = record.stacks
         now_s = self._clock.monotonic_s()
-        requests = progress.next_requests(syncs, standings, [stack.spec for stack in commit.stacks.values()])
-        work = {request: partial(self._deploy, request, commit, standings) for request in requests}
-        work |= {(name,): partial(self._remove, name, standings) for name in progress.next_removals(syncs, standings)}
+        requests = progress.next_requests(syncs, states, [stack.spec for stack in commit.stacks.values()])
+        work = {request: partial(self._deploy, request, commit, states) for request in requests}
+        work |= {(name,): partial(self._remove, name, states) for name in progress.next_removals(syncs, states)}
         failing = {*self._supervisor.failing(SYNCS)} - {""}
         for subject in failing - {names[0] for names in work}:
             self._supervisor.forget(SYNCS, subject)
@@ -162,14 +162,14 @@ class SourceDriver:
                 with self._supervisor.guard(SYNCS, names[0]):
                     await start(_caller(syncs[names[0]].commit))
 
-    async def _deploy(self, names: tuple[str, ...], commit: Commit, standings: Standings, by: Caller) -> None:
+    async def _deploy(self, names: tuple[str, ...], commit: Commit, states: StackStates, by: Caller) -> None:
         changes = self._parts.changes
         stacks = [commit.stacks[name] for name in names]
         try:
             checked = await changes.check(stacks)
             if not await self._records.may_act():
                 return
-            notes = await changes.deploy(checked, by, {name: standings.get(name, ABSENT).generation for name in names})
+            notes = await changes.deploy(checked, by, {name: states.get(name, ABSENT).generation for name in names})
         except OBSTACLES as error:
             await self._note(names, blocked_by(error, stacks))
             return
@@ -177,12 +177,12 @@ class SourceDriver:
         for note in notes:
             await self._records.announce("CommitNote", note)
 
-    async def _remove(self, name: str, standings: Standings, by: Caller) -> None:
+    async def _remove(self, name: str, states: StackStates, by: Caller) -> None:
         blocked = None
         try:
             await self._parts.changes.check_removal(name)
             if await self._records.may_act():
-                await self._parts.changes.remove(name, replace(by, if_generation=standings[name].generation))
+                await self._parts.changes.remove(name, replace(by, if_generation=states[name].generation))
         except OBSTACLES as error:
             blocked = blocked_by(error)
         await self._note((name,), blocked)

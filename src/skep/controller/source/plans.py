@@ -9,7 +9,7 @@ from skep.model.commit import Commit, CommitStack
 from skep.model.durations import duration_text
 from skep.model.source import IMAGE_WAIT_S, SourcePlanView, SourceStackPlan, StackSync, SyncAction, SyncState
 from skep.planner.source.commits import accepted, assigned, heirs_text
-from skep.planner.source.progress import DUE, GONE, Obstacle, Standings, Syncs, followed
+from skep.planner.source.progress import DUE, GONE, Obstacle, StackStates, Syncs, followed
 from skep.planner.source.reports import hold_text
 from skep.planner.stacks.delivery import needs_of
 
@@ -26,10 +26,10 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
     prune = parts.options.prune
     now_s = parts.clock.wall_s()
     record = await parts.records.get()
-    standings = await parts.observer.observe()
-    before = followed(record.stacks, standings, now_s)
-    after = accepted(replace(record, stacks=before), commit, standings, (await parts.installed()).setup, prune=prune)
-    syncs = followed(assigned(before, commit, standings, prune=prune, retries=True), standings, now_s)
+    states = await parts.observer.observe()
+    before = followed(record.stacks, states, now_s)
+    after = accepted(replace(record, stacks=before), commit, states, (await parts.installed()).setup, prune=prune)
+    syncs = followed(assigned(before, commit, states, prune=prune, retries=True), states, now_s)
     needs = needs_of([stack.spec for name, stack in commit.stacks.items() if syncs[name].state in DUE])
     plans = []
     for name, sync in syncs.items():
@@ -45,7 +45,7 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
             plans.append(_untouched(commit, name, sync))
     failing = {plan.name for plan in plans if plan.action is SyncAction.FAIL}
     plans = [_kept_for(sorted(failing.intersection(syncs[plan.name].heirs)), plan) for plan in plans]
-    notes = [*_rename_notes(syncs, standings)]
+    notes = [*_rename_notes(syncs, states)]
     notes += ["the source is paused: nothing changes until `skep source resume`"] if record.paused else []
     return SourcePlanView(branch, commit.info, tuple(plans), hold_text(after.held), after.needs_install, tuple(notes))
 
@@ -94,9 +94,9 @@ def _history_notes(old: StackSync | None, new: StackSync) -> Iterator[str]:
         yield "its files have not changed, so only `skep source sync` deploys them"
 
 
-def _rename_notes(syncs: Syncs, standings: Standings) -> Iterator[str]:
+def _rename_notes(syncs: Syncs, states: StackStates) -> Iterator[str]:
     gone = ", ".join(name for name, sync in syncs.items() if sync.state in GONE)
-    new = ", ".join(name for name, sync in syncs.items() if sync.state in DUE and name not in standings)
+    new = ", ".join(name for name, sync in syncs.items() if sync.state in DUE and name not in states)
     if gone and new:
         yield (
             f"warning: the branch adds {new}, and lacks {gone}. A renamed stack starts with empty volumes, and its "

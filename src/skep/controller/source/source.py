@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from skep.controller.repository.revisions import attribution
 from skep.controller.source.driver import SourceDriver, SourceParts
+from skep.controller.source.observation import version_of
 from skep.controller.source.plans import plan_sync
-from skep.controller.source.standings import version_of
 from skep.model.errors import RefusedError
 from skep.model.source import SourcePause, SourcePlanView, SourceRecord, SourceStackView, SourceState, SourceView
 from skep.model.views import Caller, KeyView

@@ -7,7 +7,7 @@ from itertools import pairwise
 
 from skep.controller.admission.conflicts import is_port_taken, published_ports, publishing_workloads
 from skep.controller.repository.stack_workloads import workloads_of
-from skep.controller.stacks.survey import Survey
+from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.backend import CONTAINERS
 from skep.model.engine import ClusterKind, Service
 from skep.model.errors import Fault, did_you_mean
@@ -30,7 +30,7 @@ SIZE_LIMIT_KIB = {"config": 1000, "secret": 500}
 _DATA_NAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9_.-]*[a-zA-Z0-9])?")
 
 
-def stack_faults(survey: Survey, *, adopt: bool) -> Iterator[Fault]:
+def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
     """All faults, with paths as in a stack file. An unreachable cluster is checked later, by the reconciler."""
     if adopt and survey.unreachable and survey.before is None:
         yield Fault(f"cannot compare the stack with the services to adopt: {survey.unreachable}")
@@ -51,11 +51,11 @@ def _path(workload: WorkloadSpec) -> str:
     return f"services.{origin_of(workload).service}"
 
 
-def _object_path(survey: Survey, kind: str, name: str) -> str:
+def _object_path(survey: StackSurvey, kind: str, name: str) -> str:
     return f"{kind}s.{name.removeprefix(f'{survey.spec.name}_')}"
 
 
-def _neighbour_workloads(survey: Survey) -> Iterator[WorkloadSpec]:
+def _neighbour_workloads(survey: StackSurvey) -> Iterator[WorkloadSpec]:
     for spec in survey.neighbours:
         if isinstance(spec, StackSpec):
             yield from workloads_of(spec, survey.cluster.name)
@@ -63,7 +63,7 @@ def _neighbour_workloads(survey: Survey) -> Iterator[WorkloadSpec]:
             yield spec
 
 
-def _other_workloads(survey: Survey) -> list[WorkloadSpec]:
+def _other_workloads(survey: StackSurvey) -> list[WorkloadSpec]:
     """The workloads that may publish ports beside the stack's services after the deploy."""
     stored = publishing_workloads(
         one for name, one in survey.stored.items() if name in survey.local and not one.removed
@@ -76,7 +76,7 @@ def _other_workloads(survey: Survey) -> list[WorkloadSpec]:
 # --- Names
 
 
-def _name_faults(survey: Survey, adopt: bool) -> Iterator[Fault]:
+def _name_faults(survey: StackSurvey, adopt: bool) -> Iterator[Fault]:
     requested = {one.name for one in _neighbour_workloads(survey)}
     unmanaged = []
     pruned = survey.pruned()
@@ -102,7 +102,7 @@ def _name_faults(survey: Survey, adopt: bool) -> Iterator[Fault]:
         )
 
 
-def _workload_conflict(survey: Survey, name: str, adopt: bool) -> str:
+def _workload_conflict(survey: StackSurvey, name: str, adopt: bool) -> str:
     stored = survey.stored.get(name)
     if stack := stored.owner.stack if stored and stored.owner and not stored.removed else survey.reserved.get(name):
         return f"{name} is a service of stack {stack}. Rename the service"
@@ -113,7 +113,7 @@ def _workload_conflict(survey: Survey, name: str, adopt: bool) -> str:
     return "" if adopt else f"workload {name} already exists. Delete it, or use --adopt to move it into the stack"
 
 
-def _service_conflict(survey: Survey, workload: WorkloadSpec, live: Service) -> str:
+def _service_conflict(survey: StackSurvey, workload: WorkloadSpec, live: Service) -> str:
     if live.name in survey.local:
         return ""
     if (stack := live.labels.get(NAMESPACE_LABEL, survey.spec.name)) != survey.spec.name:
@@ -126,7 +126,7 @@ def _service_conflict(survey: Survey, workload: WorkloadSpec, live: Service) -> 
 # --- Networks, configs and secrets
 
 
-def _external_faults(survey: Survey) -> Iterator[Fault]:
+def _external_faults(survey: StackSurvey) -> Iterator[Fault]:
     if survey.unreachable:
         return
     stacks = [spec for spec in (survey.spec, *survey.neighbours) if isinstance(spec, StackSpec)]
@@ -140,7 +140,7 @@ def _external_faults(survey: Survey) -> Iterator[Fault]:
             yield Fault(f"external {kind} {name} (used by {', '.join(users[kind, name])}) {why}", f"{kind}s")
 
 
-def _unusable(survey: Survey, ref: ObjectRef) -> str:
+def _unusable(survey: StackSurvey, ref: ObjectRef) -> str:
     kind, name = ref
     alike = [one for one in survey.inventory.objects.values() if one.kind == kind]
     found = survey.inventory.objects.get(ref)
@@ -156,7 +156,7 @@ def _unusable(survey: Survey, ref: ObjectRef) -> str:
     return "is local to one node. Services on a Swarm need an overlay network" if is_local else ""
 
 
-def _object_faults(survey: Survey) -> Iterator[Fault]:
+def _object_faults(survey: StackSurvey) -> Iterator[Fault]:
     for body in survey.spec.contents.networks:
         found = survey.inventory.objects.get(("network", str(body["Name"])))
         if found and not survey.inventory.owns(found):
@@ -170,7 +170,7 @@ def _object_faults(survey: Survey) -> Iterator[Fault]:
             yield Fault(message, _object_path(survey, kind, data.name))
 
 
-def _swarm_object_faults(survey: Survey) -> Iterator[Fault]:
+def _swarm_object_faults(survey: StackSurvey) -> Iterator[Fault]:
     for body in survey.spec.contents.networks:
         name = str(body["Name"])
         driver = str(body.get("Driver"))
@@ -202,7 +202,7 @@ _RESERVED_MEMORY_MIN = 4 * 1024 * 1024
 _NANO_CPUS_MIN = 1_000_000
 
 
-def _swarm_service_faults(survey: Survey) -> Iterator[Fault]:
+def _swarm_service_faults(survey: StackSurvey) -> Iterator[Fault]:
     for workload in survey.workloads:
         for fault in faults_on(ClusterKind.SWARM, workload):
             if (path := _REJECTED_BY_SWARM.get(fault.path.partition("[")[0])) is not None:
@@ -224,7 +224,7 @@ def _resource_faults(workload: WorkloadSpec) -> Iterator[Fault]:
             yield Fault(f"must be at least {text} on a Swarm", f"{_path(workload)}.deploy.resources.{key}")
 
 
-def _port_faults(survey: Survey) -> Iterator[Fault]:
+def _port_faults(survey: StackSurvey) -> Iterator[Fault]:
     """Compare with the ports of running services, and of workloads whose services do not exist yet."""
     live = {name: _published(service.spec) for name, service in survey.services.items()}
     stored = [one for name, one in survey.stored.items() if name in survey.local]
@@ -242,7 +242,7 @@ def _port_faults(survey: Survey) -> Iterator[Fault]:
                     yield Fault(f"port {port} is also published by {other}. {advice}", f"{_path(workload)}.ports")
 
 
-def _port_swap_faults(survey: Survey) -> Iterator[Fault]:
+def _port_swap_faults(survey: StackSurvey) -> Iterator[Fault]:
     """A Swarm rejects an update while another service has the port, so services can block each other forever."""
     services = survey.spec.contents.services
     running = {one.name: survey.services.get(str(one.body["Name"])) for one in services}

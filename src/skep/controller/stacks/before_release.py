@@ -9,12 +9,12 @@ from dataclasses import dataclass, field, replace
 
 from skep.controller.backups.policies import Policies
 from skep.controller.loop.reconciler import AUTHOR
+from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.stack_history import current_deploy, policy_of
-from skep.controller.repository.transfers import TransferRecords
 from skep.controller.sets.transfers import StackTransfers
 from skep.controller.stacks.requests import StackRequests
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.stack_transfers import StackTransferKind, StackTransferRequest
+from skep.model.sets import StackTransferKind, StackTransferRequest
 from skep.model.state import Deploy
 from skep.model.transfers import TransferState
 from skep.planner.stacks.before_release import WAY_PAST, backup_for, release_id, with_set_of

@@ -124,7 +124,7 @@ class StackClusters:
         return any(service.name == name for service in await self._services(cluster, {"name": [name]}))
 
     async def _services(self, cluster: str, filters: dict[str, list[str]]) -> list[Service]:
-        if self._static.has(cluster) and (await self._static.sight(cluster)).kind in CONTAINERS:
+        if self._static.has(cluster) and (await self._static.snapshot(cluster)).kind in CONTAINERS:
             return []
         try:
             manager = await self._clusters.manager(cluster)

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 
 from skep.controller.loop.observations import Observations
-from skep.controller.stacks.survey import Survey
+from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.swarm.stack_services import ClientLogins, RecentImages
 from skep.model.engine import PinnedImage
 from skep.model.errors import Fault, SkepError
@@ -32,7 +32,7 @@ class StackImages:
     options: ApplyOptions = PLAIN
     failed: dict[str, str] = field(default_factory=dict)
 
-    async def choose(self, survey: Survey, spec: WorkloadSpec, *, resolve: bool) -> PinnedImage:
+    async def choose(self, survey: StackSurvey, spec: WorkloadSpec, *, resolve: bool) -> PinnedImage:
         """The image that a deploy would pin. Empty if the cluster is unreachable."""
         if survey.manager:
             image = await self.recent.choose(
@@ -50,7 +50,7 @@ class StackImages:
         self._note(spec, image.unresolved)
         return image
 
-    def _login(self, survey: Survey, spec: WorkloadSpec) -> str | None:
+    def _login(self, survey: StackSurvey, spec: WorkloadSpec) -> str | None:
         sent: Mapping[str, str] | None = self.options.logins.get(survey.spec.name)
         return self.client_logins.of(spec) if sent is None else sent.get(image_of(origin_of(spec).body))
 
@@ -58,7 +58,7 @@ class StackImages:
         if unresolved:
             self.failed[spec.name] = unresolved.message
 
-    async def check_new(self, survey: Survey, spec: WorkloadSpec) -> None:
+    async def check_new(self, survey: StackSurvey, spec: WorkloadSpec) -> None:
         """Look up a tag only to report a failure. The deploy looks it up again, and waits longer."""
         if origin_of(spec).resolve_image == "never" or await self.recent.is_copied(survey.cluster.name, spec):
             return
@@ -68,7 +68,7 @@ class StackImages:
         except (SkepError, TimeoutError) as error:
             self.failed[spec.name] = f"could not look up {spec.image}: {str(error) or 'no response in time'}"
 
-    async def moved_tags(self, survey: Survey) -> tuple[str, ...]:
+    async def moved_tags(self, survey: StackSurvey) -> tuple[str, ...]:
         """The reasons to deploy an unchanged stack again for its images."""
         generation = survey.before.generation if survey.before else 0
         owners = ((one, own.owner) for one in survey.workloads if (own := survey.own_workload(one.name)))
@@ -88,24 +88,24 @@ class StackImages:
             return f"service {service} has a newer image"
         return f"the registry of service {service} responds again" if before.unresolved and not after.unresolved else ""
 
-    def warnings(self, survey: Survey) -> list[str]:
+    def warnings(self, survey: StackSurvey) -> list[str]:
         """A note for each failed lookup."""
         failed = (one for one in survey.workloads if one.name in self.failed)
         return [f"warning: service {origin_of(one).service}: {self.failed[one.name]}" for one in failed]
 
-    async def faults(self, survey: Survey) -> list[Fault]:
+    async def faults(self, survey: StackSurvey) -> list[Fault]:
         """The services that a deploy would break with a missing tag, or for which `--resolve` cannot be followed."""
         return await _faults(survey, self._fault)
 
-    async def missing(self, survey: Survey) -> list[Fault]:
+    async def missing(self, survey: StackSurvey) -> list[Fault]:
         """The services whose new image only a registry can provide, and none does now."""
         return await _faults(survey, self._absence)
 
-    async def _absence(self, survey: Survey, spec: WorkloadSpec) -> str:
+    async def _absence(self, survey: StackSurvey, spec: WorkloadSpec) -> str:
         found = (await self.choose(survey, spec, resolve=False)).unresolved
         return found.message if found and (found.needs_registry or not found.is_held) else ""
 
-    async def _fault(self, survey: Survey, spec: WorkloadSpec) -> str:
+    async def _fault(self, survey: StackSurvey, spec: WorkloadSpec) -> str:
         live = survey.services.get(spec.name)
         running = image_of(live.spec) if live else (await self.observations.record(spec.key)).image
         if "@" not in running or repository(running) != repository(spec.image):
@@ -124,11 +124,11 @@ class StackImages:
         return resolve_fault(found) if self.options.resolve else ""
 
 
-async def _faults(survey: Survey, check: Callable[[Survey, WorkloadSpec], Awaitable[str]]) -> list[Fault]:
+async def _faults(survey: StackSurvey, check: Callable[[StackSurvey, WorkloadSpec], Awaitable[str]]) -> list[Fault]:
     messages = await asyncio.gather(*(check(survey, one) for one in survey.workloads))
     paths = (f"services.{origin_of(one).service}.image" for one in survey.workloads)
     return [Fault(message, path) for message, path in zip(messages, paths, strict=True) if message]
 
 
-async def _is_one_engine(survey: Survey) -> bool:
+async def _is_one_engine(survey: StackSurvey) -> bool:
     return len(await survey.manager.nodes() if survey.manager else survey.cluster.engines) == 1

@@ -43,7 +43,7 @@ class ObjectDrivers:
 
     async def of(self, cluster: str, stack: str) -> ObjectDriver:
         """Raises NotReadyError if the cluster is unreachable or not formed yet."""
-        sight = await self._static.sight(cluster) if self._static.has(cluster) else None
+        sight = await self._static.snapshot(cluster) if self._static.has(cluster) else None
         if sight is None or sight.kind not in (ClusterKind.ENGINE, ClusterKind.CLASSIC):
             return SwarmObjects(await self._clusters.manager(cluster), partial(self._engine_of, cluster))
         engine = sight.engines[0]

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from skep.controller.repository.stack_history import current_deploy, stack_of, successful, summary
 from skep.controller.repository.stack_workloads import workloads_of
-from skep.controller.stacks.survey import Survey
+from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.swarm.actuator import without_drains
 from skep.model.engine import PinnedImage, Service, is_job
 from skep.model.json import JsonObject, object_at
@@ -22,7 +22,7 @@ from skep.specs.canonical import to_json
 _FINISHED_UPDATES = ("", "completed", "rollback_completed")
 
 
-def outside_revision(survey: Survey, taken_over: Collection[str]) -> Revision | None:
+def outside_revision(survey: StackSurvey, taken_over: Collection[str]) -> Revision | None:
     """The last successful deploy, with the changes that another tool has made to its services since.
 
     A service that the tool has added is included if the request takes it over, so that a rollback restores it too.
@@ -72,7 +72,7 @@ def outside_revision(survey: Survey, taken_over: Collection[str]) -> Revision | 
     )
 
 
-def _foreign_services(survey: Survey, taken_over: Collection[str]) -> Mapping[str, Service]:
+def _foreign_services(survey: StackSurvey, taken_over: Collection[str]) -> Mapping[str, Service]:
     return {
         name: without_drains(live)
         for name, live in survey.services.items()
@@ -81,7 +81,7 @@ def _foreign_services(survey: Survey, taken_over: Collection[str]) -> Mapping[st
     }
 
 
-def _contents(survey: Survey, last: StackContents, services: Sequence[StackService]) -> StackContents:
+def _contents(survey: StackSurvey, last: StackContents, services: Sequence[StackService]) -> StackContents:
     """Declare the stack's objects that the services use, under their names on the cluster."""
     used = {ref for service in services for ref in references(service.body)} - external(last)
     own = [one for ref, one in sorted(survey.inventory.objects.items()) if ref in used and survey.inventory.owns(one)]

@@ -12,7 +12,7 @@ from skep.controller.repository.revisions import fields, is_secret, stopped_by
 from skep.controller.repository.specs import SpecCatalog, next_document
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import contents_of
-from skep.controller.stacks.survey import Survey
+from skep.controller.stacks.survey import StackSurvey
 from skep.controller.status.schedule_views import with_next_runs
 from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task, is_global, is_job
 from skep.model.errors import NotFoundError
@@ -70,7 +70,7 @@ class ServicePreview:
     images: StackImages
     clock: Clock
 
-    async def plan(self, survey: Survey, *, resolve: bool) -> tuple[ServicePlanView, ...]:
+    async def plan(self, survey: StackSurvey, *, resolve: bool) -> tuple[ServicePlanView, ...]:
         """The services in the files, and then the others. `resolve`: find out whether image tags have moved."""
         hidden = HiddenValues.of(survey.spec) | self.catalog.hidden_values(survey.spec.key)
         if manager := survey.manager:
@@ -92,7 +92,7 @@ class ServicePreview:
         return await with_next_runs(plan, self.catalog, spec, self.clock.wall_s()) if spec else plan
 
     async def _on_swarm(
-        self, survey: Survey, swarm: _Swarm, spec: WorkloadSpec, resolve: bool, hidden: HiddenValues
+        self, survey: StackSurvey, swarm: _Swarm, spec: WorkloadSpec, resolve: bool, hidden: HiddenValues
     ) -> ServicePlanView:
         live, stored = survey.services.get(spec.name), survey.stored.get(spec.name)
         if live and stored and isinstance(earlier_spec := spec_of(stored.spec), WorkloadSpec):
@@ -141,7 +141,9 @@ class ServicePreview:
             note="; ".join(filter(None, (note, warning))),
         )
 
-    async def _of_removed_job(self, survey: Survey, spec: WorkloadSpec, ran: str, resolve: bool) -> ServicePlanView:
+    async def _of_removed_job(
+        self, survey: StackSurvey, spec: WorkloadSpec, ran: str, resolve: bool
+    ) -> ServicePlanView:
         """A service that completed with the image `ran`, and that another tool removed, returns for another image."""
         if pin := survey.restored_image(spec.name):
             image = pin.image
@@ -152,7 +154,7 @@ class ServicePreview:
         return ServicePlanView(spec.name, "created", note="the job runs again, with another image")
 
     async def _from_workload(
-        self, survey: Survey, spec: WorkloadSpec, resolve: bool, hidden: HiddenValues
+        self, survey: StackSurvey, spec: WorkloadSpec, resolve: bool, hidden: HiddenValues
     ) -> ServicePlanView:
         stored = survey.stored.get(spec.name)
         if stored is None or stored.removed:
@@ -182,7 +184,7 @@ class ServicePreview:
             note = "; ".join(filter(None, (note, "stops first, to hand over its anonymous volumes")))
         return ServicePlanView(spec.name, change, _with_file_keys(changed), replicas, restarts, note)
 
-    async def _effects_on_found(self, survey: Survey, spec: WorkloadSpec) -> tuple[EffectView, ...]:
+    async def _effects_on_found(self, survey: StackSurvey, spec: WorkloadSpec) -> tuple[EffectView, ...]:
         """The effects on containers that were freed, or left by a lost state directory."""
         if any(map(survey.own_workload, survey.stored)) or not owned(survey.inventory, ()):
             return ()
@@ -192,7 +194,7 @@ class ServicePreview:
         return of_found(desired, observed, spec)
 
 
-def _unless_stopped(survey: Survey, plan: ServicePlanView) -> ServicePlanView:
+def _unless_stopped(survey: StackSurvey, plan: ServicePlanView) -> ServicePlanView:
     """A stopped service gets the deploy when it is started. So does a new service of a stopped stack."""
     stored = survey.stored.get(plan.name) or survey.before
     if plan.change == "removed" or stored is None or not (by := stopped_by(stored)):
@@ -245,7 +247,7 @@ def _updates_service(plan: ServicePlanView) -> bool:
     return plan.change in ("adopted", "removed") or (plan.change == "configured" and not is_only_of_runs)
 
 
-def _containers_of(survey: Survey, spec: WorkloadSpec) -> list[Container]:
+def _containers_of(survey: StackSurvey, spec: WorkloadSpec) -> list[Container]:
     return [one for one in survey.containers if one.labels.get(WORKLOAD_LABEL) == spec.name]
 
 
@@ -316,7 +318,7 @@ def _redacted(one: FieldView, hidden: HiddenValues) -> FieldView:
     return FieldView(one.field, one.change, secret=True) if is_secret(path, *texts, values=hidden) else one
 
 
-async def _orphan(survey: Survey, name: str) -> ServicePlanView:
+async def _orphan(survey: StackSurvey, name: str) -> ServicePlanView:
     live = survey.services.get(name)
     replicas = 0
     if survey.manager and live:
@@ -336,7 +338,7 @@ def totals(services: Sequence[ServicePlanView]) -> StackTotalsView:
 
 
 def object_plans(
-    survey: Survey,
+    survey: StackSurvey,
     services: Sequence[ServicePlanView],
     history: Sequence[StackContents],
     others: Sequence[StackContents],
@@ -357,7 +359,7 @@ def object_plans(
     yield from leftovers(replace(inventory, users=users), history, others, prune=survey.spec.prune)
 
 
-def _users_after(survey: Survey, services: Sequence[ServicePlanView]) -> dict[ObjectRef, set[str]]:
+def _users_after(survey: StackSurvey, services: Sequence[ServicePlanView]) -> dict[ObjectRef, set[str]]:
     """The services that still need each object afterwards. An update turns the live spec into the previous one."""
     changed = {one.name for one in services if _updates_service(one)}
     users = {ref: set(names) - changed for ref, names in survey.inventory.users.items()}

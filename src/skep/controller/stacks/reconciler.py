@@ -31,8 +31,8 @@ from skep.controller.workloads.swarm.group_readiness import is_newer
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
 from skep.model.lifecycle import Stop
 from skep.model.phrases import UNDONE
+from skep.model.sets import StackTransferRecord
 from skep.model.spec import Key, WorkloadSpec
-from skep.model.stack_transfers import StackTransferRecord
 from skep.model.state import Condition, Deploy, Record, ServiceImage
 from skep.model.views import KeyView
 from skep.planner.stacks.before_release import settles_data

@@ -19,7 +19,7 @@ from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.outside_deploys import outside_revision
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
 from skep.controller.stacks.rollbacks import displaced, joining, restored
-from skep.controller.stacks.survey import Survey, Surveyor
+from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.workloads.backend import CONTAINERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model.delivery import Delivery
@@ -64,7 +64,7 @@ class Rollback:
     outside: Revision | None
 
 
-def data_request(survey: Survey) -> DataRequest:
+def data_request(survey: StackSurvey) -> DataRequest:
     """What the checks of volumes and subnets need to know about a deploy."""
     before = survey.before
     contents = survey.spec.contents
@@ -95,10 +95,10 @@ class StackRequests:
         owned = sorted(one.key.name for one in (await OwnedWorkloads(self.catalog).of(stack)).values())
         return [one for one in owned if one in only or not only]
 
-    async def survey(self, spec: StackSpec, request: Sequence[Spec]) -> Survey:
+    async def survey(self, spec: StackSpec, request: Sequence[Spec]) -> StackSurvey:
         return await self.surveyor.survey(spec, await self.surveyor.locate(spec, request), request)
 
-    async def admit(self, spec: StackSpec, request: Sequence[Spec], *, adopt: bool) -> Survey:
+    async def admit(self, spec: StackSpec, request: Sequence[Spec], *, adopt: bool) -> StackSurvey:
         """Survey the stack. Raises InvalidError with all reasons why it cannot be deployed."""
         try:
             survey = await self.survey(spec, request)
@@ -108,11 +108,11 @@ class StackRequests:
             raise InvalidError(faults)
         return survey
 
-    async def image_faults(self, survey: Survey, options: ApplyOptions) -> list[Fault]:
+    async def image_faults(self, survey: StackSurvey, options: ApplyOptions) -> list[Fault]:
         """The faults that only the registries can show."""
         return await self._images(options).faults(survey)
 
-    async def missing_images(self, survey: Survey) -> list[Fault]:
+    async def missing_images(self, survey: StackSurvey) -> list[Fault]:
         """The new images that no registry provides now."""
         return await self._images(PLAIN).missing(survey)
 
@@ -153,12 +153,12 @@ class StackRequests:
         if any(one.mounts for one in workloads_of(spec, "")):
             await self._require_safe_retry(replace(await self.survey(spec, [spec]), rollback=rollback))
 
-    async def _require_safe_retry(self, survey: Survey) -> None:
+    async def _require_safe_retry(self, survey: StackSurvey) -> None:
         if faults := await self._data_faults(survey):
             heading = f"cannot retry {survey.spec.key}. Fix this, or deploy from the files:"
             raise RefusedError("\n".join([heading, *map(str, faults)]))
 
-    async def _data_faults(self, survey: Survey) -> Sequence[Fault]:
+    async def _data_faults(self, survey: StackSurvey) -> Sequence[Fault]:
         return (await self.volumes.faults([data_request(survey)])).get(survey.spec.key, ())
 
     async def plan_again(
@@ -234,7 +234,7 @@ class StackRequests:
         if spec.name in options.logins or stored is None or stored.removed:
             self.services.images.client_logins.remember(spec.name, options.logins.get(spec.name, {}))
 
-    async def plan(self, survey: Survey, options: ApplyOptions) -> PlanView:
+    async def plan(self, survey: StackSurvey, options: ApplyOptions) -> PlanView:
         """Return the effects of deploying an admitted stack."""
         spec = survey.spec
         stored = await self.catalog.get(survey.spec.key)
@@ -273,7 +273,7 @@ class StackRequests:
         return PlanView(str(spec.key), "configured", changed=tuple(map(explain_field, own)), fields=own, stack=view)
 
     async def _data_plan(
-        self, survey: Survey, services: Sequence[ServicePlanView], images: StackImages, options: ApplyOptions
+        self, survey: StackSurvey, services: Sequence[ServicePlanView], images: StackImages, options: ApplyOptions
     ) -> tuple[bool, str]:
         """Whether the deploy takes a set first, and the note about the stack's data."""
         policy = survey.spec.contents.backup
@@ -295,7 +295,9 @@ class StackRequests:
             f"the stack is first backed up to {policy.to} as it runs now, for the image of {', '.join(changed)}",
         )
 
-    async def _at_risk(self, survey: Survey, services: Sequence[ServicePlanView], images: StackImages) -> list[str]:
+    async def _at_risk(
+        self, survey: StackSurvey, services: Sequence[ServicePlanView], images: StackImages
+    ) -> list[str]:
         """The services whose new images could change the data of the stack's set.
 
         A tag that could not be looked up counts, since the registry may answer the deploy's next lookup.
@@ -332,7 +334,7 @@ class StackRequests:
         is_rolling = any(record.settled < own.generation for own, record in zip(running, records, strict=True))
         return failed_release(since_deletion(document), reached, is_rolling=is_rolling)
 
-    async def _rerun_notes(self, survey: Survey, services: Sequence[ServicePlanView]) -> list[str]:
+    async def _rerun_notes(self, survey: StackSurvey, services: Sequence[ServicePlanView]) -> list[str]:
         """Name the jobs that a rollback runs again. On an unreachable cluster, any changed one may."""
         changed = {one.name for one in services if one.change == "configured" and survey.unreachable}
         changed |= {one.name for one in services if one.restarts or one.change == "created"}
@@ -346,7 +348,7 @@ class StackRequests:
         return [f"the rollback runs these jobs again: {', '.join(jobs)}. {advice}"] if jobs else []
 
     async def _object_plans(
-        self, survey: Survey, services: Sequence[ServicePlanView], *, is_new: bool
+        self, survey: StackSurvey, services: Sequence[ServicePlanView], *, is_new: bool
     ) -> tuple[ObjectPlanView, ...]:
         """New revisions may push the oldest ones out of the history, and so release their versions."""
         before = survey.before
@@ -357,7 +359,7 @@ class StackRequests:
         others = await self.objects.other_revisions(survey.spec.key)
         return (*object_plans(survey, services, contents_of(history), others), *await self._volume_plans(survey))
 
-    async def _volume_plans(self, survey: Survey) -> tuple[ObjectPlanView, ...]:
+    async def _volume_plans(self, survey: StackSurvey) -> tuple[ObjectPlanView, ...]:
         if survey.driver is None or survey.unreachable:
             return ()
         running = (survey.services[one.name] for one in survey.workloads if one.name in survey.services)
@@ -388,7 +390,7 @@ def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOpt
     return stored if to_json(spec) == before.spec else None
 
 
-def _memory_notes(survey: Survey, before: SpecDocument | None) -> list[str]:
+def _memory_notes(survey: StackSurvey, before: SpecDocument | None) -> list[str]:
     """Name the configs and secrets that no successful deploy has sent to the unreachable cluster."""
     history = since_deletion(before) if before else ()
     deployed = contents_of([one for one in history if one.deploy and one.deploy.succeeded])
@@ -399,7 +401,7 @@ def _memory_notes(survey: Survey, before: SpecDocument | None) -> list[str]:
     return [f"the content of {names} waits only in this server's memory. {loss}"] if names else []
 
 
-def _notes(survey: Survey, before: SpecDocument | None) -> list[str]:
+def _notes(survey: StackSurvey, before: SpecDocument | None) -> list[str]:
     notes = list(engine_stacks.notes(survey.workloads, survey.cluster)) if survey.cluster.kind in CONTAINERS else []
     notes += compose_projects.notes(survey.new_workloads(), survey.containers)
     if survey.unreachable:

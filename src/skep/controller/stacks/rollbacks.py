@@ -10,7 +10,7 @@ from dataclasses import replace
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import is_kept, workloads_of
 from skep.controller.stacks.objects import contents_of
-from skep.controller.stacks.survey import Survey
+from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.swarm.actuator import without_drains
 from skep.model.engine import PinnedImage, is_job
 from skep.model.json import object_at
@@ -27,7 +27,7 @@ from skep.specs.stack_service import workload_of
 from skep.store.documents import SpecDocument, readable, spec_of
 
 
-def joining(survey: Survey) -> list[WorkloadSpec]:
+def joining(survey: StackSurvey) -> list[WorkloadSpec]:
     """The services of a request that the stack's newest file does not have."""
     before = survey.before
     if before is None or before.removed or before.fault:
@@ -36,7 +36,7 @@ def joining(survey: Survey) -> list[WorkloadSpec]:
     return [one for one in survey.workloads if origin_of(one).service not in declared]
 
 
-def displaced(survey: Survey, wanted: WorkloadSpec, record: Record) -> Displaced | None:
+def displaced(survey: StackSurvey, wanted: WorkloadSpec, record: Record) -> Displaced | None:
     """What runs under the name of a joining service, if anything. `record` belongs to its workload."""
     own = survey.own_workload(wanted.name)
     live = survey.services.get(wanted.name)

@@ -26,7 +26,7 @@ from skep.store.documents import SpecDocument
 
 
 @dataclass(frozen=True, slots=True)
-class Survey:
+class StackSurvey:
     """A stack in a request, and the current state around it.
 
     spec, workloads: they refer to the chosen versions of configs and secrets.
@@ -130,14 +130,14 @@ class Surveyor:
         sent = {spec.key: SpecDocument(spec.key, "", 0, False, to_json(spec), ()) for spec in request}
         return list(({document.key: document for document in await self.catalog.list()} | sent).values())
 
-    async def survey(self, spec: StackSpec, cluster: str, request: Sequence[Spec]) -> Survey:
+    async def survey(self, spec: StackSpec, cluster: str, request: Sequence[Spec]) -> StackSurvey:
         """Raises RefusedError if the cluster's endpoints cannot run anything."""
         formed = ClusterSnapshot(cluster, ClusterKind.SWARM, ())
-        snapshot = await self.static.sight(cluster) if self.static.has(cluster) else formed
+        snapshot = await self.static.snapshot(cluster) if self.static.has(cluster) else formed
         if why := endpoint_refusal(snapshot.kind, cluster, snapshot.engines):
             raise RefusedError(why)
         local = {place.key for place in self.topology.places(await self._world(request)) if place.cluster == cluster}
-        survey = Survey(
+        survey = StackSurvey(
             spec,
             self.controller,
             snapshot,
@@ -168,7 +168,7 @@ class Surveyor:
         except (NotReadyError, UnavailableError) as error:
             return await self._with_versions(replace(survey, unreachable=str(error)))
 
-    async def _with_versions(self, survey: Survey) -> Survey:
+    async def _with_versions(self, survey: StackSurvey) -> StackSurvey:
         """Among equal versions, one in use is preferred. Only a live spec counts for that: it saves a restart."""
         history = contents_of(survey.before.history) if survey.before else []
         inventory = survey.inventory

@@ -17,7 +17,7 @@ from skep.model.errors import SkepError
 from skep.model.images import unaliased
 from skep.model.nodes import address_of, availability_of
 from skep.model.spec import Kind
-from skep.model.state import Entry, Failure, Health, Ledger, Life, Member, Record, Role
+from skep.model.state import ActionFailure, Entry, Health, Ledger, Life, Member, Record, Role
 from skep.model.views import KeyView, MemberView
 from skep.planner.explain.forecast import NOT_REPLACED, Forecast, MissingMember, Next
 from skep.planner.explain.messages import explain_entry
@@ -62,7 +62,7 @@ def with_containers(
     view: KeyView, seen: LastReconcile, actuator: ContainerActuator, ledger: Ledger, now: Now
 ) -> KeyView:
     """Add a row for each existing or missing container, and `host:port` for each published port."""
-    sight = actuator.sight()
+    sight = actuator.snapshot()
     found = {f.container.id: f for f in actuator.found}
     silent_s = actuator.silences()
     look = outlook_of(seen, ledger, now, actuator.losses())
@@ -170,14 +170,14 @@ class _ContainerRows:
     def _doing(self, entry: Entry | None) -> str:
         return explain_entry(Kind.WORKLOAD, entry) if entry else ""
 
-    def _detail(self, member: Member, ended: Failure | None) -> str:
+    def _detail(self, member: Member, ended: ActionFailure | None) -> str:
         """Describe the container's state and, unless it has exited, the earlier exits in its slot."""
         if member.life is Life.DEAD or ended is None:
             return member.detail
         history = f"earlier exits: {ended.count}, the last one {ended.message}"
         return "; ".join(text for text in (member.detail, history) if text)
 
-    def _error(self, member: Member, ended: Failure | None) -> str:
+    def _error(self, member: Member, ended: ActionFailure | None) -> str:
         """Return the container's current error, or else the last exit in its slot."""
         silent_s = self.silent_s.get(member.source)
         if member.life is Life.UNKNOWN and silent_s is not None:

@@ -229,7 +229,7 @@ class Status:
 
     async def _cluster(self, name: str) -> ClusterView:
         if self._static.has(name):
-            return static_view(await self._static.sight(name))
+            return static_view(await self._static.snapshot(name))
         try:
             state = await self._clusters.state(name)
         except NotReadyError:

@@ -73,7 +73,7 @@ class WorkloadBackend:
         if _is_elsewhere(document, record):
             return True
         return self._book.has(record.made_in) and bool(
-            _changed(ClusterKind(record.made_on), await self._book.sight(record.made_in))
+            _changed(ClusterKind(record.made_on), await self._book.snapshot(record.made_in))
         )
 
     async def _resolve_predecessor(
@@ -99,7 +99,7 @@ class WorkloadBackend:
         if _is_elsewhere(document, record):
             return _nowhere(document, record, cluster, _elsewhere(record, wanted))
         if self._book.has(cluster):
-            return await self._on_static(document, record, world, await self._book.sight(cluster))
+            return await self._on_static(document, record, world, await self._book.snapshot(cluster))
         if record.made_on in CONTAINERS or (record.made_static and cluster not in self._topology.names(world)):
             return _nowhere(document, record, cluster, _left_the_settings(document, record, cluster), may_be_left=True)
         return await self._services_of(document, record, world, cluster)

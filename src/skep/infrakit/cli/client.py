@@ -13,7 +13,7 @@ from time import monotonic
 from typing import Any
 
 from skep.infrakit.cli.json_text import NULL, Number, members, read, string
-from skep.infrakit.cli.log import Failure, Log
+from skep.infrakit.cli.log import FatalError, Log
 from skep.system import discovery, folders
 from skep.system.blocking_http import Request, ResponseError, exchange
 
@@ -40,7 +40,7 @@ VERSIONS = {
 """Compatible interface versions of other InfraKit generations (infrakit-compat.md 2.6)."""
 
 
-class RpcFailure(Failure):
+class PluginCallError(FatalError):
     """The plugin returned a JSON-RPC error."""
 
 
@@ -58,9 +58,9 @@ class Plugin:
         versions = {CLIENT_VERSION} if method == HANDSHAKES[0] else VERSIONS[self._interface]
         offered = [version for name, version in interfaces if name == self._interface]
         if not offered:
-            raise Failure(f"Plugin does not support interface {{{self._interface} {CLIENT_VERSION}}}")
+            raise FatalError(f"Plugin does not support interface {{{self._interface} {CLIENT_VERSION}}}")
         if versions.isdisjoint(offered):
-            raise Failure(
+            raise FatalError(
                 f"Plugin supports {self._interface} interface version {offered[0]}, client requires {CLIENT_VERSION}"
             )
 
@@ -71,7 +71,7 @@ class Plugin:
         method = f"{self._interface}.{method}"
         result = self._client.call(method, f"{{{','.join(f'{string(name)}:{value}' for name, value in params)}}}")
         if not isinstance(read(result), dict):
-            raise Failure(f"{self._client.name} did not return an object for {method}")
+            raise FatalError(f"{self._client.name} did not return an object for {method}")
         return members(result)
 
 
@@ -95,7 +95,7 @@ class BlockingClient:
         for method in older:
             try:
                 apis = field(read(self.call(method, "{}", timeout_s)), "APIs")
-            except RpcFailure:
+            except PluginCallError:
                 continue
             rows = apis if isinstance(apis, list) else []
             return method, [(text(field(one, "Name")), text(field(one, "Version"))) for one in rows]
@@ -119,15 +119,15 @@ class BlockingClient:
             status = response.status
             answer = response.body
         except TimeoutError as error:
-            raise Failure(f"{self.name} did not respond within {timeout_s:g} s") from error
+            raise FatalError(f"{self.name} did not respond within {timeout_s:g} s") from error
         except (ResponseError, OSError) as error:
             # Go's text, followed by the cause.
-            raise Failure(f'Post "http://a/": EOF (connection to {self.name} failed: {error})') from error
+            raise FatalError(f'Post "http://a/": EOF (connection to {self.name} failed: {error})') from error
         finally:
             connection.close()
         if status != 200 and not answer.lstrip().startswith(b"{"):  # a JSON-RPC error may come with any status
             told = answer.decode(errors="replace").strip()
-            raise Failure(f"{self.name} answered with HTTP status {status}: {told}")
+            raise FatalError(f"{self.name} answered with HTTP status {status}: {told}")
         return answer.decode(errors="replace")
 
     def _connected(self) -> socket.socket:
@@ -145,25 +145,25 @@ class BlockingClient:
             return connection
         except (ConnectionRefusedError, FileNotFoundError) as error:
             connection.close()
-            raise Failure(f"Plugin not found: {name} (no process listens on {address})") from error
+            raise FatalError(f"Plugin not found: {name} (no process listens on {address})") from error
         except OSError as error:
             connection.close()
             why = (error.strerror or str(error)).lower()
-            raise Failure(f'Post "http://a/": dial unix {address}: connect: {why}') from error
+            raise FatalError(f'Post "http://a/": dial unix {address}: connect: {why}') from error
 
 
 def _result(answer: str) -> str:
-    """The raw result. Raises RpcFailure if the response contains an error."""
+    """The raw result. Raises PluginCallError if the response contains an error."""
     if not answer.strip():
-        raise Failure("EOF")
+        raise FatalError("EOF")
     if not isinstance(read(answer), dict):
-        raise Failure("the plugin's response is not a JSON object")
+        raise FatalError("the plugin's response is not a JSON object")
     found = members(answer)
     error = read(found.get("error", NULL))
     if error is not None:
-        raise RpcFailure(text(field(error, "message")) or found["error"])
+        raise PluginCallError(text(field(error, "message")) or found["error"])
     if found.get("result", NULL) == NULL:
-        raise Failure("result is null")
+        raise FatalError("result is null")
     return found["result"]
 
 
@@ -190,7 +190,7 @@ def plugins_folder() -> Path:
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
-        raise Failure(f"mkdir {folder}: {(error.strerror or str(error)).lower()}") from error
+        raise FatalError(f"mkdir {folder}: {(error.strerror or str(error)).lower()}") from error
     return folder
 
 
@@ -199,7 +199,7 @@ def find(name: str, interface: str, log: Log) -> Plugin:
     lookup, _, part = name.partition("/")
     found = discovery.find_plugin(plugins_folder(), lookup) if lookup and "\0" not in name else None
     if found is None:
-        raise Failure(f"Plugin not found: {name}")
+        raise FatalError(f"Plugin not found: {name}")
     return Plugin(BlockingClient(name, found.address, log), interface, part)
 
 
@@ -214,7 +214,7 @@ def list_plugins(log: Log) -> list[discovery.Endpoint]:
     try:
         return discovery.list_plugins(folder, warn)
     except OSError as error:
-        raise Failure(f"open {folder}: {(error.strerror or str(error)).lower()}") from error
+        raise FatalError(f"open {folder}: {(error.strerror or str(error)).lower()}") from error
 
 
 # --- Remote plugins
@@ -224,11 +224,11 @@ def _connect_tcp(name: str, address: str, timeout_s: float) -> socket.socket:
     """Connect to `tcp://host:port`, or raise Failure."""
     host, has_port, port = address.partition("://")[2].partition("/")[0].rpartition(":")
     if not has_port or not port.isdigit():
-        raise Failure(f"{name} has the invalid address {address}: expected tcp://host:port")
+        raise FatalError(f"{name} has the invalid address {address}: expected tcp://host:port")
     try:
         connection = socket.create_connection((host.strip("[]"), int(port)), timeout_s)
     except (OSError, OverflowError, ValueError) as error:
-        raise Failure(f'Post "http://a/": dial tcp {host}:{port}: {error}') from error
+        raise FatalError(f'Post "http://a/": dial tcp {host}:{port}: {error}') from error
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return _secured(connection, host) if address.lower().startswith("https:") else connection
 
@@ -240,4 +240,4 @@ def _secured(connection: socket.socket, host: str) -> socket.socket:
         return context.wrap_socket(connection, server_hostname=host)
     except OSError as error:
         connection.close()
-        raise Failure(f'Post "https://{host}/": {error}') from error
+        raise FatalError(f'Post "https://{host}/": {error}') from error

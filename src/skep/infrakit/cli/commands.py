@@ -9,7 +9,7 @@ from typing import Any
 from skep.infrakit.cli.client import Plugin, field, find, list_plugins, text
 from skep.infrakit.cli.documents import group_spec, instance_spec, read_document
 from skep.infrakit.cli.json_text import NULL, compact, elements, indented, members, read, string, strings
-from skep.infrakit.cli.log import Failure, Log, escaped, say
+from skep.infrakit.cli.log import FatalError, Log, escaped, say
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +21,7 @@ class Call:
     log: Log
 
     def plugin(self, interface: str) -> Plugin:
-        """The plugin named by `--name`. Raises Failure if it is missing or lacks the interface."""
+        """The plugin named by `--name`. Raises FatalError if it is missing or lacks the interface."""
         plugin = find(self.flags["name"], interface, self.log)
         plugin.shake_hands()
         return plugin
@@ -30,7 +30,7 @@ class Call:
         """Parse `--tags`. A value may contain `=`. An omitted value is empty."""
         parts = [one.partition("=") for one in self.flags["tags"]]
         if any(not name for name, _, _ in parts):
-            raise Failure("--tags: each tag needs a name")
+            raise FatalError("--tags: each tag needs a name")
         return {name: value for name, _, value in parts}
 
 
@@ -110,7 +110,7 @@ def group_inspect(call: Call) -> None:
             spec = f'{{"ID":{string(group)},"Properties":{fields.get("properties", NULL)}}}'
             say(indented(spec, "", "  "))
             return
-    raise Failure(f"Group {wanted} is not being watched")
+    raise FatalError(f"Group {wanted} is not being watched")
 
 
 def group_ls(call: Call) -> None:
@@ -144,7 +144,7 @@ def flavor_validate(call: Call) -> None:
 def flavor_prepare(call: Call) -> None:
     """Print an instance spec as the flavor prepares it."""
     if call.arguments == ["-", "-"]:
-        raise Failure("only one of the two files can be read from stdin")
+        raise FatalError("only one of the two files can be read from stdin")
     plugin = call.plugin("Flavor")
     properties = _properties(call)
     spec = instance_spec(read_document(call.arguments[1]))

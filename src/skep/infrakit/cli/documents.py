@@ -9,7 +9,7 @@ from ruamel.yaml.error import MarkedYAMLError, YAMLError
 from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
 
 from skep.infrakit.cli.json_text import NULL, WHITE, Number, compact, members, read, string, strings
-from skep.infrakit.cli.log import Failure
+from skep.infrakit.cli.log import FatalError
 from skep.model.user_text import (
     REPLACE_OR_QUOTE,
     REPLACE_SPACE,
@@ -26,14 +26,14 @@ YAML_SUFFIXES = (".yaml", ".yml")
 def read_document(name: str) -> str:
     """Read a file, or stdin for `-`, as JSON text. YAML is recognised by its suffix or its first character.
 
-    Raises Failure, with Go's text where InfraKit has one.
+    Raises FatalError, with Go's text where InfraKit has one.
     """
     text = _read(name)
     try:
         return _as_json(text, name)
-    except Failure as error:
+    except FatalError as error:
         if REPLACE_SPACE not in str(error) and (hint := space_hint(text)):
-            raise Failure(f"{error}{hint}") from error
+            raise FatalError(f"{error}{hint}") from error
         raise
 
 
@@ -41,7 +41,7 @@ def _as_json(text: str, name: str) -> str:
     try:
         read(text)
         return text
-    except Failure:
+    except FatalError:
         suffix = Path(name).suffix.lower()
         if suffix not in YAML_SUFFIXES and (suffix == ".json" or text.strip(WHITE)[:1] in {"", "{", "["}):
             raise
@@ -56,16 +56,16 @@ def _read(name: str) -> str:
     try:
         if name == "-":
             if sys.stdin is None:
-                raise Failure("read /dev/stdin: bad file descriptor")
+                raise FatalError("read /dev/stdin: bad file descriptor")
             return decode(sys.stdin.buffer.read(), "replace")
         with open(name, "rb") as file:  # noqa: PTH123 - Path("") is the working directory
             return decode(file.read(), "replace")
     except ValueError as error:
-        raise Failure(f"open {name}: invalid argument") from error
+        raise FatalError(f"open {name}: invalid argument") from error
     except IsADirectoryError as error:
-        raise Failure(f"read {name}: is a directory") from error
+        raise FatalError(f"read {name}: is a directory") from error
     except OSError as error:
-        raise Failure(f"open {name}: {(error.strerror or str(error)).lower()}") from error
+        raise FatalError(f"open {name}: {(error.strerror or str(error)).lower()}") from error
 
 
 def group_spec(text: str) -> tuple[str, str]:
@@ -120,7 +120,7 @@ def _fields(text: str, kind: str) -> dict[str, str]:
     if value is None:
         return {}
     if not isinstance(value, dict):
-        raise Failure(f"json: cannot unmarshal {_kind(value)} into Go value of type {kind}")
+        raise FatalError(f"json: cannot unmarshal {_kind(value)} into Go value of type {kind}")
     return members(text)
 
 
@@ -135,8 +135,8 @@ def _text_of(value: Any, kind: str, field: str) -> str:
     return value or ""
 
 
-def _mismatch(value: Any, kind: str, field: str) -> Failure:
-    return Failure(f"json: cannot unmarshal {_kind(value)} into Go struct field {field} of type {kind}")
+def _mismatch(value: Any, kind: str, field: str) -> FatalError:
+    return FatalError(f"json: cannot unmarshal {_kind(value)} into Go struct field {field} of type {kind}")
 
 
 def _kind(value: Any) -> str:
@@ -161,18 +161,20 @@ INFINITE = frozenset({"inf", "-inf", "nan"})
 
 
 def json_of_yaml(text: str) -> str:
-    """Convert to JSON, keeping the spelling of numbers where possible. Raises Failure for invalid input."""
+    """Convert to JSON, keeping the spelling of numbers where possible. Raises FatalError for invalid input."""
     try:
         return _Writer().write(YAML(typ="safe", pure=True).compose(text))
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         if mark and is_next_to(text, line := no_break_line(text), mark.line + 1):
-            raise Failure(f"yaml: line {line}: {REPLACE_SPACE}") from error
-        raise Failure(f"yaml: {f'line {mark.line + 1}: ' if mark else ''}{error.problem or error.context}") from error
+            raise FatalError(f"yaml: line {line}: {REPLACE_SPACE}") from error
+        raise FatalError(
+            f"yaml: {f'line {mark.line + 1}: ' if mark else ''}{error.problem or error.context}"
+        ) from error
     except YAMLError as error:
-        raise Failure(f"yaml: {error}") from error
+        raise FatalError(f"yaml: {error}") from error
     except RecursionError as error:
-        raise Failure("yaml: exceeded max depth") from error
+        raise FatalError("yaml: exceeded max depth") from error
 
 
 class _Writer:
@@ -184,7 +186,7 @@ class _Writer:
     def write(self, node: Node | None) -> str:
         self._count += 1
         if self._count > VALUES_MAX:
-            raise Failure(f"yaml: more than {VALUES_MAX} values after expanding aliases")
+            raise FatalError(f"yaml: more than {VALUES_MAX} values after expanding aliases")
         if node is None:
             return "null"
         if isinstance(node, MappingNode):
@@ -220,7 +222,7 @@ def _is_number(text: str) -> bool:
     """Whether the text is a valid JSON number."""
     try:
         return isinstance(read(text), Number) and text == text.strip()
-    except Failure:
+    except FatalError:
         return False
 
 
@@ -240,5 +242,5 @@ def _tag(node: Node) -> str:
     return str(node.tag).removeprefix(PLAIN)
 
 
-def _fault(node: Node, what: str) -> Failure:
-    return Failure(f"yaml: line {node.start_mark.line + 1}: {what}")
+def _fault(node: Node, what: str) -> FatalError:
+    return FatalError(f"yaml: line {node.start_mark.line + 1}: {what}")

@@ -8,7 +8,7 @@ from contextlib import suppress
 from json import JSONDecoder
 from typing import Any
 
-from skep.infrakit.cli.log import Failure, quoted
+from skep.infrakit.cli.log import FatalError, quoted
 
 WHITE = " \t\r\n"
 NULL = "null"
@@ -31,12 +31,12 @@ _scan = JSONDecoder(parse_float=Number, parse_int=Number, parse_constant=_refuse
 
 
 def read(text: str) -> Any:
-    """Parse JSON, with each number as a Number. Raises Failure with Go's text."""
+    """Parse JSON, with each number as a Number. Raises FatalError with Go's text."""
     with suppress(ValueError, RecursionError):
         value, end = _scan(text, _white(text, 0))
         if _white(text, end) == len(text):
             return value
-    raise Failure(syntax_error(text) or "exceeded max depth")
+    raise FatalError(syntax_error(text) or "exceeded max depth")
 
 
 def members(text: str) -> dict[str, str]:

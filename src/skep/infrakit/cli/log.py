@@ -103,7 +103,7 @@ def _character(one: str) -> str:
 # --- Errors and stdout
 
 
-class Failure(SkepError):  # noqa: N818 - a message for the user
+class FatalError(SkepError):
     """Printed as a fatal log line. The command exits 1."""
 
 
@@ -115,7 +115,7 @@ def say(*lines: str) -> None:
 
 
 def flush() -> None:
-    """Flush stdout. Raises Failure if it is full or closed."""
+    """Flush stdout. Raises FatalError if it is full or closed."""
     _printing(sys.stdout.flush)
 
 
@@ -126,7 +126,7 @@ def _printing(act: Callable[[], None]) -> None:
         raise
     except OSError as error:
         drop_output()
-        raise Failure(f"write /dev/stdout: {(error.strerror or str(error)).lower()}") from error
+        raise FatalError(f"write /dev/stdout: {(error.strerror or str(error)).lower()}") from error
 
 
 def drop_output() -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from skep.infrakit.cli.command_table import COMMANDS, CONVERSIONS, SECTIONS, Command, Flag, inherited
-from skep.infrakit.cli.log import Failure
+from skep.infrakit.cli.log import FatalError
 
 
 @dataclass(slots=True)
@@ -28,14 +28,14 @@ class Line:
 
 
 def read(words: list[str]) -> Line:
-    """Parse a command line. Raises Failure for an unknown command, an unknown flag or an invalid value."""
+    """Parse a command line. Raises FatalError for an unknown command, an unknown flag or an invalid value."""
     texts, given = _split_flags(words)
     line = _find_command(texts)
     flags = {flag.name: flag for flag in (*inherited(line.path), *(line.command.flags if line.command else ()))}
     line.flags = {name: flag.default for name, flag in flags.items()}
     for spelled, name, text in given:
         if name not in flags:
-            raise Failure(_unknown(spelled))
+            raise FatalError(_unknown(spelled))
         value = _value(flags[name], text)
         is_many = flags[name].kind == "stringSlice"
         line.flags[name] = (*line.flags[name], *value) if is_many else value
@@ -66,7 +66,7 @@ def _next(spelled: str, rest: Any) -> str:
     try:
         return str(next(rest))
     except StopIteration:
-        raise Failure(f"flag needs an argument: {spelled}") from None
+        raise FatalError(f"flag needs an argument: {spelled}") from None
 
 
 def _flags(word: str, known: dict[str, str]) -> list[tuple[str, str, str | None]]:
@@ -75,12 +75,12 @@ def _flags(word: str, known: dict[str, str]) -> list[tuple[str, str, str | None]
     if word[:2] == "--":
         name = spelled[2:]
         if name not in known or len(name) < 2:
-            raise Failure(_unknown(spelled))
+            raise FatalError(_unknown(spelled))
         return [(spelled, name, value if has else None)]
     found: list[tuple[str, str, str | None]] = []
     for one in spelled[1:]:
         if one not in SHORT:
-            raise Failure(f"unknown shorthand flag: '{one}' in {word}")
+            raise FatalError(f"unknown shorthand flag: '{one}' in {word}")
         found.append((f"'{one}' in {word}", SHORT[one], None))
     if has and found:
         found[-1] = (*found[-1][:2], value)
@@ -108,9 +108,9 @@ def _find_command(texts: list[str]) -> Line:
     if not texts:
         return Line(())
     if texts[0] not in SECTIONS:
-        raise Failure(f'unknown command "{texts[0]}" for "infrakit"')
+        raise FatalError(f'unknown command "{texts[0]}" for "infrakit"')
     if len(texts) > 1:
-        raise Failure(f'unknown command "{texts[1]}" for "infrakit {texts[0]}"')
+        raise FatalError(f'unknown command "{texts[1]}" for "infrakit {texts[0]}"')
     return Line((texts[0],))
 
 
@@ -119,7 +119,7 @@ def _value(flag: Flag, text: str) -> Any:
         return CONVERSIONS[flag.kind](text)
     except ValueError as error:
         spelled = f"-{flag.short}, --{flag.name}" if flag.short else f"--{flag.name}"
-        raise Failure(f'invalid argument "{text}" for "{spelled}" flag: {error}') from error
+        raise FatalError(f'invalid argument "{text}" for "{spelled}" flag: {error}') from error
 
 
 def _unknown(spelled: str) -> str:

@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from skep.model.restic import Cause, Repository
-from skep.model.stack_transfers import StoredStackTransfers
+from skep.model.sets import StoredStackTransfers
 from skep.model.transfers import StoredTransfers
 from skep.model.upkeep import Chore, Loss, Setback, UpkeepRecord
 

@@ -15,15 +15,15 @@ from skep.model.service_stop import is_stopped
 from skep.model.service_update import has_completed
 from skep.model.spec import WorkloadSpec
 from skep.model.transfers import (
-    Cargo,
     OldCopy,
-    Step,
     StoredJob,
     StoredTransfer,
     StoredTransfers,
     Transfer,
+    TransferItem,
     TransferKind,
     TransferState,
+    TransferStep,
 )
 from skep.planner.backups.orders import RESTORES
 from skep.planner.backups.records import mounted, with_old_copy, with_transfer, without_old_copy
@@ -50,14 +50,14 @@ def due_marks(stored: StoredTransfer, specs: Sequence[WorkloadSpec]) -> dict[tup
     transfer = stored.transfer
     states: dict[tuple[str, str], CopyState] = {}
     served = {volume for spec in specs if not (spec.schedule or spec.restart.once) for volume in mounted(spec)}
-    is_moving = transfer.step is Step.PIN and not stored.outcome
-    for cargo in stored.cargo:
+    is_moving = transfer.step is TransferStep.PIN and not stored.outcome
+    for cargo in stored.items:
         target_id, _ = stored.target_of(cargo)
         if cargo.awaits and is_moving:
             states[target_id, cargo.volume] = CopyState.PARTIAL
         elif cargo.fill and not cargo.awaits:
             states[target_id, cargo.volume] = CopyState.WHOLE if cargo.fill in _COMPLETE else CopyState.PARTIAL
-        elif transfer.step is Step.START and cargo.home_id == target_id and not cargo.was_partial:
+        elif transfer.step is TransferStep.START and cargo.home_id == target_id and not cargo.was_partial:
             states[target_id, cargo.volume] = CopyState.WHOLE  # from now on, its saved data is outdated
         if is_moving and cargo.home_id not in ("", target_id) and cargo.volume in served:
             states[cargo.home_id, cargo.volume] = CopyState.FALLBACK
@@ -103,13 +103,13 @@ def _is_server(data: SwarmData, service: Service) -> bool:
 
 def unless_outdated(stored: StoredTransfer, nodes: Sequence[Node], now_s: float) -> StoredTransfer:
     """End an active transfer if the marks show more progress than it has stored. It would overwrite newer data."""
-    if not any(_is_outdated(stored, cargo, node) for cargo in stored.cargo for node in nodes):
+    if not any(_is_outdated(stored, cargo, node) for cargo in stored.items for node in nodes):
         return stored
-    unknown = tuple(replace(cargo, fill="") for cargo in stored.cargo)
+    unknown = tuple(replace(cargo, fill="") for cargo in stored.items)
     return abandoned(replace(stored, cargo=unknown, is_outdated=True), WENT_BACK, now_s)
 
 
-def _is_outdated(stored: StoredTransfer, cargo: Cargo, node: Node) -> bool:
+def _is_outdated(stored: StoredTransfer, cargo: TransferItem, node: Node) -> bool:
     transfer = stored.transfer
     mark = marks_on(node).get(cargo.volume)
     if mark is None or not transfer.is_active:
@@ -144,12 +144,12 @@ def with_marks(document: StoredTransfers, data: SwarmData, transfers: Sequence[S
 
 def _overrules(stored: StoredTransfer, volume: str, node: Node, mark: Mark) -> bool:
     """Whether the transfer is still at work on the copy, or has written it since. A Swarm can go back in time too."""
-    here = (cargo for cargo in stored.cargo if (cargo.volume, stored.target_of(cargo)[0]) == (volume, node.id))
+    here = (cargo for cargo in stored.items if (cargo.volume, stored.target_of(cargo)[0]) == (volume, node.id))
     transfer = stored.transfer
     fill = next((cargo.fill for cargo in here), "")
     if not fill:
         return False
-    is_at_work = transfer.is_active and (transfer.step is not Step.DONE or fill in _COMPLETE)
+    is_at_work = transfer.is_active and (transfer.step is not TransferStep.DONE or fill in _COMPLETE)
     return is_at_work or (mark.state is not CopyState.PARTIAL and _stamp(transfer) > mark.transfer_ms)
 
 
@@ -165,7 +165,7 @@ def _damaged(document: StoredTransfers, node: str) -> StoredTransfers:
 
 def job_of(labels: Mapping[str, str], engine: str = "") -> StoredJob:
     """A transfer's job, from the labels of its service, or of its container on a plain `engine`."""
-    step = Step.RESTORE if TARGET_LABEL in labels else Step.BACKUP
+    step = TransferStep.RESTORE if TARGET_LABEL in labels else TransferStep.BACKUP
     return StoredJob(labels[RUN_LABEL], step, labels[VOLUME_LABEL], engine or labels.get(TARGET_LABEL, ""))
 
 
@@ -182,13 +182,13 @@ def with_orphan(document: StoredTransfers, job: StoredJob, now_s: float, *, on_s
         document.cluster,
         repository="",
         state=TransferState.FAILED,
-        step=Step.DONE,
+        step=TransferStep.DONE,
         volumes=(job.volume,),
         created_s=now_s,
         ended_s=now_s,
         error=WENT_BACK,
     )
-    document = with_transfer(document, StoredTransfer(transfer, (Cargo(job.volume),), on_swarm, spent=(job,)))
+    document = with_transfer(document, StoredTransfer(transfer, (TransferItem(job.volume),), on_swarm, spent=(job,)))
     return _damaged(document, "its engine") if job.step in RESTORES and not on_swarm else document
 
 

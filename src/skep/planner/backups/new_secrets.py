@@ -3,8 +3,8 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from skep.model.installed import RepositoryAccess, RepositoryChange
-from skep.model.restic import ADDRESS_VARIABLES, Cause, Failure, Outcome, Repository
-from skep.model.stack_transfers import StackTransferRecord
+from skep.model.restic import ADDRESS_VARIABLES, Cause, JobFailure, Outcome, Repository
+from skep.model.sets import StackTransferRecord
 from skep.model.transfers import TransferRecord
 
 
@@ -34,7 +34,7 @@ def deciding_node(outcomes: Mapping[str, Outcome]) -> str:
 
     def rank(node: str) -> int:
         outcome = outcomes[node]
-        if not isinstance(outcome, Failure):
+        if not isinstance(outcome, JobFailure):
             return 1
         return {Cause.WRONG_PASSWORD: 0, Cause.NO_REPOSITORY: 2}.get(outcome.cause, 3)
 
@@ -57,4 +57,4 @@ def left_behind(name: str, volumes: Iterable[TransferRecord], stacks: Iterable[S
 
 def is_absent(outcome: Outcome) -> bool:
     """Whether the storage responds, and has no repository."""
-    return isinstance(outcome, Failure) and outcome.cause is Cause.NO_REPOSITORY
+    return isinstance(outcome, JobFailure) and outcome.cause is Cause.NO_REPOSITORY

@@ -6,19 +6,21 @@ from skep.model import restic
 from skep.model.backup_policy import utc_day
 from skep.model.backup_sets import SetName
 from skep.model.restic import Order, SnapshotKind
-from skep.model.transfers import SAVING, Cargo, Step, StoredJob, StoredTransfer, TransferKind
+from skep.model.transfers import SAVING, StoredJob, StoredTransfer, TransferItem, TransferKind, TransferStep
 
-BACKUPS = frozenset({Step.SAVE, Step.FIRST_BACKUP, Step.BACKUP})
-RESTORES = frozenset({Step.FIRST_RESTORE, Step.RESTORE, Step.UNDO})
-EXCLUSIVE = frozenset({Step.INIT, Step.LOCK, Step.KEEP, Step.CONFIRM, Step.TIDY})
+BACKUPS = frozenset({TransferStep.SAVE, TransferStep.FIRST_BACKUP, TransferStep.BACKUP})
+RESTORES = frozenset({TransferStep.FIRST_RESTORE, TransferStep.RESTORE, TransferStep.UNDO})
+EXCLUSIVE = frozenset(
+    {TransferStep.INIT, TransferStep.LOCK, TransferStep.KEEP, TransferStep.CONFIRM, TransferStep.TIDY}
+)
 """The steps that need the repository for themselves, and no volume."""
 
 
-def new_job(stored: StoredTransfer, cargo: Cargo, serial: int) -> StoredJob:
+def new_job(stored: StoredTransfer, cargo: TransferItem, serial: int) -> StoredJob:
     """The job of the present step for one volume."""
     transfer = stored.transfer
     step = stored.transfer.step
-    is_on_target = step in (*RESTORES, *SAVING, Step.MEASURE) or transfer.kind is TransferKind.RESTORE
+    is_on_target = step in (*RESTORES, *SAVING, TransferStep.MEASURE) or transfer.kind is TransferKind.RESTORE
     node = stored.target_of(cargo)[0] if is_on_target else transfer.source_id or cargo.home_id
     digest = hashlib.sha256(repr((transfer.cluster, transfer.volume, transfer.id, transfer.created_s)).encode())
     return StoredJob(
@@ -26,7 +28,7 @@ def new_job(stored: StoredTransfer, cargo: Cargo, serial: int) -> StoredJob:
         step,
         cargo.volume,
         "" if stored.is_anywhere and step in EXCLUSIVE else node,
-        cargo.saved if step in (Step.READ_BACK, Step.KEEP, Step.UNDO) else cargo.snapshot,
+        cargo.saved if step in (TransferStep.READ_BACK, TransferStep.KEEP, TransferStep.UNDO) else cargo.snapshot,
     )
 
 
@@ -41,27 +43,29 @@ def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
     transfer = stored.transfer
     volume = job.volume
     step = job.step
-    cargo = next(one for one in stored.cargo if one.volume == volume)
+    cargo = next(one for one in stored.items if one.volume == volume)
     labels = dict(cargo.labels)
-    repository = (cargo.repository if step in (Step.READ, Step.RESTORE) else "") or transfer.repository
-    source = transfer.volume if transfer.as_name and step is Step.RESTORE else volume
+    repository = (cargo.repository if step in (TransferStep.READ, TransferStep.RESTORE) else "") or transfer.repository
+    source = transfer.volume if transfer.as_name and step is TransferStep.RESTORE else volume
     action: restic.Action
     if step in BACKUPS:
-        action = restic.Backup(volume, read_all=step is not Step.FIRST_BACKUP, part_of=set_of(stored))
-    elif step is Step.RESTORE and cargo.scratch:
+        action = restic.Backup(volume, read_all=step is not TransferStep.FIRST_BACKUP, part_of=set_of(stored))
+    elif step is TransferStep.RESTORE and cargo.scratch:
         action = restic.CopyVolume(volume, cargo.scratch, labels)
         repository = ""
     elif step in RESTORES:
-        action = restic.Restore(volume, job.snapshot, source, read_all=step is not Step.FIRST_RESTORE, labels=labels)
-    elif step in (Step.READ, Step.READ_BACK):
+        action = restic.Restore(
+            volume, job.snapshot, source, read_all=step is not TransferStep.FIRST_RESTORE, labels=labels
+        )
+    elif step in (TransferStep.READ, TransferStep.READ_BACK):
         action = restic.Read(job.snapshot)
-    elif step is Step.KEEP:
+    elif step is TransferStep.KEEP:
         action = restic.Confirm(volume, job.snapshot, SnapshotKind.REPLACED)
-    elif step is Step.CONFIRM:
+    elif step is TransferStep.CONFIRM:
         is_manual = transfer.kind is TransferKind.BACKUP and not transfer.due_s
         action = restic.Confirm(volume, job.snapshot, manual_on=utc_day(transfer.created_s) if is_manual else "")
-    elif step is Step.INIT:
+    elif step is TransferStep.INIT:
         action = restic.Init()
     else:
-        action = restic.Measure(volume) if step is Step.MEASURE else restic.Discard(volume)
+        action = restic.Measure(volume) if step is TransferStep.MEASURE else restic.Discard(volume)
     return Order(job.name, transfer.cluster, job.node, repository, action, lane=volume)

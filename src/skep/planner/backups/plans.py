@@ -13,22 +13,22 @@ from skep.model.durations import duration_text, time_text
 from skep.model.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, did_you_mean
 from skep.model.json import list_at, object_at
-from skep.model.restic import Failure, Listing, Repository, Snapshot, SnapshotKind, Space
+from skep.model.restic import JobFailure, Listing, Repository, Snapshot, SnapshotKind, Space
 from skep.model.runs import RUN_LABEL
 from skep.model.service_stop import without_stop
+from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRequest
 from skep.model.sizes import size_text
 from skep.model.spec import WorkloadSpec
-from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRequest
 from skep.model.transfers import (
-    Cargo,
     Reservation,
-    Step,
     StoredTransfer,
     Transfer,
+    TransferItem,
     TransferKind,
     TransferPlanView,
     TransferRecord,
     TransferRequest,
+    TransferStep,
     wait_command,
 )
 from skep.model.volumes import (
@@ -40,15 +40,15 @@ from skep.model.volumes import (
     volumes_on,
     without_pins,
 )
+from skep.planner.backups.observation import TransferObservation, stopped_services
 from skep.planner.backups.policy_checks import why_unsuited
 from skep.planner.backups.records import mounted, unloaded
 from skep.planner.backups.reports import ID_SHOWN, describe_step, noun_and_name, subject_of
-from skep.planner.backups.sight import Sight, stopped_services
 from skep.planner.backups.steps import is_live, is_worth_saving, steps_of, unmanaged_refusal
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.volumes import changes
-from skep.planner.volumes.changes import Survey
+from skep.planner.volumes.changes import VolumeSurvey
 from skep.planner.volumes.pins import unmet
 from skep.planner.volumes.sites import SwarmData, site_of
 
@@ -63,7 +63,7 @@ ADD_NODE = "Add --node with the node that shall get the data"
 class Route:
     """The volumes of a request with their present nodes, and the node that gets them. A backup has no target."""
 
-    cargo: tuple[Cargo, ...]
+    items: tuple[TransferItem, ...]
     target_id: str = ""
     target: str = ""
     on_swarm: bool = True
@@ -104,7 +104,7 @@ def closed_why(node: Node) -> str:
     return {"drain": "is drained", "pause": "is paused"}.get(node.availability, "")
 
 
-def route_on_swarm(request: TransferRequest, survey: Survey, named: Node | None) -> Route:
+def route_on_swarm(request: TransferRequest, survey: VolumeSurvey, named: Node | None) -> Route:
     """`named` is the node of the request, if it has one."""
     volume = request.as_name or request.volume
     site = survey.site(volume)
@@ -128,12 +128,12 @@ def route_on_swarm(request: TransferRequest, survey: Survey, named: Node | None)
     if why := closed_why(target):
         refusals.append(f"node {target.name} {why}")
     elif not (site.node and is_in_place):
-        refusals += misfits(survey, volumes, target)
+        refusals += placement_faults(survey, volumes, target)
     cargo = tuple(cargo_of(survey, one) for one in volumes)
     return Route(cargo, target.id, target.name, refusals=tuple(dict.fromkeys(refusals)))
 
 
-def cargo_of(survey: Survey, volume: str) -> Cargo:
+def cargo_of(survey: VolumeSurvey, volume: str) -> TransferItem:
     """A restored volume gets the labels with which its service would have created it."""
     pin = survey.site(volume).pin
     labels = _declared_labels(survey.specs, volume)
@@ -141,7 +141,7 @@ def cargo_of(survey: Survey, volume: str) -> Cargo:
         for mount in map(object_at, list_at(service.spec, "TaskTemplate", "ContainerSpec", "Mounts")):
             if mount.get("Source") == volume:
                 labels |= {name: str(value) for name, value in object_at(mount, "VolumeOptions", "Labels").items()}
-    return Cargo(volume, pin.node_id if pin else "", pin.node_name if pin else "", tuple(sorted(labels.items())))
+    return TransferItem(volume, pin.node_id if pin else "", pin.node_name if pin else "", tuple(sorted(labels.items())))
 
 
 def _declared_labels(specs: Sequence[WorkloadSpec], volume: str) -> dict[str, str]:
@@ -154,7 +154,7 @@ def why_unpinnable(specs: Sequence[WorkloadSpec], volume: str) -> str:
     return "" if any(volume in kept_volumes(one) for one in specs) else next(map(why_unsuited, mounts), "")
 
 
-def why_no_single_copy(survey: Survey, volume: str) -> str:
+def why_no_single_copy(survey: VolumeSurvey, volume: str) -> str:
     """Why no one copy on a node is the volume's data, or ""."""
     site = survey.site(volume)
     if site.state is VolumeState.REMOTE:
@@ -165,7 +165,7 @@ def why_no_single_copy(survey: Survey, volume: str) -> str:
     return changes.two_copies(site) if site.pin and site.pin.strayed_to else ""
 
 
-def source_refusals(survey: Survey, volume: str, stack: str = "") -> Iterator[str]:
+def source_refusals(survey: VolumeSurvey, volume: str, stack: str = "") -> Iterator[str]:
     """Why the volume cannot be read, alone or for the backup of a `stack`."""
     site = survey.site(volume)
     if why := why_no_single_copy(survey, volume):
@@ -180,7 +180,7 @@ def source_refusals(survey: Survey, volume: str, stack: str = "") -> Iterator[st
         yield f"volume {volume} is on node {site.node.name}, which {why}{way}"
 
 
-def _move_refusals(survey: Survey, volumes: Sequence[str], target: Node) -> Iterator[str]:
+def _move_refusals(survey: VolumeSurvey, volumes: Sequence[str], target: Node) -> Iterator[str]:
     homes = {one: pin.node_id for one in volumes if (pin := survey.site(one).pin)}
     if len({*homes.values()}) > 1:
         yield f"the volumes {', '.join(volumes)} share their services, but are on different nodes"
@@ -192,7 +192,7 @@ def _move_refusals(survey: Survey, volumes: Sequence[str], target: Node) -> Iter
             yield f"{service.name} writes volume {min(loose)} with several replicas and no pin, and would not follow it"
 
 
-def misfits(survey: Survey, volumes: Sequence[str], node: Node) -> list[str]:
+def placement_faults(survey: VolumeSurvey, volumes: Sequence[str], node: Node) -> list[str]:
     """Why the services of these volumes could not run on the node."""
     excluded = changes.excluded(survey, volumes, node)
     data = survey.data
@@ -211,17 +211,17 @@ def misfits(survey: Survey, volumes: Sequence[str], node: Node) -> list[str]:
 def node_changes(stored: StoredTransfer) -> list[Transfer]:
     """The transfer's share for each node to which it has yet to take services."""
     transfer = stored.transfer
-    if stored.outcome or Step.PIN not in (transfer.step, *stored.steps):
+    if stored.outcome or TransferStep.PIN not in (transfer.step, *stored.steps):
         return []
-    targets = {cargo.volume: stored.target_of(cargo) for cargo in stored.cargo}
-    new = {targets[cargo.volume] for cargo in stored.cargo if cargo.home_id not in ("", targets[cargo.volume][0])}
+    targets = {cargo.volume: stored.target_of(cargo) for cargo in stored.items}
+    new = {targets[cargo.volume] for cargo in stored.items if cargo.home_id not in ("", targets[cargo.volume][0])}
     return [
         replace(transfer, target_id=id, target=name, volumes=tuple(v for v in targets if targets[v][0] == id))
         for id, name in sorted(new)
     ]
 
 
-def late_misfit(transfer: Transfer, data: SwarmData, specs: Sequence[WorkloadSpec]) -> str:
+def late_placement_fault(transfer: Transfer, data: SwarmData, specs: Sequence[WorkloadSpec]) -> str:
     """Why the services could not start on the target after all, or "". A deploy may have come since the plan."""
     target = data.node(transfer.target_id)
     for volume in transfer.volumes:
@@ -236,7 +236,7 @@ def late_misfit(transfer: Transfer, data: SwarmData, specs: Sequence[WorkloadSpe
     return ""
 
 
-def _default_target(request: TransferRequest, survey: Survey) -> Node:
+def _default_target(request: TransferRequest, survey: VolumeSurvey) -> Node:
     """The volume's own node. If it has none, the node of its companions, or the best one for its services."""
     volume = request.volume
     data = survey.data
@@ -252,7 +252,7 @@ def _default_target(request: TransferRequest, survey: Survey) -> Node:
     volumes = changes.together(survey, volume)
     if beside := next((node for one in volumes if (node := survey.site(one).node)), None):
         return beside
-    fitting = [node for node in data.nodes if not closed_why(node) and not misfits(survey, volumes, node)]
+    fitting = [node for node in data.nodes if not closed_why(node) and not placement_faults(survey, volumes, node)]
     if not fitting:
         raise RefusedError(f"no node can run {listing(list(site.services)) or 'a job'}. Add a node first")
     if len(fitting) > 1 and not site.services:
@@ -286,7 +286,7 @@ def route_on_engines(
     if request.kind is BACKUP and volume not in engine.volumes:
         advice = did_you_mean(volume, engine.volumes)
         raise NotFoundError(f"engine {engine.name} has no volume {volume}{advice}")
-    cargo = Cargo(volume, engine.source, engine.name, tuple(sorted(_declared_labels(specs, volume).items())))
+    cargo = TransferItem(volume, engine.source, engine.name, tuple(sorted(_declared_labels(specs, volume).items())))
     return Route((cargo,), *((engine.source, engine.name) if request.kind is RESTORE else ("", "")), on_swarm=False)
 
 
@@ -340,11 +340,11 @@ def new_transfer(
 ) -> StoredTransfer:
     """`records` has the record of each volume of the route."""
 
-    first = route.cargo[0]
+    first = route.items[0]
     during = request.during or (policy.while_ if policy else "stopped")
     transfer = replace(
         bare,
-        volumes=tuple(one.volume for one in route.cargo),
+        volumes=tuple(one.volume for one in route.items),
         source=first.home,
         source_id=first.home_id,
         target=route.target,
@@ -352,7 +352,7 @@ def new_transfer(
     )
     return StoredTransfer(
         replace(transfer, message=describe_step(transfer)),
-        tuple(replace(one, was_partial=was_partial(one, route.target_id, records[one.volume])) for one in route.cargo),
+        tuple(replace(one, was_partial=was_partial(one, route.target_id, records[one.volume])) for one in route.items),
         route.on_swarm,
         steps_of(request.kind, stops=request.kind is not BACKUP or during == "stopped", saves=not request.no_save),
         since_s=bare.created_s,
@@ -360,7 +360,7 @@ def new_transfer(
     )
 
 
-def was_partial(cargo: Cargo, target_id: str, record: TransferRecord) -> bool:
+def was_partial(cargo: TransferItem, target_id: str, record: TransferRecord) -> bool:
     """Whether the target's copy is incomplete."""
     is_damaged = bool(record.damage) and cargo.home_id in ("", target_id)
     return is_damaged or any(copy.node_id == target_id and not copy.is_whole for copy in record.old_copies)
@@ -374,18 +374,18 @@ def busy_refusal(active: Transfer | StackTransfer | Reservation) -> str:
 
 
 def refusals(
-    stored: StoredTransfer, sight: Sight, records: Mapping[str, TransferRecord], repository: Repository
+    stored: StoredTransfer, observed: TransferObservation, records: Mapping[str, TransferRecord], repository: Repository
 ) -> Iterator[str]:
     """The refusals that do not depend on the route."""
     if stored.transfer.kind is not RESTORE:
         yield from (one.damage for one in records.values() if one.damage)
-    if Step.STOP not in stored.steps:
+    if TransferStep.STOP not in stored.steps:
         return
-    if unmanaged := unmanaged_refusal(sight):
+    if unmanaged := unmanaged_refusal(observed):
         way = ", or give its volume `while: running`" if stored.transfer.stack else ", or add `--while running`"
         yield unmanaged + (way if stored.transfer.kind is BACKUP else "")
     host = re.search(r"//(?:[^/]*@)?(?:tasks\.)?([^:/]+)", repository.url) if repository.network else None
-    for name in (one.name for one in sight.users if host and host[1] in (one.name, one.name.partition("_")[2])):
+    for name in (one.name for one in observed.users if host and host[1] in (one.name, one.name.partition("_")[2])):
         yield f"{name} serves repository {repository.name}, and would be stopped for the copy. Use another repository"
 
 
@@ -410,7 +410,7 @@ def with_snapshots(
     dumps = [found for found in chosen[1:] if is_stopped and found and found.kind is SnapshotKind.DUMP]
     chosen = [None if found in dumps else found for found in chosen]
     of_sets = [_note_on_part(snapshot, snapshot.part_of) for snapshot in chosen if snapshot and snapshot.part_of]
-    cargo = tuple(_with_snapshot(one, found) if found else one for one, found in zip(stored.cargo, chosen, strict=True))
+    cargo = tuple(_with_snapshot(one, found) if found else one for one, found in zip(stored.items, chosen, strict=True))
     moved = {item.volume for item in cargo if item.home_id != transfer.target_id}
     loads = {dump.volume: _restore_command(dump) for dump in dumps if dump.volume in moved}
     cargo = tuple(replace(item, awaits=loads.get(item.volume, "")) for item in cargo)
@@ -466,7 +466,7 @@ def _passed_over(chosen: Snapshot, found: Listing) -> Iterator[str]:
             )
 
 
-def _with_snapshot(cargo: Cargo, found: Snapshot) -> Cargo:
+def _with_snapshot(cargo: TransferItem, found: Snapshot) -> TransferItem:
     return replace(
         cargo, snapshot=found.id, snapshot_s=found.time_s, size_bytes=found.size_bytes, repository=found.repository
     )
@@ -510,20 +510,20 @@ def _chosen(transfer: Transfer, request: TransferRequest, found: Listing, place:
 
 
 def with_space(
-    stored: StoredTransfer, sources: Sequence[Space | Failure], targets: Sequence[Space | Failure]
+    stored: StoredTransfer, sources: Sequence[Space | JobFailure], targets: Sequence[Space | JobFailure]
 ) -> tuple[StoredTransfer, list[str]]:
     """Add the measures of each volume, and return notes. A restore has no `sources`. RefusedError if it cannot fit."""
     transfer = stored.transfer
-    cargo = list(stored.cargo)
+    cargo = list(stored.items)
     for number, source in enumerate(sources):
         if isinstance(source, Space) and not source.exists:
             raise RefusedError(f"node {transfer.source} has no volume {cargo[number].volume}: no service has run yet")
         cargo[number] = replace(cargo[number], size_bytes=source.size_bytes if isinstance(source, Space) else None)
     for number, target in enumerate(targets):
-        cargo[number] = replace(cargo[number], must_save=isinstance(target, Failure) or not _is_empty(target))
+        cargo[number] = replace(cargo[number], must_save=isinstance(target, JobFailure) or not _is_empty(target))
     size = sum(one.size_bytes or 0 for one in cargo)
     stored = replace(stored, cargo=tuple(cargo), transfer=replace(transfer, size_bytes=size))
-    if failure := next((one for one in (*sources, *targets) if isinstance(one, Failure)), None):
+    if failure := next((one for one in (*sources, *targets) if isinstance(one, JobFailure)), None):
         return stored, [f"skep has not checked the space on {transfer.target}: {failure.message}"]
     spaces = [one for one in targets if isinstance(one, Space)]
     needed = size - sum(one.size_bytes for one in spaces)
@@ -536,7 +536,7 @@ def with_space(
 def require_whole(stored: StoredTransfer) -> None:
     """A volume that a restore has no snapshot of is used as it is on the target."""
     target = stored.transfer.target
-    for one in (one for one in stored.cargo if not (one.snapshot or one.awaits) and one.was_partial and one.must_save):
+    for one in (one for one in stored.items if not (one.snapshot or one.awaits) and one.was_partial and one.must_save):
         raise RefusedError(
             f"volume {one.volume} has no backup, and its copy on {target} is incomplete. Choose another node, or "
             f"delete that copy with `skep volume rm {one.volume} --node {target}`"
@@ -550,10 +550,10 @@ def _is_empty(space: Space) -> bool:
 # --- The plan
 
 
-def plan_view(stored: StoredTransfer, sight: Sight, notes: Sequence[str]) -> TransferPlanView:
+def plan_view(stored: StoredTransfer, observed: TransferObservation, notes: Sequence[str]) -> TransferPlanView:
     """The plan of a new transfer. `notes` are those on its snapshots and space."""
     transfer = stored.transfer
-    stops = stopped_services(stored, sight)
+    stops = stopped_services(stored, observed)
     return TransferPlanView(
         transfer.kind,
         transfer.volume,
@@ -568,14 +568,14 @@ def plan_view(stored: StoredTransfer, sight: Sight, notes: Sequence[str]) -> Tra
         stops=stops,
         stop_s=stored.stop_s if stops and transfer.kind is not RESTORE else 0.0,
         losses=tuple(_losses(stored)),
-        notes=(*notes, *_notes(stored, sight)),
+        notes=(*notes, *_notes(stored, observed)),
     )
 
 
-def with_constraints_first(stored: StoredTransfer, sight: Sight) -> StoredTransfer:
+def with_constraints_first(stored: StoredTransfer, observed: TransferObservation) -> StoredTransfer:
     """A move of a volume whose services Swarm could start on the unfinished copy begins with their pin."""
-    is_loose = stored.transfer.kind is MOVE and bool(sight.loose)
-    return replace(stored, steps=(Step.CONSTRAIN, *stored.steps)) if is_loose else stored
+    is_loose = stored.transfer.kind is MOVE and bool(observed.loose)
+    return replace(stored, steps=(TransferStep.CONSTRAIN, *stored.steps)) if is_loose else stored
 
 
 def _steps(stored: StoredTransfer, services: str) -> Iterator[str]:
@@ -584,8 +584,8 @@ def _steps(stored: StoredTransfer, services: str) -> Iterator[str]:
     volumes = f"volume{'s' * (len(transfer.volumes) > 1)} {', '.join(transfer.volumes)}"
     way = f"from {transfer.source} to " + (f"{transfer.target} through " if kind is MOVE else "")
     way += f"repository {transfer.repository}"
-    filled = [cargo for cargo in stored.cargo if cargo.must_save and is_worth_saving(stored, cargo)]
-    saved = [cargo.volume for cargo in filled if Step.SAVE in stored.steps]
+    filled = [cargo for cargo in stored.items if cargo.must_save and is_worth_saving(stored, cargo)]
+    saved = [cargo.volume for cargo in filled if TransferStep.SAVE in stored.steps]
     saves = [f"save the present data of {volume} on {transfer.target}, and read it back" for volume in saved]
     if kind is RESTORE:
         yield from (
@@ -593,11 +593,11 @@ def _steps(stored: StoredTransfer, services: str) -> Iterator[str]:
         )
         yield from [f"stop {services}"] if services else ()
         yield from saves
-        for one in (one for one in stored.cargo if one.snapshot):
+        for one in (one for one in stored.items if one.snapshot):
             snapshot = f"snapshot {one.snapshot[:ID_SHOWN]} of {time_text(one.snapshot_s)}"
             yield f"restore {snapshot} from repository {one.repository} into volume {one.volume} on {transfer.target}"
     else:
-        if Step.CONSTRAIN in stored.steps:
+        if TransferStep.CONSTRAIN in stored.steps:
             yield f"pin {volumes} to node {transfer.source} first, which may restart its services"
         yield from saves
         yield f"copy {volumes} {way}" + (f" while {services} runs" if services else "")
@@ -611,12 +611,12 @@ def _steps(stored: StoredTransfer, services: str) -> Iterator[str]:
 
 
 def _losses(stored: StoredTransfer) -> Iterator[str]:
-    for one in stored.cargo if stored.transfer.kind is RESTORE else ():
+    for one in stored.items if stored.transfer.kind is RESTORE else ():
         volume = one.volume
         since = time_text(one.snapshot_s)
         target = stored.target_of(one)[1]
         has_backup = one.snapshot or one.is_dump
-        if has_backup and one.must_save and Step.SAVE not in stored.steps:
+        if has_backup and one.must_save and TransferStep.SAVE not in stored.steps:
             yield f"the present data of volume {volume} on {target} is not saved, so nothing can bring it back"
         if one.awaits:
             yield f"volume {volume} goes to {target} without its data"
@@ -629,19 +629,19 @@ def _losses(stored: StoredTransfer) -> Iterator[str]:
             yield f"the data of volume {volume} on {target} is replaced by that of {since}"
 
 
-def _notes(stored: StoredTransfer, sight: Sight) -> Iterator[str]:
+def _notes(stored: StoredTransfer, observed: TransferObservation) -> Iterator[str]:
     transfer = stored.transfer
-    writers = [one.name for one in sight.users if one.is_up]
-    if writers and Step.STOP not in stored.steps and not transfer.stack:
+    writers = [one.name for one in observed.users if one.is_up]
+    if writers and TransferStep.STOP not in stored.steps and not transfer.stack:
         yield f"{listing(writers)} goes on writing, so the snapshot of a database's files may be useless"
-    if busy := [one.name for one in sight.users if one.is_busy]:
+    if busy := [one.name for one in observed.users if one.is_busy]:
         yield f"it first waits until {listing(busy)} has ended"
-    if Step.STOP in stored.steps and transfer.kind is not RESTORE:
-        yield from (f"it first waits for the release of {one.name}" for one in sight.users if one.is_releasing)
-    for one in stored.cargo:
+    if TransferStep.STOP in stored.steps and transfer.kind is not RESTORE:
+        yield from (f"it first waits for the release of {one.name}" for one in observed.users if one.is_releasing)
+    for one in stored.items:
         if transfer.kind is MOVE and one.must_save and is_worth_saving(stored, one):
             yield f"{transfer.target} may have an old copy of volume {one.volume}. It is saved, and then replaced"
-        if stored.target_of(one)[0] not in ("", one.home_id) and one.home_id in sight.nodes:
+        if stored.target_of(one)[0] not in ("", one.home_id) and one.home_id in observed.nodes:
             yield (
                 f"the old copy stays until `skep volume rm {one.volume} --node {one.home}`, or until a group removes "
                 f"its machine. A group waits until the services have run for {duration_text(TRIAL_S)}"

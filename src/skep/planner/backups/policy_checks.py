@@ -134,8 +134,8 @@ def policy_notes(
     new = _promises(after)
     for volume in sorted(volumes):
         if volume in old and volume not in new:
-            fate = "joins its stack's set" if volume in members else "is no longer backed up"
-            yield f"volume {volume} {fate}. Its snapshots stay in repository {old[volume].policy.to}"
+            workload_state = "joins its stack's set" if volume in members else "is no longer backed up"
+            yield f"volume {volume} {workload_state}. Its snapshots stay in repository {old[volume].policy.to}"
         elif new.get(volume) != old.get(volume):
             yield _described(volume, new[volume], now_s)
 

@@ -7,8 +7,8 @@ from itertools import takewhile
 from skep.model.backup_policy import BackupPolicy, CoveredVolume, full_name
 from skep.model.durations import age_text, time_text
 from skep.model.overview import Attention, ProblemView
-from skep.model.restic import Cause, Failure, Outcome
-from skep.model.stack_transfers import StackTransfer
+from skep.model.restic import Cause, JobFailure, Outcome
+from skep.model.sets import StackTransfer
 from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState
 from skep.model.upkeep import Chore, Setback, UpkeepRecord
 from skep.planner.backups.upkeep import DAY_S, Covered, Task, declared_by, is_held, retry_s, title_of
@@ -242,6 +242,6 @@ def upkeep_event(task: Task, outcome: Outcome) -> tuple[str, str] | None:
     covered = task.uses[0].covered
     noun = "volume " if isinstance(covered, CoveredVolume) else ""
     what = f"the retention of {noun}{title_of(covered)}" if task.subject else f"the {task.chore}"
-    if isinstance(outcome, Failure):
+    if isinstance(outcome, JobFailure):
         return "CheckFailed" if task.chore is Chore.CHECK else "RetentionFailed", f"{what} failed: {outcome.message}"
     return _SUCCESSES.get(task.chore)

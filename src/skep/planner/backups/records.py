@@ -8,17 +8,17 @@ from skep.model.durations import duration_text
 from skep.model.engine import Node
 from skep.model.spec import WorkloadSpec
 from skep.model.transfers import (
-    Cargo,
     OldCopy,
-    Step,
     StoredTransfer,
     StoredTransfers,
     Transfer,
+    TransferItem,
     TransferKind,
     TransferState,
+    TransferStep,
 )
+from skep.planner.backups.observation import guarded_volumes, will_start
 from skep.planner.backups.reports import ID_SHOWN, subject_of, undo_commands
-from skep.planner.backups.sight import guarded_volumes, will_start
 from skep.planner.backups.steps import is_live
 
 KEPT = 10
@@ -36,7 +36,7 @@ def with_transfer(document: StoredTransfers, new: StoredTransfer) -> StoredTrans
     return replace(document, transfers=tuple(kept), last_due_s=max(document.last_due_s, new.transfer.due_s))
 
 
-def noted(stored: StoredTransfer, cargo: Cargo, document: StoredTransfers) -> StoredTransfers:
+def noted(stored: StoredTransfer, cargo: TransferItem, document: StoredTransfers) -> StoredTransfers:
     """The document of one of an active transfer's volumes, with all that follows from the transfer's state."""
     transfer = stored.transfer
     target_id, target = stored.target_of(cargo)
@@ -53,7 +53,7 @@ def noted(stored: StoredTransfer, cargo: Cargo, document: StoredTransfers) -> St
         if cargo.awaits:
             way_past = f"To start without it, run `skep volume pin {cargo.volume} --force`"
             document = replace(document, damage=f"{unloaded(cargo)}. {way_past}", dependants=())
-    if transfer.step is not Step.DONE:
+    if transfer.step is not TransferStep.DONE:
         return document
     if cargo.size_bytes is not None and (cargo.fill == "pinned" or transfer.kind is not TransferKind.RESTORE):
         document = replace(document, size_bytes=cargo.size_bytes)
@@ -64,12 +64,12 @@ def noted(stored: StoredTransfer, cargo: Cargo, document: StoredTransfers) -> St
     return replace(document, last_good=good, lost_with="")
 
 
-def unloaded(cargo: Cargo) -> str:
+def unloaded(cargo: TransferItem) -> str:
     """Say that a volume waits for its dump."""
     return f"the data of {cargo.volume} is in a dump, so its services stay stopped until you run {cargo.awaits}"
 
 
-def _damage(stored: StoredTransfer, cargo: Cargo) -> str:
+def _damage(stored: StoredTransfer, cargo: TransferItem) -> str:
     transfer = stored.transfer
     volume = cargo.volume
     again = (
@@ -183,7 +183,7 @@ def run_hold(spec: WorkloadSpec, created_s: float, documents: Iterable[StoredTra
         for one in (one for one in document.transfers if one.transfer.is_active and concerns(one, spec)):
             step = one.transfer.step
             is_stopped = one.is_halted or spec.name in one.queued
-            if is_stopped or step is Step.BACKUP or (step is Step.WAIT and created_s > one.since_s):
+            if is_stopped or step is TransferStep.BACKUP or (step is TransferStep.WAIT and created_s > one.since_s):
                 return f"waiting for {subject_of(one.transfer)}"
         if keeps_stopped(document, spec):
             return f"waiting until volume {document.volume} is completely restored"

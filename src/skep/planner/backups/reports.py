@@ -2,9 +2,17 @@
 
 from skep.model.durations import duration_text
 from skep.model.restic import Cause
+from skep.model.sets import StackTransfer
 from skep.model.sizes import size_text
-from skep.model.stack_transfers import StackTransfer
-from skep.model.transfers import SAVING, Reservation, Step, StoredTransfer, Transfer, TransferKind, TransferState
+from skep.model.transfers import (
+    SAVING,
+    Reservation,
+    StoredTransfer,
+    Transfer,
+    TransferKind,
+    TransferState,
+    TransferStep,
+)
 from skep.planner.explain.object_problems import listing
 
 ID_SHOWN = 8
@@ -13,29 +21,29 @@ ID_SHOWN = 8
 EMPTY_SNAPSHOT = "the snapshot is empty. Check that the volume is mounted where the data is written"
 
 _STEPS = {
-    Step.QUEUED: "about to start",
-    Step.INIT: "creating repository {repository}",
-    Step.CONSTRAIN: "pinning it to {source} first",
-    Step.LOCK: "waiting for the lock of repository {repository}",
-    Step.READ: "checking that the snapshot can be read",
-    Step.MEASURE: "looking for data on {target}",
-    Step.SAVE: "saving the present data on {target}",
-    Step.READ_BACK: "checking that the saved data can be read",
-    Step.KEEP: "confirming the snapshot of the present data",
-    Step.FIRST_BACKUP: "copying to {repository} before the stop",
-    Step.FIRST_RESTORE: "copying to {target} before the stop",
-    Step.WAIT: "looking for runs and releases",
-    Step.STOP: "stopping {services}",
-    Step.BACKUP: "copying to {repository}",
-    Step.RESTORE: "copying to {target}",
-    Step.MARK: "marking the new volumes as partial",
-    Step.LOAD: "waiting until the dumps are loaded",
-    Step.UNDO: "returning to the earlier data on {target}",
-    Step.PIN: "setting the pin",
-    Step.START: "starting {services}",
-    Step.CONFIRM: "confirming the snapshot",
-    Step.TIDY: "discarding drafts",
-    Step.DONE: "",
+    TransferStep.QUEUED: "about to start",
+    TransferStep.INIT: "creating repository {repository}",
+    TransferStep.CONSTRAIN: "pinning it to {source} first",
+    TransferStep.LOCK: "waiting for the lock of repository {repository}",
+    TransferStep.READ: "checking that the snapshot can be read",
+    TransferStep.MEASURE: "looking for data on {target}",
+    TransferStep.SAVE: "saving the present data on {target}",
+    TransferStep.READ_BACK: "checking that the saved data can be read",
+    TransferStep.KEEP: "confirming the snapshot of the present data",
+    TransferStep.FIRST_BACKUP: "copying to {repository} before the stop",
+    TransferStep.FIRST_RESTORE: "copying to {target} before the stop",
+    TransferStep.WAIT: "looking for runs and releases",
+    TransferStep.STOP: "stopping {services}",
+    TransferStep.BACKUP: "copying to {repository}",
+    TransferStep.RESTORE: "copying to {target}",
+    TransferStep.MARK: "marking the new volumes as partial",
+    TransferStep.LOAD: "waiting until the dumps are loaded",
+    TransferStep.UNDO: "returning to the earlier data on {target}",
+    TransferStep.PIN: "setting the pin",
+    TransferStep.START: "starting {services}",
+    TransferStep.CONFIRM: "confirming the snapshot",
+    TransferStep.TIDY: "discarding drafts",
+    TransferStep.DONE: "",
 }
 
 
@@ -49,7 +57,7 @@ def describe_step(transfer: Transfer) -> str:
 def way_past(transfer: Transfer, volume: str, cause: Cause) -> str:
     """Sentences to follow the error of a step that guards the target's data, or ""."""
     intact = f". The data on {transfer.target} is untouched."
-    if transfer.step is Step.READ and cause is Cause.DAMAGED:
+    if transfer.step is TransferStep.READ and cause is Cause.DAMAGED:
         if transfer.stack:
             return f"{intact} Choose another set with --at"
         return f"{intact} Choose another snapshot with --at, or restore its readable files with --as NAME"
@@ -64,7 +72,7 @@ def undo_commands(stored: StoredTransfer) -> tuple[str, ...]:
     """The commands that return a stack to the data that its restore has replaced. Empty if none of that is kept."""
     transfer = stored.transfer
     commands = []
-    for cargo in stored.cargo:
+    for cargo in stored.items:
         if cargo.home_id not in ("", cargo.target_id):
             if cargo.fill == "pinned" and cargo.has_fallback:
                 commands.append(f"skep volume pin {cargo.volume} {cargo.home} --force")

@@ -15,7 +15,7 @@ from skep.model.engine import KILLED_CODE
 from skep.model.errors import shortened
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
 from skep.model.logs import LogLine
-from skep.model.restic import Cause, Done, Failure, JobState, Order, Outcome, Repository, Snapshot, SnapshotKind
+from skep.model.restic import Cause, Done, JobFailure, JobState, Order, Outcome, Repository, Snapshot, SnapshotKind
 from skep.model.runs import RunFailure, RunState, Verdict
 from skep.model.swarm_errors import NODE_DIED_CODE, STOPPED_CODE, is_missing_volume
 from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE
@@ -139,10 +139,10 @@ def _why_hopeless(retries: Sequence[str]) -> Cause | None:
 # --- Failures
 
 
-def failure(order: Order, repository: Repository | None, node: str, end: Verdict, log: Sequence[LogLine]) -> Failure:
+def failure(order: Order, repository: Repository | None, node: str, end: Verdict, log: Sequence[LogLine]) -> JobFailure:
     """Why a job has failed. `log` is empty if it cannot be read."""
     if end.failure is RunFailure.NODE_DOWN:
-        return Failure(Cause.NODE_DOWN, end.message)
+        return JobFailure(Cause.NODE_DOWN, end.message)
     if end.failure is RunFailure.NOT_STARTED:
         cause = Cause.NO_VOLUME if is_missing_volume(end.message) else Cause.NOT_STARTED
         return _failure(cause, order, node, _public(end.message, repository))
@@ -162,10 +162,10 @@ def _worded(errors: Sequence[str]) -> Cause | None:
     return next((cause for cause, words in _WORDS.items() if any(map(words.search, errors))), None)
 
 
-def _failure(cause: Cause, order: Order, node: str, detail: str) -> Failure:
+def _failure(cause: Cause, order: Order, node: str, detail: str) -> JobFailure:
     headlines = _HEADLINES | _LOCAL_HEADLINES if isinstance(order.action, restic.CopyVolume) else _HEADLINES
     headline = headlines[cause].format(repository=order.repository, node=node or "the cluster")
-    return Failure(cause, f"{headline}: {detail}" if detail and cause not in _SELF_EVIDENT else headline)
+    return JobFailure(cause, f"{headline}: {detail}" if detail and cause not in _SELF_EVIDENT else headline)
 
 
 def _errors(log: Sequence[LogLine]) -> Iterator[str]:

@@ -8,12 +8,12 @@ from skep.model.runs import RUN_LABEL
 from skep.model.volumes import local_volumes, volumes_on, with_volumes, without_pins
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.render.constraints import is_open
-from skep.planner.volumes.changes import Survey, together
+from skep.planner.volumes.changes import VolumeSurvey, together
 from skep.planner.volumes.pins import linked, unmet
 from skep.planner.volumes.sites import SwarmData
 
 
-def movable(survey: Survey, node_id: str) -> Iterator[tuple[str, ...]]:
+def movable(survey: VolumeSurvey, node_id: str) -> Iterator[tuple[str, ...]]:
     """The volumes of a node. Those that must stay together form one tuple."""
     pins = (site.pin for site in survey.sites.values())
     left = [pin.volume for pin in pins if pin and pin.node_id == node_id and not pin.exempt]
@@ -23,7 +23,7 @@ def movable(survey: Survey, node_id: str) -> Iterator[tuple[str, ...]]:
         yield volumes
 
 
-def targets(survey: Survey, volumes: Sequence[str], source: Node) -> tuple[list[Node], str]:
+def targets(survey: VolumeSurvey, volumes: Sequence[str], source: Node) -> tuple[list[Node], str]:
     """The other nodes that suit all services of the volumes, the best first, or else the reason why there is none.
 
     A node of the source's role comes first. Volumes are spread, as new ones are.

@@ -11,7 +11,7 @@ from graphlib import CycleError, TopologicalSorter
 from skep.model.spec import StackSpec
 from skep.model.stack import Dependency
 from skep.model.transfers import Dependant, StoredTransfer
-from skep.planner.backups.sight import Sight, User
+from skep.planner.backups.observation import TransferObservation, User
 
 GRACE_S = 60.0
 """A dependency that is optional, or need only have started, gets this long to become healthy. Until then its name
@@ -58,9 +58,9 @@ def in_start_order(names: Collection[str], dependants: Sequence[Dependant]) -> l
     return [name for name in TopologicalSorter(graph).static_order() if name in names]
 
 
-def queued_to_stop(stored: StoredTransfer, sight: Sight) -> tuple[str, ...]:
+def queued_to_stop(stored: StoredTransfer, observed: TransferObservation) -> tuple[str, ...]:
     """The workloads that must go on running, because a dependant has not stopped yet."""
-    running = {*stored.queued, *(user.name for user in sight.users if user.is_active or user.is_unsettled)}
+    running = {*stored.queued, *(user.name for user in observed.users if user.is_active or user.is_unsettled)}
     needed = needed_by(dependant for dependant in stored.dependants if dependant.name in running)
     return tuple(name for name in stored.queued if name in needed)
 
@@ -71,9 +71,9 @@ def queued_at_start(stored: StoredTransfer) -> tuple[str, ...]:
     return tuple(stopped) if stored.is_halted else stored.queued
 
 
-def awaited(stored: StoredTransfer, sight: Sight, waited_s: float) -> dict[str, set[str]]:
+def awaited(stored: StoredTransfer, observed: TransferObservation, waited_s: float) -> dict[str, set[str]]:
     """The workloads that must stay stopped, each with the dependencies that it waits for."""
-    users = {user.name: user for user in sight.users}
+    users = {user.name: user for user in observed.users}
 
     def is_met(need: Dependency) -> bool:
         user = users.get(need.service) or User(need.service)

@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 
 from skep.model.backup_policy import MANUAL_DAYS, CoveredVolume, full_name, utc_day
 from skep.model.backup_sets import BackupSet
-from skep.model.restic import Cause, Check, Failure, ListSets, Order, Outcome, Prune, Repository, Retain
+from skep.model.restic import Cause, Check, JobFailure, ListSets, Order, Outcome, Prune, Repository, Retain
+from skep.model.sets import StackTransfer, StackTransferKind, StoredStackTransfers
 from skep.model.spec import Key, Kind
-from skep.model.stack_transfers import StackTransfer, StackTransferKind, StoredStackTransfers
 from skep.model.timetable import next_due_s
 from skep.model.transfers import StoredTransfers, Transfer, TransferKind
 from skep.model.upkeep import Chore, DeclaredKeep, Setback, UpkeepRecord
@@ -165,14 +165,14 @@ def _manual_days(now_s: float) -> tuple[str, ...]:
 
 def suits_another_node(outcome: Outcome) -> bool:
     """Whether a job has failed because of its node."""
-    return isinstance(outcome, Failure) and outcome.cause in (Cause.NODE_DOWN, Cause.NOT_STARTED)
+    return isinstance(outcome, JobFailure) and outcome.cause in (Cause.NODE_DOWN, Cause.NOT_STARTED)
 
 
 def after(record: UpkeepRecord, task: Task, outcome: Outcome, now_s: float) -> UpkeepRecord:
     """The record with the outcome of a task."""
     before = record.setback(task.chore, task.subject)
     record = replace(record, setbacks=tuple(one for one in record.setbacks if one is not before), jobs=record.jobs + 1)
-    if isinstance(outcome, Failure):
+    if isinstance(outcome, JobFailure):
         since_s, count = (before.since_s, before.count + 1) if before else (now_s, 1)
         keep = task.uses[0].covered.policy.keep if task.subject else None
         setback = Setback(task.chore, task.subject, outcome.cause, outcome.message, since_s, now_s, count, keep)
@@ -213,7 +213,7 @@ def has_gone_back(
     good = next((document.last_good for document in documents if document.volume == covered.volume), None)
     transfers = (stored for document in documents for stored in document.transfers)
     copies = (stored for stored in transfers if stored.transfer.kind is not TransferKind.RESTORE)
-    known = {cargo.snapshot_s for stored in copies for cargo in stored.cargo}
+    known = {cargo.snapshot_s for stored in copies for cargo in stored.items}
     since_s = max(record.restored_s, good.snapshot_s if good else covered.changed_s)
     return any(time_s > since_s and time_s not in known for time_s in backups_s)
 

@@ -9,14 +9,14 @@ from skep.model.plan import REMOVALS, ActionKind, NoteKind, Plan
 from skep.model.state import (
     EVERYTHING,
     HEALTH,
+    ActionFailure,
     Condition,
     ConditionType,
     Desired,
-    Failure,
     Ledger,
     Member,
     Observed,
-    Progress,
+    RolloutProgress,
 )
 from skep.planner import members
 from skep.planner.explain.messages import (
@@ -258,7 +258,7 @@ def _failures(desired: Desired, ledger: Ledger) -> list[Condition]:
     return found + [Condition(ConditionType.WAITING, True, "NotReady", f.message) for f in waiting[:1]]
 
 
-def _is_reported_elsewhere(desired: Desired, ledger: Ledger, failure: Failure) -> bool:
+def _is_reported_elsewhere(desired: Desired, ledger: Ledger, failure: ActionFailure) -> bool:
     """Whether to leave a failure out of ReplicaFailure.
 
     Crash loops, failed pulls and permanent refusals have their own conditions (W30, W32). A source's failure matters
@@ -293,7 +293,7 @@ def _from_notes(plan: Plan, ahead_s: float) -> list[Condition]:
 # --- Rollout progress
 
 
-def next_progress(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> Progress | None:
+def next_progress(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> RolloutProgress | None:
     """The progress to store after this observation. Each generation starts from zero.
 
     A hold, pause, stop or deletion resets the deadline (W49). Completion is recorded even during a hold or a pause.
@@ -314,7 +314,7 @@ def next_progress(desired: Desired, observed: Observed, ledger: Ledger, now_s: f
     return None if waits and not seen.complete else _better(seen, known)
 
 
-def _better(seen: Progress, before: Progress | None) -> Progress:
+def _better(seen: RolloutProgress, before: RolloutProgress | None) -> RolloutProgress:
     """Keep the best counts, so that replacing a crash-looping replica does not count as progress."""
     if before is None:
         return seen
@@ -329,12 +329,12 @@ def _better(seen: Progress, before: Progress | None) -> Progress:
     )
 
 
-def _is_closer(seen: Progress, before: Progress) -> bool:
+def _is_closer(seen: RolloutProgress, before: RolloutProgress) -> bool:
     more = seen.updated > before.updated or seen.available > before.available
     return more or seen.outdated < before.outdated
 
 
-def _counted(census: Census, now_s: float) -> Progress:
+def _counted(census: Census, now_s: float) -> RolloutProgress:
     """The current counts. For a service, these count its tasks."""
     desired = census.desired
     if desired.in_place:
@@ -343,7 +343,7 @@ def _counted(census: Census, now_s: float) -> Progress:
         outdated = old + sum(max(0, m.wanted - m.updated) for m in census.current)
         running = sum(m.running for m in census.staying)
         back = sum(m.wanted for m in census.staying) if desired.undone else 0
-        return Progress(desired.generation, updated, outdated, running, now_s, to_replace=max(old, back))
+        return RolloutProgress(desired.generation, updated, outdated, running, now_s, to_replace=max(old, back))
     old = len(census.outdated)
     current = len(census.current)
     to_replace = old
@@ -353,7 +353,7 @@ def _counted(census: Census, now_s: float) -> Progress:
         to_replace = max(old, desired.size - current) or desired.size
     # Until a new member is proven, an old one that exits is created again, so its exit is not progress.
     owed = members.lacking(census, _proven(census)) if desired.settled else 0
-    return Progress(desired.generation, current, old + owed, len(census.ready), now_s, to_replace=to_replace)
+    return RolloutProgress(desired.generation, current, old + owed, len(census.ready), now_s, to_replace=to_replace)
 
 
 def _proven(census: Census) -> int:

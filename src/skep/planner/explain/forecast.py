@@ -10,7 +10,7 @@ from itertools import islice
 
 from skep.model.phrases import WAITS
 from skep.model.plan import ActionKind, NoteKind, Plan
-from skep.model.state import EVERYTHING, Desired, Entry, Failure, Health, Ledger, Life, Member, Observed
+from skep.model.state import EVERYTHING, ActionFailure, Desired, Entry, Health, Ledger, Life, Member, Observed
 from skep.planner import members
 from skep.planner.data_holds import holds_data
 from skep.planner.explain.messages import FROM_PREVIOUS, of_source
@@ -102,7 +102,7 @@ class Forecast:
         begun = [MissingMember(e.slot or "", self._again(e), e) for e in self._census.creating]
         return (*begun, *(MissingMember(slot, self._opened(slot)) for slot in self._empty()))
 
-    def restarts(self, slot: str | None) -> Failure | None:
+    def restarts(self, slot: str | None) -> ActionFailure | None:
         """A numbered slot's count of consecutive exits, with the last message (W30)."""
         failure = self._census.failure(slot or "", ActionKind.START)
         return failure if failure is not None and is_exit_count(failure) and failure.count else None
@@ -120,7 +120,7 @@ class Forecast:
         return {e.request: e for e in entries} | {e.member: e for e in entries if e.member}
 
     @cached_property
-    def _failures(self) -> Mapping[str, Failure]:
+    def _failures(self) -> Mapping[str, ActionFailure]:
         """Failures in back-off, by subject."""
         return {f.subject: f for f in self.ledger.failures if f.subject and f.retry_s > self.now_s}
 

@@ -20,7 +20,7 @@ from skep.model.phrases import (
 )
 from skep.model.plan import Action, ActionKind, Cause, HostChange, Note, NoteKind, Plan, Reason
 from skep.model.spec import Kind, WorkloadSpec
-from skep.model.state import ConditionType, Entry, Failure, Phase, Record
+from skep.model.state import ActionFailure, ConditionType, Entry, Phase, Record
 from skep.model.views import FieldView
 from skep.planner.render.service_spec import (
     LEFT_SO,
@@ -322,27 +322,27 @@ def _failures(before: Record, after: Record, numbered: bool, now_s: float) -> It
             yield _failure_event(after.key.kind, failure, numbered, now_s)
 
 
-def _failure_event(kind: Kind, failure: Failure, numbered: bool, now_s: float) -> EventText:
+def _failure_event(kind: Kind, failure: ActionFailure, numbered: bool, now_s: float) -> EventText:
     if failure.pull:
         told = without_engine(failure.subject, failure.message)
         return EventText("Failed", f"pull on {failure.subject}: {told}; {_next(failure, now_s)}")
     return _ended(failure, now_s) if numbered and failure.counted else _failed(kind, failure, now_s)
 
 
-def _ended(failure: Failure, now_s: float) -> EventText:
+def _ended(failure: ActionFailure, now_s: float) -> EventText:
     if failure.kind is not ActionKind.START:
         return EventText("Failed", f"creation on {failure.subject}: {failure.message}")
     times = f" ({failure.count} times in a row)" if failure.count > 1 else ""
     return EventText("Ended", f"container {failure.subject}: {failure.message}{times}; {_next(failure, now_s)}")
 
 
-def _failed(kind: Kind, failure: Failure, now_s: float) -> EventText:
+def _failed(kind: Kind, failure: ActionFailure, now_s: float) -> EventText:
     return EventText(
         "Failed", f"{_ACTION_NOUNS[failure.kind]}{_of(kind, failure)}: {failure.message}; {_next(failure, now_s)}"
     )
 
 
-def _of(kind: Kind, failure: Failure) -> str:
+def _of(kind: Kind, failure: ActionFailure) -> str:
     """The failure's subject: a machine, a short container ID, or the engine on which a creation failed."""
     if not failure.subject:
         return ""
@@ -351,7 +351,7 @@ def _of(kind: Kind, failure: Failure) -> str:
     return f" of {failure.subject[:12] if kind is Kind.WORKLOAD else failure.subject}"
 
 
-def _next(failure: Failure, now_s: float) -> str:
+def _next(failure: ActionFailure, now_s: float) -> str:
     seconds = failure.retry_s - now_s
     return f"retrying in {seconds:.0f} s" if seconds >= 1 else "retrying now"
 

@@ -31,14 +31,14 @@ NAMES_SHOWN = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class AutomaticStep:
     """An automatic step and its wall time, or 0 if it has no set time."""
 
     text: str = ""
     at_s: float = 0.0
 
 
-NO_STEP = Step()
+NO_STEP = AutomaticStep()
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ class Shortfall:
     name: str
     node: str = ""
     origin: str = ""
-    step: Step = NO_STEP
+    step: AutomaticStep = NO_STEP
     error: str = ""
     outdated: bool = False
 
@@ -91,7 +91,7 @@ class ObjectFacts:
     stopped_s: float = 0.0
     is_stack_stopped: bool = False
     retry_s: float = 0.0
-    deadline: Step = NO_STEP
+    deadline: AutomaticStep = NO_STEP
     blocked: bool = False
     stable: bool = False
     can_roll_back: bool = False
@@ -448,7 +448,7 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
 def _problem(facts: ObjectFacts, reason: str, rule: Rule, condition: Condition | None) -> ProblemView:
     view = facts.view
     words = _words(facts)
-    step = _next_step(facts, reason) if rule.next is None else Step(rule.next)
+    step = _next_step(facts, reason) if rule.next is None else AutomaticStep(rule.next)
     then = facts.deadline if rule.next is None else NO_STEP
     step, then = (step, then) if step.text else (then, NO_STEP)
     needs_user = rule.patience_s == AT_ONCE or (reason == "Held" and facts.blocked)
@@ -523,17 +523,17 @@ def listing(names: list[str]) -> str:
     return ", ".join(names[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
-def soonest(steps: list[Step]) -> Step:
+def soonest(steps: list[AutomaticStep]) -> AutomaticStep:
     """Return the earliest step with a time, or else the first step."""
     return min((step for step in steps if step.text), key=lambda step: step.at_s or math.inf, default=NO_STEP)
 
 
-def _next_step(facts: ObjectFacts, reason: str) -> Step:
+def _next_step(facts: ObjectFacts, reason: str) -> AutomaticStep:
     if reason in _FAILED_ACTIONS or reason == "NameConflict":
-        return Step("skep retries", facts.retry_s)
+        return AutomaticStep("skep retries", facts.retry_s)
     if reason == "CrashLooping" and not facts.shortfalls:
-        return Step(f"resolved if the containers stay up for {LASTING_MAX_S:g} s")
-    return soonest([*map(Step, facts.view.doing[:1]), *(one.step for one in facts.shortfalls)])
+        return AutomaticStep(f"resolved if the containers stay up for {LASTING_MAX_S:g} s")
+    return soonest([*map(AutomaticStep, facts.view.doing[:1]), *(one.step for one in facts.shortfalls)])
 
 
 def _error(facts: ObjectFacts, reason: str, condition: Condition | None) -> str:

@@ -19,8 +19,8 @@ from skep.planner.explain.object_problems import (
     RULES,
     TAKE_LEAD,
     WAITING_S,
+    AutomaticStep,
     Shortfall,
-    Step,
     listing,
     soonest,
 )
@@ -101,8 +101,8 @@ class NodeFacts:
     life: Life | None = None
     error: str = ""
     since_s: float = 0.0
-    step: Step = NO_STEP
-    then: Step = NO_STEP
+    step: AutomaticStep = NO_STEP
+    then: AutomaticStep = NO_STEP
     drain: Drain | None = None
     overdue: bool = False
     is_host: bool = False
@@ -153,13 +153,13 @@ def _on_node(facts: NodeFacts, attention: Attention, reason: str, cause: str, ad
 def _machine_problem(facts: NodeFacts) -> ProblemView:
     command = f"skep group describe {facts.node.group}"
     if facts.is_host and facts.is_maintained:
-        waiting = replace(facts, step=Step("skep waits for it to return"))
+        waiting = replace(facts, step=AutomaticStep("skep waits for it to return"))
         command = f"skep maintain {facts.node.cluster}"
         return _on_node(waiting, Attention.UNDER_WAY, "HostRebooting", "host is down for maintenance", "", command)
     if facts.is_host and facts.node.state is not NodeState.LOST:
         advice = f"Bring it back, or remove its address from group {facts.node.group} and apply the file."
         cause = "host is down, and skep does not replace hosts"
-        waiting = replace(facts, step=Step("skep waits for it to return"))
+        waiting = replace(facts, step=AutomaticStep("skep waits for it to return"))
         return _on_node(waiting, Attention.UNDER_WAY, "HostDown", cause, advice, command)
     if facts.node.state is NodeState.JOINING:
         advice = "Check its init script and its network."
@@ -193,7 +193,7 @@ def _drain_problem(facts: NodeFacts) -> ProblemView:
     facts = NodeFacts(node, since_s=float(drain.since_s) if drain else 0.0)
     command = f"skep maintain {node.cluster}"
     if drain and not drain.done:
-        facts = replace(facts, step=Step("skep moves its replicas to other nodes"))
+        facts = replace(facts, step=AutomaticStep("skep moves its replicas to other nodes"))
         advice = "To cancel the drain, activate the node."
         draining = _on_node(facts, Attention.UNDER_WAY, "NodeDraining", f"being drained {by}", advice, command)
         return draining if drain.is_maintenance else _with_activation(draining)
@@ -413,12 +413,12 @@ class Causes:
         return problem if problem.next else replace(problem, next=step.text, next_at_s=step.at_s)
 
 
-def _recovering(problem: ProblemView, repair: ProblemView | None, step: Step) -> ProblemView:
+def _recovering(problem: ProblemView, repair: ProblemView | None, step: AutomaticStep) -> ProblemView:
     """Describe a node whose failure is over, while its replicas or its group are still recovering.
 
     The cause names only the failure, because it is shown again once the problem is resolved.
     """
-    step = Step(repair.next, repair.next_at_s) if repair and repair.next else step
+    step = AutomaticStep(repair.next, repair.next_at_s) if repair and repair.next else step
     return replace(
         problem,
         attention=Attention.UNDER_WAY,

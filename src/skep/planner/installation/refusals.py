@@ -4,14 +4,14 @@ import re
 from collections.abc import Iterator, Sequence
 
 from skep.model.installation import Database, HostState, Membership, Stamp, StoreKind
-from skep.planner.installation.survey import Survey, addresses, is_manager, is_split, named, platform_of
+from skep.planner.installation.survey import InstallationSurvey, addresses, is_manager, is_split, named, platform_of
 
 _MOVE_STATE = "Remove it. To keep its state, use `skep backup` and `skep restore` (docs/reference/install.md)"
 _GIVE_UP = "To give up a host's store, run `systemctl disable --now skep` there, and rename /opt/skep and /var/lib/skep"
 _TABLES = ("clusters.", "notify.", "repositories.")
 
 
-def refusals(survey: Survey) -> list[str]:
+def refusals(survey: InstallationSurvey) -> list[str]:
     """All reasons. The store is judged only once the Swarm is certain."""
     if not survey.listed:
         return ["no host answers:", *_silence(survey)]
@@ -22,7 +22,7 @@ def refusals(survey: Survey) -> list[str]:
     return [*unfit, *_age(survey), *deeper, *_succession(survey), *_copy(survey), *_open_rebuild(survey)]
 
 
-def _silence(survey: Survey) -> list[str]:
+def _silence(survey: InstallationSurvey) -> list[str]:
     return [f"  {about(address, why)}" for address, why in survey.skipped.items()]
 
 
@@ -31,7 +31,7 @@ def about(address: str, text: str) -> str:
     return f"{address}: {text.removeprefix(f'{address}: ')}"
 
 
-def _host_faults(survey: Survey, host: HostState) -> Iterator[str]:
+def _host_faults(survey: InstallationSurvey, host: HostState) -> Iterator[str]:
     if host.address not in host.addresses:
         yield (
             f"{host.hostname} does not have this address; it has {', '.join(host.addresses) or 'none'}. In "
@@ -53,7 +53,7 @@ def _host_faults(survey: Survey, host: HostState) -> Iterator[str]:
         yield from platform_of(host).faults() if host.python else ["a manager needs python3: install it"]
 
 
-def _strangers(survey: Survey) -> Iterator[str]:
+def _strangers(survey: InstallationSurvey) -> Iterator[str]:
     for host in survey.hosts:
         if host.stamp and host.stamp.installation != survey.wanted.stamp.installation:
             yield f"{host.address} belongs to another installation. Use its folder, or run `skep uninstall` there"
@@ -63,7 +63,7 @@ def _strangers(survey: Survey) -> Iterator[str]:
             yield f"{host.address} has {host.foreign.what}, but is no manager of a Swarm. {_MOVE_STATE}"
 
 
-def _succession(survey: Survey) -> Iterator[str]:
+def _succession(survey: InstallationSurvey) -> Iterator[str]:
     known = {address for host in survey.hosts for address in host.swarm.managers}
     absent = [address for address in survey.wanted.managers if address in survey.skipped]
     missing = [address for address in absent if address not in known] if survey.managers else absent
@@ -72,7 +72,7 @@ def _succession(survey: Survey) -> Iterator[str]:
         yield from _silence(survey)
 
 
-def _copy(survey: Survey) -> Iterator[str]:
+def _copy(survey: InstallationSurvey) -> Iterator[str]:
     """A copy of the folder for a second site still records the hosts of the first, and would drain them."""
     kept, dropped = (named(host for host in hosts if host.swarm.id) for hosts in (survey.listed, survey.unlisted))
     if dropped and survey.consent.new_swarm:
@@ -88,7 +88,7 @@ def _copy(survey: Survey) -> Iterator[str]:
         )
 
 
-def running_site_refusal(survey: Survey) -> str:
+def running_site_refusal(survey: InstallationSurvey) -> str:
     """The reason why `--restore` makes no change. The folder may be a copy that still lists a host of the original."""
     return (
         f"a Swarm still runs on {named(host for host in survey.hosts if host.swarm.id)}, and --restore changes no "
@@ -98,7 +98,7 @@ def running_site_refusal(survey: Survey) -> str:
     )
 
 
-def _open_rebuild(survey: Survey) -> Iterator[str]:
+def _open_rebuild(survey: InstallationSurvey) -> Iterator[str]:
     if survey.is_rebuild_open and not survey.consent.restore:
         yield (
             "`skep install --restore` has not finished on these hosts, so a stack could start without its data. Add "
@@ -109,7 +109,7 @@ def _open_rebuild(survey: Survey) -> Iterator[str]:
 # --- An old folder or program undoes nothing
 
 
-def _age(survey: Survey) -> Iterator[str]:
+def _age(survey: InstallationSurvey) -> Iterator[str]:
     own = survey.wanted.stamp
     last = _last_stamp(own, survey.hosts)
     if survey.consent.overwrite:
@@ -147,7 +147,7 @@ def release_order(version: str) -> tuple[tuple[int, ...], bool]:
 # --- Never a second Swarm
 
 
-def _swarm(survey: Survey) -> Iterator[str]:
+def _swarm(survey: InstallationSurvey) -> Iterator[str]:
     recorded = survey.wanted.swarm_id
     found = survey.swarm_ids
     if survey.founds:
@@ -184,7 +184,7 @@ def split_refusal(hosts: Sequence[HostState]) -> list[str]:
     ]
 
 
-def _founding(survey: Survey) -> Iterator[str]:
+def _founding(survey: InstallationSurvey) -> Iterator[str]:
     """A first server that was started earlier may be installing Docker. It makes the same check before it founds."""
     is_resumed = any(host.setup for host in survey.keepers)
     unknown = [host for host in survey.hosts if host.swarm.membership is not Membership.NONE and not is_resumed]
@@ -204,7 +204,7 @@ def _founding(survey: Survey) -> Iterator[str]:
 # --- Adoption
 
 
-def _adoption(survey: Survey) -> Iterator[str]:
+def _adoption(survey: InstallationSurvey) -> Iterator[str]:
     units = {host.address: host.foreign for host in survey.hosts if host.foreign}
     is_new = not survey.founds and not survey.is_own
     if not survey.consent.adopt:
@@ -225,7 +225,7 @@ def _adoption(survey: Survey) -> Iterator[str]:
         yield f"the adopted server would lose {', '.join(tables)}. Add them to skep.toml, or add --overwrite"
 
 
-def _unseen_servers(survey: Survey) -> Iterator[str]:
+def _unseen_servers(survey: InstallationSurvey) -> Iterator[str]:
     managers = {address for host in survey.hosts if host.swarm.has_quorum for address in host.swarm.managers}
     if unasked := sorted(managers.difference(addresses(survey.managers))):
         yield f"--adopt must ask every manager for a skep: {', '.join(unasked)} must be listed as one, and answer"
@@ -239,7 +239,7 @@ def _unseen_servers(survey: Survey) -> Iterator[str]:
         )
 
 
-def dropped_settings(survey: Survey) -> list[str]:
+def dropped_settings(survey: InstallationSurvey) -> list[str]:
     """The settings of the adopted servers that the folder lacks."""
     names = {".".join(name.split(".")[:2]) for host in survey.hosts if host.foreign for name in host.foreign.settings}
     return sorted(names - survey.wanted.settings)
@@ -248,7 +248,7 @@ def dropped_settings(survey: Survey) -> list[str]:
 # --- One store, and never an empty one in its place
 
 
-def _store(survey: Survey) -> Iterator[str]:
+def _store(survey: InstallationSurvey) -> Iterator[str]:
     keepers = survey.keepers
     if len(keepers) > 1 or (keepers and survey.sharing):
         places = [f"in SQLite on {host.address}" for host in keepers] + ["in the Swarm"] * bool(survey.sharing)
@@ -268,7 +268,7 @@ def _store(survey: Survey) -> Iterator[str]:
         )
 
 
-def is_store_lost(survey: Survey) -> bool:
+def is_store_lost(survey: InstallationSurvey) -> bool:
     """Whether the installation has had a store, which is known to be gone."""
     if survey.founds or not survey.is_own:
         return False

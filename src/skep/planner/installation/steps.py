@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from skep.model.installation import HostState, StoreKind, keys_of, logins_of, why_not_up
-from skep.planner.installation.survey import Survey, addresses, is_manager, store_of
+from skep.planner.installation.survey import InstallationSurvey, addresses, is_manager, store_of
 
 
 class Act(Enum):
@@ -34,7 +34,7 @@ class Act(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class InstallStep:
     """An act on all `hosts` at once. `store` is the kind that their servers use after it."""
 
     act: Act
@@ -43,7 +43,7 @@ class Step:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class InstallPlan:
     """The steps, and the facts that they share.
 
     store: its kind at the end.
@@ -51,7 +51,7 @@ class Plan:
     is_partial: the Swarm has no quorum, so only repairs are made.
     """
 
-    steps: tuple[Step, ...]
+    steps: tuple[InstallStep, ...]
     store: StoreKind
     staying: tuple[str, ...] = ()
     is_partial: bool = False
@@ -64,14 +64,14 @@ STARTS = (Act.REVIVE, Act.REPAIR, Act.UPDATE, Act.START, Act.MOVE)
 """The acts that start a server."""
 
 
-def plan_install(survey: Survey, *, machines_differ: bool = False, must_stamp: bool = False) -> Plan:
+def plan_install(survey: InstallationSurvey, *, machines_differ: bool = False, must_stamp: bool = False) -> InstallPlan:
     """For a survey without refusals. `must_stamp`: there is a change without a step, such as a stack."""
     servers = _present_servers(survey)
     store = StoreKind.SWARM if survey.is_shared else StoreKind.SQLITE
     if not survey.founds and not survey.has_quorum:
         stopped = [host for host in servers if not host.is_running and not host.is_moving]
         work = [*_step(Act.CHECK, stopped, store), *_step(Act.REVIVE, stopped, store)]
-        return Plan(_prepared(survey, work, store), store, is_partial=True)
+        return InstallPlan(_prepared(survey, work, store), store, is_partial=True)
     added = [host for host in survey.managers if host not in servers]
     staying = survey.old_managers if added else []
     last = StoreKind.SWARM if added or any(host.is_moving for host in servers) else store
@@ -88,20 +88,20 @@ def plan_install(survey: Survey, *, machines_differ: bool = False, must_stamp: b
     work += [*_step(Act.MOVE, movers, last), *_step(Act.START, added, last)]
     if has_leavers:
         work += [*_step(Act.RETIRE, survey.retiring, last), *_step(Act.LEAVE, survey.managers, last)]
-        work.append(Step(Act.RELEASE, addresses(survey.unlisted), last))
+        work.append(InstallStep(Act.RELEASE, addresses(survey.unlisted), last))
     if has_leavers or any(step.act in STARTS for step in work):
         work += _step(Act.VERIFY, survey.managers, last)
     work += _step(Act.REMOVE_SOURCE, (host for host in survey.managers if host.has_source and not source), last)
-    return Plan(_prepared(survey, work, last, must_stamp=must_stamp), last, addresses(staying))
+    return InstallPlan(_prepared(survey, work, last, must_stamp=must_stamp), last, addresses(staying))
 
 
-def _step(act: Act, hosts: Iterable[HostState], store: StoreKind) -> list[Step]:
+def _step(act: Act, hosts: Iterable[HostState], store: StoreKind) -> list[InstallStep]:
     """No step for no hosts."""
     found = addresses(hosts)
-    return [Step(act, found, store)] if found else []
+    return [InstallStep(act, found, store)] if found else []
 
 
-def _present_servers(survey: Survey) -> list[HostState]:
+def _present_servers(survey: InstallationSurvey) -> list[HostState]:
     """The hosts that can serve the store before any host joins. Old managers count only if no other can."""
     members = list(filter(is_manager, survey.managers))
     if survey.is_shared:
@@ -110,8 +110,8 @@ def _present_servers(survey: Survey) -> list[HostState]:
 
 
 def _server_steps(
-    survey: Survey, servers: Sequence[HostState], store: StoreKind, *, tries_logins: bool
-) -> Iterator[Step]:
+    survey: InstallationSurvey, servers: Sequence[HostState], store: StoreKind, *, tries_logins: bool
+) -> Iterator[InstallStep]:
     """Repair first. Then change one server at a time, the leader last, so that a failure leaves the rest untouched."""
     logins = _step(Act.TRY_LOGINS, survey.managers if tries_logins else (), store)
     if moving := [host for host in servers if host.is_moving]:
@@ -124,10 +124,10 @@ def _server_steps(
     broken = [host for host in old if host not in outdated and (not host.is_up or host.is_switching)]
     yield from _step(Act.CHECK, (*broken, *outdated, *new), store)
     yield from _step(Act.TRY_BACKUP, () if outdated else differing[:1], store)
-    yield from (Step(Act.REPAIR, (host.address,), store) for host in broken)
+    yield from (InstallStep(Act.REPAIR, (host.address,), store) for host in broken)
     yield from logins
     yield from _step(Act.BACK_UP, outdated[-1:], store)
-    yield from (Step(Act.UPDATE, (host.address,), store) for host in outdated)
+    yield from (InstallStep(Act.UPDATE, (host.address,), store) for host in outdated)
     yield from _step(Act.START, new, store)
 
 
@@ -136,7 +136,9 @@ def leads(host: HostState) -> bool:
     return host.view is not None and host.view.role == "leader"
 
 
-def _prepared(survey: Survey, work: Sequence[Step], store: StoreKind, *, must_stamp: bool = False) -> tuple[Step, ...]:
+def _prepared(
+    survey: InstallationSurvey, work: Sequence[InstallStep], store: StoreKind, *, must_stamp: bool = False
+) -> tuple[InstallStep, ...]:
     """Put the serial, the keys and the uploads before the work."""
     checked = {address for step in work if step.act is Act.CHECK for address in step.hosts}
     lacking = [host for host in survey.hosts if survey.wanted.build not in host.builds or host in survey.stranded]
@@ -153,12 +155,12 @@ def _prepared(survey: Survey, work: Sequence[Step], store: StoreKind, *, must_st
     return (*_step(Act.RESET, survey.stranded, store), *stamps, *steps)
 
 
-def key_owners(survey: Survey) -> tuple[str, ...]:
+def key_owners(survey: InstallationSurvey) -> tuple[str, ...]:
     """The managers that may log in. An old one may until it has lost its server."""
     return (*survey.wanted.managers, *addresses(host for host in survey.retiring if host.setup))
 
 
-def _locked_out(survey: Survey) -> list[HostState]:
+def _locked_out(survey: InstallationSurvey) -> list[HostState]:
     """The hosts whose keys or logins must change."""
     owners = key_owners(survey)
     hosts = survey.hosts
@@ -169,7 +171,7 @@ def _locked_out(survey: Survey) -> list[HostState]:
     return [host for host in hosts if host.authorized != keys or (host.address in owners and host.logins != logins)]
 
 
-def answering(survey: Survey) -> tuple[str, ...]:
+def answering(survey: InstallationSurvey) -> tuple[str, ...]:
     """The hosts whose servers can compare the folder with the store now, the leader first."""
     hosts = (host for host in survey.hosts if not why_not_up(host.view) and host not in survey.stranded)
     return addresses(sorted(hosts, key=leads, reverse=True))

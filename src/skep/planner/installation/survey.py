@@ -52,7 +52,7 @@ class Wanted:
 
 
 @dataclass(frozen=True, slots=True)
-class Survey:
+class InstallationSurvey:
     """`hosts` have answered, and `silent` has the errors of the others. Both include hosts that are listed no more."""
 
     wanted: Wanted

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 from skep.model.installation import HostState, Membership, StoreKind, why_not_up
 from skep.planner.installation.refusals import about, dropped_settings, is_store_lost
-from skep.planner.installation.steps import Act, Plan, Step
-from skep.planner.installation.survey import Survey, is_manager, named
+from skep.planner.installation.steps import Act, InstallPlan, InstallStep
+from skep.planner.installation.survey import InstallationSurvey, is_manager, named
 
 NO_QUORUM = (
     "the Swarm has no quorum, so only keys and stopped servers are repaired. Bring its managers back. If they are gone "
@@ -33,7 +33,7 @@ _FOUNDED = (
 )
 
 
-def plan_lines(survey: Survey, plan: Plan) -> list[str]:
+def plan_lines(survey: InstallationSurvey, plan: InstallPlan) -> list[str]:
     """A line for each change, in order. Checks have none."""
     lines = []
     for step in plan.steps:
@@ -45,7 +45,7 @@ def plan_lines(survey: Survey, plan: Plan) -> list[str]:
     return lines or [f"record this install, so that older copies of the folder are refused: {on}" for on in stamped]
 
 
-def _changes(survey: Survey, plan: Plan, step: Step) -> Iterator[tuple[str, str]]:
+def _changes(survey: InstallationSurvey, plan: InstallPlan, step: InstallStep) -> Iterator[tuple[str, str]]:
     if step.act in (Act.JOIN, Act.LEAVE):
         for host in survey.misplaced:
             goes = is_manager(host) or host in survey.unlisted
@@ -59,7 +59,7 @@ def _changes(survey: Survey, plan: Plan, step: Step) -> Iterator[tuple[str, str]
             yield host.address, text
 
 
-def _placement(survey: Survey, host: HostState) -> str:
+def _placement(survey: InstallationSurvey, host: HostState) -> str:
     role = survey.role_of(host.address)
     if role is Membership.NONE:
         return "drain, and leave the Swarm"
@@ -69,7 +69,7 @@ def _placement(survey: Survey, host: HostState) -> str:
     return joins if host.has_docker else f"install Docker, and {joins}"
 
 
-def _server_change(survey: Survey, step: Step, host: HostState) -> str:
+def _server_change(survey: InstallationSurvey, step: InstallStep, host: HostState) -> str:
     if step.act is Act.UPLOAD:
         upload = f"upload skep {survey.wanted.stamp.version} (build {survey.wanted.build})"
         return upload if host.has_python else f"install Python, and {upload}"
@@ -86,7 +86,7 @@ def _server_change(survey: Survey, step: Step, host: HostState) -> str:
     return "check the server" if host.is_up else f"repair the server ({why_not_up(host.view) or 'its unit differs'})"
 
 
-def plan_notes(survey: Survey, plan: Plan) -> Iterator[str]:
+def plan_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str]:
     """The consequences that a user should know before the question."""
     if plan.hosts_of(Act.GRANT):
         yield "Managers get root on all hosts. Each makes its own SSH key, which works only from its address."
@@ -108,7 +108,7 @@ def plan_notes(survey: Survey, plan: Plan) -> Iterator[str]:
     yield from (f"Warning: {text}" for text in shortfalls(survey, plan))
 
 
-def _source_notes(survey: Survey, plan: Plan) -> Iterator[str]:
+def _source_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str]:
     if (source := survey.wanted.source) and plan.hosts_of(Act.CHECK):
         yield "Managers get the installation's age key. It opens all secrets of the folder, also in its git history."
         yield f"Whoever can push to the branch {source.branch} of {source.url} has root on all hosts."
@@ -120,7 +120,7 @@ def _source_notes(survey: Survey, plan: Plan) -> Iterator[str]:
             yield f"Warning: {address} keeps the age key until an install reaches it. If it leads, it deploys from git."
 
 
-def shortfalls(survey: Survey, plan: Plan) -> Iterator[str]:
+def shortfalls(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str]:
     """The work that this install leaves undone."""
     for address, why in survey.skipped.items():
         yield f"skipped {about(address, why)}"

@@ -1,6 +1,6 @@
 """Decides which due times of jobs and backups wait for a round. A hold is the reason, or ""."""
 
-from skep.model.maintenance import Maintenance, RoundState, Step, StoredRound
+from skep.model.maintenance import Maintenance, RoundState, RoundStep, StoredRound
 from skep.planner.schedules import LATE_MAX_S
 
 CATCH_UP_S = 300.0
@@ -35,7 +35,7 @@ def excuses(document: Maintenance, late_s: float, now_s: float) -> bool:
 def _node_out(stored: StoredRound, now_s: float) -> str:
     """After a stop, the user has an hour to bring a drained node back."""
     round = stored.round
-    may_return = round.step not in (Step.TEST, Step.SETTLE) and abs(now_s - round.ended_s) < LATE_MAX_S
+    may_return = round.step not in (RoundStep.TEST, RoundStep.SETTLE) and abs(now_s - round.ended_s) < LATE_MAX_S
     if round.node and (round.state is RoundState.RUNNING or may_return):
         return f"node {round.node.name} was being maintained"
     return ""

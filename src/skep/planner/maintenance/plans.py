@@ -35,7 +35,7 @@ class HostSurvey:
 
 
 @dataclass(frozen=True, slots=True)
-class Survey:
+class RoundSurvey:
     """A Swarm before a round. All keys are the IDs of nodes.
 
     chosen: the nodes that the request is about.
@@ -55,7 +55,7 @@ class Survey:
     mounts: MountReport = field(default_factory=MountReport)
 
 
-def left_out(node: Node, survey: Survey) -> str:
+def left_out(node: Node, survey: RoundSurvey) -> str:
     """Why no round touches the node, or ""."""
     if node.id in survey.ignored:
         return IGNORED
@@ -64,7 +64,7 @@ def left_out(node: Node, survey: Survey) -> str:
     return checks.PAUSED if checks.is_paused(node) else ""
 
 
-def plan(request: RoundRequest, survey: Survey) -> RoundPlan:
+def plan(request: RoundRequest, survey: RoundSurvey) -> RoundPlan:
     """A scheduled round has no obstacles. It skips the nodes that it must not take, and stops if one is down."""
     chosen = [node for node in survey.swarm.nodes if node.id in survey.chosen]
     swarm = survey.swarm
@@ -86,7 +86,7 @@ def plan(request: RoundRequest, survey: Survey) -> RoundPlan:
     return RoundPlan(request.cluster, tuple(nodes), warnings, obstacles)
 
 
-def _planned(request: RoundRequest, survey: Survey, node: Node, effects: Sequence[DrainEffectView]) -> RoundNode:
+def _planned(request: RoundRequest, survey: RoundSurvey, node: Node, effects: Sequence[DrainEffectView]) -> RoundNode:
     planned = RoundNode(node.id, node.name, checks.role_of(node))
     outages = checks.outages_of(node, survey.swarm, effects)
     why = left_out(node, survey)
@@ -136,7 +136,7 @@ def _version_warnings(hosts: Mapping[str, HostSurvey]) -> Iterator[str]:
     return filter(None, (checks.version_warning(names, one.installed, one.candidate) for one, names in alike.items()))
 
 
-def _obstacles(request: RoundRequest, survey: Survey, taken: Sequence[RoundNode]) -> Iterator[str]:
+def _obstacles(request: RoundRequest, survey: RoundSurvey, taken: Sequence[RoundNode]) -> Iterator[str]:
     nodes = survey.swarm.nodes
     ids = {one.id for one in taken}
     if not taken:

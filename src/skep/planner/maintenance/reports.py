@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from skep.model.durations import time_text
-from skep.model.maintenance import Due, Maintenance, NodeProgress, Round, RoundState, Step, StoredRound
+from skep.model.maintenance import Due, Maintenance, NodeProgress, Round, RoundState, RoundStep, StoredRound
 from skep.model.overview import Attention, ProblemView
 from skep.planner.explain.object_problems import listing
 
@@ -132,7 +132,7 @@ def left_behind(stored: StoredRound) -> str:
     round = stored.round
     if stored.move:
         return f", and node {stored.move.source} may still be paused"
-    if round.node is None or round.step in (Step.TEST, Step.SETTLE):
+    if round.node is None or round.step in (RoundStep.TEST, RoundStep.SETTLE):
         return ""
     down = listing(list(stored.visit.accepted)) if stored.visit.accepted else ""
     return f", and node {round.node.name} may still be drained" + f", with an outage of {down}" * bool(down)

@@ -21,7 +21,7 @@ from skep.model.maintenance import (
     Round,
     RoundNode,
     RoundState,
-    Step,
+    RoundStep,
     StoredRound,
     Turn,
     Visit,
@@ -79,7 +79,7 @@ class Wait:
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class RoundFacts:
     """An observation. A field is None if the step does not need it, or if reading it has failed with `error`.
 
     swarm: has the tasks that should run. `tasks_here` counts all that are alive on the round's node.
@@ -111,13 +111,13 @@ class Facts:
 Next = StoredRound | Wait
 
 
-class Patience:
+class WaitTimer:
     """Times the waits of one state. A wait ends the shorter ones, so a flapping state still meets its longest limit."""
 
     def __init__(self) -> None:
         self._since_s: dict[float, float] = {}
 
-    def outcome(self, stored: StoredRound, wait: Wait, facts: Facts, monotonic_s: float) -> Next:
+    def outcome(self, stored: StoredRound, wait: Wait, facts: RoundFacts, monotonic_s: float) -> Next:
         """The wait itself, or the state that follows once it has lasted for its limit."""
         self._since_s = {limit_s: at_s for limit_s, at_s in self._since_s.items() if limit_s >= wait.limit_s}
         if monotonic_s - self._since_s.setdefault(wait.limit_s, monotonic_s) < wait.limit_s:
@@ -125,7 +125,7 @@ class Patience:
         return wait.then or stopped(stored, f"{wait.why}, for {duration_text(wait.limit_s)}", facts.now_s)
 
 
-def advance(stored: StoredRound, facts: Facts) -> Next:
+def advance(stored: StoredRound, facts: RoundFacts) -> Next:
     """The next state of a running round, or what it waits for."""
     round = stored.round
     if round.node_id and facts.swarm and facts.swarm.node(round.node_id) is None:
@@ -135,10 +135,10 @@ def advance(stored: StoredRound, facts: Facts) -> Next:
 
 def turn_of(round: Round) -> Turn | None:
     """Between two nodes, and once it has stopped, a round delays nothing."""
-    if round.state is not RoundState.RUNNING or round.step in (Step.CHECK, Step.SPREAD):
+    if round.state is not RoundState.RUNNING or round.step in (RoundStep.CHECK, RoundStep.SPREAD):
         return None
     work = f"node {round.node.name} is being maintained" if round.node else "replicas are being spread again"
-    return Turn(f"{work} (see `skep maintain {round.cluster}`)", round.node_id, round.step is Step.DRAIN)
+    return Turn(f"{work} (see `skep maintain {round.cluster}`)", round.node_id, round.step is RoundStep.DRAIN)
 
 
 def command_id(round: Round, attempt: int) -> str:
@@ -152,9 +152,9 @@ def ports_to_try(stored: StoredRound, swarm: SwarmData) -> list[PublishedPort]:
     visit = stored.visit
     if visit.has_tried_ports or round.cancelled_by:
         return []
-    if round.step is Step.DRAIN and not visit.endpoint:
+    if round.step is RoundStep.DRAIN and not visit.endpoint:
         return published_ports.before_turn(swarm, round.node_id, stored.ports)
-    if round.step in (Step.SETTLE, Step.SPREAD) and not (visit.is_forced or _short(stored, swarm)):
+    if round.step in (RoundStep.SETTLE, RoundStep.SPREAD) and not (visit.is_forced or _short(stored, swarm)):
         return published_ports.after_turn(swarm, round.ignored, stored.ports)
     return []
 
@@ -163,9 +163,9 @@ def needs_urls(stored: StoredRound, swarm: SwarmData) -> bool:
     """URLs are probed before a drain, and once the node is active again: it may hold their proxy or database."""
     round = stored.round
     visit = stored.visit
-    if round.step is Step.DRAIN:
+    if round.step is RoundStep.DRAIN:
         return not visit.endpoint
-    is_awaited = round.step in (Step.SETTLE, Step.SPREAD) and bool(stored.urls)
+    is_awaited = round.step in (RoundStep.SETTLE, RoundStep.SPREAD) and bool(stored.urls)
     return is_awaited and not (visit.has_tried_ports or visit.is_forced or round.cancelled_by or _short(stored, swarm))
 
 
@@ -180,9 +180,9 @@ def _noted(stored: StoredRound, **fields: object) -> StoredRound:
     return replace(stored, visit=replace(stored.visit, **fields))  # type: ignore[arg-type]
 
 
-def _at(stored: StoredRound, step: Step) -> StoredRound:
+def _at(stored: StoredRound, step: RoundStep) -> StoredRound:
     """A user's force is spent on one obstacle. The checks and the drain of a node count as one."""
-    is_forced = stored.visit.is_forced and step is Step.DRAIN
+    is_forced = stored.visit.is_forced and step is RoundStep.DRAIN
     return _noted(_with(stored, step=step), is_forced=is_forced, has_tried_ports=False)
 
 
@@ -197,7 +197,7 @@ def _marked(stored: StoredRound, id: str, state: NodeProgress, note: str = "") -
 
 def _left(stored: StoredRound, state: NodeProgress, note: str = "") -> StoredRound:
     marked = _marked(stored, stored.round.node_id, state, note)
-    return replace(_with(marked, step=Step.CHECK, node_id="", output=""), visit=Visit())
+    return replace(_with(marked, step=RoundStep.CHECK, node_id="", output=""), visit=Visit())
 
 
 def stopped(stored: StoredRound, error: str, now_s: float) -> StoredRound:
@@ -218,39 +218,39 @@ def resumed(stored: StoredRound, ignored: Collection[str], *, force: bool) -> St
     if round.state is RoundState.STOPPED:
         after = _with(after, state=RoundState.RUNNING, error="", ended_s=0.0, window_end_s=0.0)
         if round.node_id in ignored:
-            return _noted(_at(after, Step.ACTIVATE), is_given_up=True)
-        if round.step in (Step.DRAIN, Step.RUN, Step.REBOOT, Step.RETURN):
-            after = _noted(_with(after, step=Step.CHECK), is_queued=False)
+            return _noted(_at(after, RoundStep.ACTIVATE), is_given_up=True)
+        if round.step in (RoundStep.DRAIN, RoundStep.RUN, RoundStep.REBOOT, RoundStep.RETURN):
+            after = _noted(_with(after, step=RoundStep.CHECK), is_queued=False)
     return _noted(after, is_forced=force)
 
 
 def cancelled(stored: StoredRound, by: str, *, force: bool) -> StoredRound:
     """A round first lets its command or reboot end, so that no replica starts on a host that is going down."""
     round = stored.round
-    is_idle = round.state is RoundState.STOPPED and not (round.step is Step.RUN and stored.visit.awaits_command)
+    is_idle = round.state is RoundState.STOPPED and not (round.step is RoundStep.RUN and stored.visit.awaits_command)
     after = _with(stored, state=RoundState.RUNNING, cancelled_by=round.cancelled_by or by, error="", ended_s=0.0)
-    if round.node_id and (force or is_idle or round.step in (Step.CHECK, Step.DRAIN)):
-        return _noted(_at(after, Step.ACTIVATE), is_given_up=True)
+    if round.node_id and (force or is_idle or round.step in (RoundStep.CHECK, RoundStep.DRAIN)):
+        return _noted(_at(after, RoundStep.ACTIVATE), is_given_up=True)
     return after
 
 
 # --- Choosing a node
 
 
-def _check(stored: StoredRound, facts: Facts) -> Next:
+def _check(stored: StoredRound, facts: RoundFacts) -> Next:
     round = stored.round
     pending = [round.node] if round.node else [one for one in round.nodes if one.state is NodeProgress.PENDING]
     if round.cancelled_by:
         return ended(stored, facts.now_s)
     if not pending:
-        return _at(stored, Step.SPREAD)
+        return _at(stored, RoundStep.SPREAD)
     for one in pending:
         if why := _why_skipped(round, one, facts):
             return _skipped(stored, one.id, why)
     return _await_turn(stored, facts, facts.swarm, pending) if facts.swarm else _unseen(facts)
 
 
-def _await_turn(stored: StoredRound, facts: Facts, swarm: SwarmData, pending: Sequence[RoundNode]) -> Next:
+def _await_turn(stored: StoredRound, facts: RoundFacts, swarm: SwarmData, pending: Sequence[RoundNode]) -> Next:
     round = stored.round
     if gone := next((one for one in pending if swarm.node(one.id) is None), None):
         return _skip_missing(stored, gone.id)
@@ -270,7 +270,7 @@ def _turn_s(round: Round) -> float:
     return math.inf if round.window_end_s and not round.node_id else TURN_S
 
 
-def _why_skipped(round: Round, planned: RoundNode, facts: Facts) -> str:
+def _why_skipped(round: Round, planned: RoundNode, facts: RoundFacts) -> str:
     if planned.id in round.ignored:
         return IGNORED
     if not round.node_id and 0 < round.window_end_s <= facts.now_s:
@@ -281,11 +281,11 @@ def _why_skipped(round: Round, planned: RoundNode, facts: Facts) -> str:
 
 def _skipped(stored: StoredRound, id: str, why: str) -> StoredRound:
     if id == stored.round.node_id:
-        return _noted(_at(_marked(stored, id, NodeProgress.BEGUN, why), Step.ACTIVATE), is_given_up=True)
+        return _noted(_at(_marked(stored, id, NodeProgress.BEGUN, why), RoundStep.ACTIVATE), is_given_up=True)
     return _marked(stored, id, NodeProgress.SKIPPED, why)
 
 
-def _choose(stored: StoredRound, facts: Facts, swarm: SwarmData, nodes: Sequence[Node]) -> Next:
+def _choose(stored: StoredRound, facts: RoundFacts, swarm: SwarmData, nodes: Sequence[Node]) -> Next:
     """A node that is busy lets the others go first: those of its role at once, and the rest after a while."""
     visit = stored.visit
     allowed = nodes if visit.is_impatient else [one for one in nodes if rank_of(one) == rank_of(nodes[0])]
@@ -297,7 +297,7 @@ def _choose(stored: StoredRound, facts: Facts, swarm: SwarmData, nodes: Sequence
     return Wait(why, REPLICAS_S, then=_noted(stored, is_impatient=True))
 
 
-def _work_on(node: Node, stored: StoredRound, facts: Facts, swarm: SwarmData) -> str:
+def _work_on(node: Node, stored: StoredRound, facts: RoundFacts, swarm: SwarmData) -> str:
     """Short runs may follow each other for ever. A drain keeps new ones away, so they are left to it after a while."""
     if stored.visit.is_forced:
         return ""
@@ -307,11 +307,11 @@ def _work_on(node: Node, stored: StoredRound, facts: Facts, swarm: SwarmData) ->
     return facts.transfers.get(node.id) or (f"job {listing(jobs)}" if jobs else "")
 
 
-def _harmed(node: Node, facts: Facts, swarm: SwarmData) -> set[str]:
+def _harmed(node: Node, facts: RoundFacts, swarm: SwarmData) -> set[str]:
     return {outage.service for outage in checks.outages_of(node, swarm, facts.predict(node, swarm)) if outage.service}
 
 
-def _begin(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> Next:
+def _begin(stored: StoredRound, facts: RoundFacts, swarm: SwarmData, node: Node) -> Next:
     visit = stored.visit
     if fault := checks.quorum_fault(node, swarm.nodes):
         return Wait(fault, GRACE_S)
@@ -326,7 +326,7 @@ def _begin(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> N
     begun = _noted(begun, endpoint="", version=version, watched=tuple(watched), accepted=tuple(accepted))
     dependants = tuple(sorted(checks.dependants(node, swarm, accepted)))
     begun = _noted(begun, may_halt_swarm=bool(checks.no_spare(node, swarm.nodes)), dependants=dependants)
-    return Wait(f"checking the Swarm before node {node.name}", STEADY_S, then=_at(begun, Step.DRAIN))
+    return Wait(f"checking the Swarm before node {node.name}", STEADY_S, then=_at(begun, RoundStep.DRAIN))
 
 
 def _unaccepted(stored: StoredRound, node: Node, outages: Sequence[Outage], now_s: float) -> Wait | None:
@@ -355,14 +355,14 @@ def _skip_missing(stored: StoredRound, id: str) -> Wait:
     return _missing(node.name, _with(stored, nodes=tuple(gone if one is node else one for one in nodes)))
 
 
-def _unseen(facts: Facts, limit_s: float = GRACE_S) -> Wait:
+def _unseen(facts: RoundFacts, limit_s: float = GRACE_S) -> Wait:
     return Wait(f"waiting for a response: {facts.error}", limit_s)
 
 
 # --- The steps of a node
 
 
-def _node(stored: StoredRound, facts: Facts) -> Node | None:
+def _node(stored: StoredRound, facts: RoundFacts) -> Node | None:
     return facts.swarm.node(stored.round.node_id) if facts.swarm else None
 
 
@@ -370,7 +370,7 @@ def _name(stored: StoredRound) -> str:
     return stored.round.node.name if stored.round.node else ""
 
 
-def _drain(stored: StoredRound, facts: Facts) -> Next:
+def _drain(stored: StoredRound, facts: RoundFacts) -> Next:
     visit = stored.visit
     node = _node(stored, facts)
     if facts.swarm is None or node is None or not (visit.endpoint or facts.boot):
@@ -387,7 +387,7 @@ def _drain(stored: StoredRound, facts: Facts) -> Next:
     return _await_replacements(stored, facts, facts.swarm, node)
 
 
-def _prepare(stored: StoredRound, facts: Facts) -> Next:
+def _prepare(stored: StoredRound, facts: RoundFacts) -> Next:
     """Note the host's login, the replies of its ports, and the URLs that answer, or did until a backup."""
     if facts.ports is None or facts.urls is None:
         return _unseen(facts)
@@ -401,7 +401,7 @@ def _prepare(stored: StoredRound, facts: Facts) -> Next:
     return _warned(noted, f"skep reaches no published port of node {_name(stored)} from outside, so it tests none")
 
 
-def _await_answers(stored: StoredRound, facts: Facts, swarm: SwarmData) -> Next | None:
+def _await_answers(stored: StoredRound, facts: RoundFacts, swarm: SwarmData) -> Next | None:
     if not (ports_to_try(stored, swarm) or needs_urls(stored, swarm)):
         return None
     if facts.ports is None:
@@ -412,7 +412,7 @@ def _await_answers(stored: StoredRound, facts: Facts, swarm: SwarmData) -> Next 
     return _await_urls(stored, facts) or _noted(stored, has_tried_ports=True)
 
 
-def _await_urls(stored: StoredRound, facts: Facts) -> Wait | None:
+def _await_urls(stored: StoredRound, facts: RoundFacts) -> Wait | None:
     """A URL that a user has stopped or removed since is not awaited."""
     if facts.urls is None:
         return _unseen(facts) if stored.urls else None
@@ -425,7 +425,7 @@ def _await_urls(stored: StoredRound, facts: Facts) -> Wait | None:
     )
 
 
-def _await_replacements(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> Next:
+def _await_replacements(stored: StoredRound, facts: RoundFacts, swarm: SwarmData, node: Node) -> Next:
     """A drain also ends when its time is up."""
     visit = stored.visit
     if facts.tasks_here:
@@ -433,10 +433,10 @@ def _await_replacements(stored: StoredRound, facts: Facts, swarm: SwarmData, nod
     short = [name for name in _short(stored, swarm) if name not in visit.accepted]
     if short and not visit.is_forced:
         return Wait(f"{listing(short)} lacks replicas that were on node {node.name}", REPLICAS_S)
-    return _at(stored, Step.RUN)
+    return _at(stored, RoundStep.RUN)
 
 
-def _request_drain(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> Next:
+def _request_drain(stored: StoredRound, facts: RoundFacts, swarm: SwarmData, node: Node) -> Next:
     if stored.visit.is_queued:
         why = facts.trouble or "somebody has ended its drain"
         return stopped(stored, f"node {node.name} was not drained: {why}", facts.now_s)
@@ -444,7 +444,7 @@ def _request_drain(stored: StoredRound, facts: Facts, swarm: SwarmData, node: No
     is_accepted = all(outage.service in stored.visit.accepted and not outage.loses_files for outage in outages)
     is_new = _work_on(node, stored, facts, swarm) or not (stored.visit.is_forced or is_accepted)
     if is_new or checks.is_paused(node):
-        return _with(stored, step=Step.CHECK)
+        return _with(stored, step=RoundStep.CHECK)
     if stored.visit.dependants and not stored.visit.has_awaited_runs:
         return Wait(f"draining node {node.name}", STEADY_S, then=_noted(stored, has_awaited_runs=True))
     return Wait(f"draining node {node.name}", GRACE_S, Act.DRAIN)
@@ -454,7 +454,7 @@ def _short(stored: StoredRound, swarm: SwarmData) -> list[str]:
     return sorted(name for id, name in checks.short_services(swarm).items() if id in stored.visit.watched)
 
 
-def _unsafe(stored: StoredRound, facts: Facts) -> Next | None:
+def _unsafe(stored: StoredRound, facts: RoundFacts) -> Next | None:
     """Why the host must not be touched now. The command may restart Docker, so it needs the same care as a reboot.
 
     A container that was created before a reboot starts without /run/secrets after it, so the node must have none.
@@ -472,23 +472,23 @@ def _unsafe(stored: StoredRound, facts: Facts) -> Next | None:
     return _needs_force(stored, node, harm, GRACE_S, facts.now_s) if harm else None
 
 
-def _run(stored: StoredRound, facts: Facts) -> Next:
+def _run(stored: StoredRound, facts: RoundFacts) -> Next:
     round = stored.round
     visit = stored.visit
     command = facts.command
     if visit.has_run or not round.work.run:
-        return _at(stored, Step.REBOOT)
+        return _at(stored, RoundStep.REBOOT)
     if command is None:
         return _unseen(facts, round.work.timeout_s if visit.is_started else GRACE_S)
     why = f"running the command on node {_name(stored)}"
     if command.state is CommandState.ABSENT and not visit.is_started:
         if round.cancelled_by:
-            return _noted(_at(stored, Step.ACTIVATE), is_given_up=True)
+            return _noted(_at(stored, RoundStep.ACTIVATE), is_given_up=True)
         return _unsafe(stored, facts) or Wait(why, GRACE_S, Act.START)
     return _follow_command(stored, facts, command, why)
 
 
-def _follow_command(stored: StoredRound, facts: Facts, command: HostCommand, why: str) -> Next:
+def _follow_command(stored: StoredRound, facts: RoundFacts, command: HostCommand, why: str) -> Next:
     """Only a command that has failed gets a new ID. A resumed round goes on waiting for one that was too slow."""
     round = stored.round
     visit = stored.visit
@@ -498,7 +498,7 @@ def _follow_command(stored: StoredRound, facts: Facts, command: HostCommand, why
         wait = Wait(why, round.work.timeout_s, then=stopped(told, late, facts.now_s))
         return wait if visit.is_started else _noted(stored, is_started=True)
     if command.exit_code == 0:
-        return _at(_noted(told, has_run=True), Step.REBOOT)
+        return _at(_noted(told, has_run=True), RoundStep.REBOOT)
     failed = _noted(told, attempt=visit.attempt + 1, is_started=False)
     end = _ENDS[command.state].format(code=command.exit_code)
     return stopped(failed, f"the command on node {_name(stored)} {end}", facts.now_s)
@@ -511,7 +511,7 @@ _ENDS = {
 }
 
 
-def _reboot(stored: StoredRound, facts: Facts) -> Next:
+def _reboot(stored: StoredRound, facts: RoundFacts) -> Next:
     round = stored.round
     visit = stored.visit
     boot = facts.boot
@@ -520,13 +520,13 @@ def _reboot(stored: StoredRound, facts: Facts) -> Next:
     if boot is None:
         return _unseen(facts)
     if round.work.reboot == "never" or (round.work.reboot == "if-required" and not boot.reboot_reason):
-        return _at(_noted(stored, reboot_reason=boot.reboot_reason), Step.RETURN)
+        return _at(_noted(stored, reboot_reason=boot.reboot_reason), RoundStep.RETURN)
     if round.cancelled_by:
-        return _noted(_at(stored, Step.RETURN), is_given_up=True)
+        return _noted(_at(stored, RoundStep.RETURN), is_given_up=True)
     return _unsafe(stored, facts) or _noted(stored, boot_id=boot.boot_id)
 
 
-def _follow_reboot(stored: StoredRound, facts: Facts) -> Next:
+def _follow_reboot(stored: StoredRound, facts: RoundFacts) -> Next:
     visit = stored.visit
     boot = facts.boot
     name = _name(stored)
@@ -535,14 +535,14 @@ def _follow_reboot(stored: StoredRound, facts: Facts) -> Next:
         late = f"node {name} has not returned from its reboot within {duration_text(limit_s)}: {facts.error}"
         return Wait(f"waiting for node {name} to return", limit_s, then=stopped(stored, late, facts.now_s))
     if boot.boot_id != visit.boot_id:
-        return _at(_noted(stored, has_rebooted=True, reboot_reason=boot.reboot_reason), Step.RETURN)
+        return _at(_noted(stored, has_rebooted=True, reboot_reason=boot.reboot_reason), RoundStep.RETURN)
     late = f"node {name} has not rebooted within {duration_text(limit_s)}"
     wait = Wait(f"rebooting node {name}", limit_s, Act.REBOOT, stopped(stored, late, facts.now_s))
     unsafe = _unsafe(stored, facts)
     return replace(unsafe, limit_s=limit_s) if isinstance(unsafe, Wait) else unsafe or wait
 
 
-def _return(stored: StoredRound, facts: Facts) -> Next:
+def _return(stored: StoredRound, facts: RoundFacts) -> Next:
     """The managers may not have noticed a short absence, so the node's own Engine must confirm that it is back."""
     round = stored.round
     node = _node(stored, facts)
@@ -560,10 +560,10 @@ def _return(stored: StoredRound, facts: Facts) -> Next:
         error = f"somebody has activated node {node.name} during its reboot, so containers there may lack their secrets"
         return stopped(stored, error, facts.now_s)
     warning = checks.version_warning([node.name], stored.visit.version, engine.version, is_past=True)
-    return Wait(why, min(STEADY_S, limit_s / 2), then=_at(_warned(stored, warning), Step.ACTIVATE))
+    return Wait(why, min(STEADY_S, limit_s / 2), then=_at(_warned(stored, warning), RoundStep.ACTIVATE))
 
 
-def _activate(stored: StoredRound, facts: Facts) -> Next:
+def _activate(stored: StoredRound, facts: RoundFacts) -> Next:
     """Only a drain of maintenance is undone. A user's drain of the same node replaces that."""
     round = stored.round
     node = _node(stored, facts)
@@ -578,10 +578,10 @@ def _activate(stored: StoredRound, facts: Facts) -> Next:
         return _left(stored, NodeProgress.SKIPPED, "; ".join((why, *_deeds(stored.visit))))
     if node.availability != "active":
         return _done(stored, "it stays drained" if node.availability == "drain" else "it stays paused")
-    return _done(stored, "its overlay was not tested") if round.cancelled_by else _at(stored, Step.TEST)
+    return _done(stored, "its overlay was not tested") if round.cancelled_by else _at(stored, RoundStep.TEST)
 
 
-def _unfinished(stored: StoredRound, facts: Facts, swarm: SwarmData, node: Node) -> str:
+def _unfinished(stored: StoredRound, facts: RoundFacts, swarm: SwarmData, node: Node) -> str:
     """Why the round cannot go on without this manager: its command may restart Docker while the next one is down."""
     round = stored.round
     has_ended = facts.command is not None and facts.command.state is not CommandState.RUNNING
@@ -613,23 +613,23 @@ def _done(stored: StoredRound, remark: str = "") -> StoredRound:
     return _left(stored, NodeProgress.DONE, "; ".join(filter(None, (*deeds, remark))))
 
 
-def _test(stored: StoredRound, facts: Facts) -> Next:
+def _test(stored: StoredRound, facts: RoundFacts) -> Next:
     round = stored.round
     finding = facts.network
     if round.cancelled_by or stored.visit.is_forced:
         remark = "its overlay has not passed the test"
-        return _at(_marked(stored, round.node_id, NodeProgress.BEGUN, remark), Step.SETTLE)
+        return _at(_marked(stored, round.node_id, NodeProgress.BEGUN, remark), RoundStep.SETTLE)
     if finding is None:
         return _unseen(facts)
     if not finding.result.fails:
-        return _at(stored, Step.SETTLE)
+        return _at(stored, RoundStep.SETTLE)
     verdict = "has failed its test" if finding.result is CheckResult.FAILED else "could not be tested"
     told = "; ".join(filter(None, (finding.detail, finding.advice)))
     subject = "network" if finding.check is Check.FORWARDING else "overlay"
     return stopped(stored, f"the {subject} of node {_name(stored)} {verdict}: {told}", facts.now_s)
 
 
-def _settle(stored: StoredRound, facts: Facts) -> Next:
+def _settle(stored: StoredRound, facts: RoundFacts) -> Next:
     """The services that waited for the node must run again, and ports and URLs answer, before the next node goes."""
     round = stored.round
     done = _done(stored, round.node.note if round.node else "")
@@ -649,7 +649,7 @@ def _settle(stored: StoredRound, facts: Facts) -> Next:
 # --- Spreading
 
 
-def _spread(stored: StoredRound, facts: Facts) -> Next:
+def _spread(stored: StoredRound, facts: RoundFacts) -> Next:
     round = stored.round
     emptied = [one.id for one in round.nodes if one.state is NodeProgress.DONE]
     if round.cancelled_by or stored.visit.is_forced or not emptied:
@@ -659,23 +659,23 @@ def _spread(stored: StoredRound, facts: Facts) -> Next:
     return _await_answers(stored, facts, facts.swarm) or _choose_move(stored, facts, facts.swarm, emptied)
 
 
-def _choose_move(stored: StoredRound, facts: Facts, swarm: SwarmData, emptied: Sequence[str]) -> Next:
+def _choose_move(stored: StoredRound, facts: RoundFacts, swarm: SwarmData, emptied: Sequence[str]) -> Next:
     if (move := spreading.next_move(swarm, emptied, stored.unmoved)) is None:
         return ended(stored, facts.now_s)
     if down := checks.down_fault(swarm.nodes, stored.round.ignored):
         return Wait(down, GRACE_S)
     if busy := facts.busy or facts.releasing or facts.transfers.get(move.source_id):
         return Wait(f"waiting for its turn to spread the replicas: {busy}", TURN_S)
-    return Wait("spreading the replicas", STEADY_S, then=replace(_at(stored, Step.MOVE), move=move))
+    return Wait("spreading the replicas", STEADY_S, then=replace(_at(stored, RoundStep.MOVE), move=move))
 
 
-def _move(stored: StoredRound, facts: Facts) -> Next:
+def _move(stored: StoredRound, facts: RoundFacts) -> Next:
     """As in a drain, the source is paused, and a constraint keeps the service off it. Both end after one replica."""
     move = stored.move
     swarm = facts.swarm
     if swarm is None or move is None:
         return _unseen(facts)
-    after = replace(_at(stored, Step.SPREAD), move=None)
+    after = replace(_at(stored, RoundStep.SPREAD), move=None)
     if (node := swarm.node(move.source_id)) is None:
         return _missing(move.source, after)
     if not move.is_over:
@@ -685,7 +685,7 @@ def _move(stored: StoredRound, facts: Facts) -> Next:
     return stopped(after, move.failure, facts.now_s) if move.failure else after
 
 
-def _follow_move(stored: StoredRound, facts: Facts, swarm: SwarmData, move: Move, node: Node) -> Next:
+def _follow_move(stored: StoredRound, facts: RoundFacts, swarm: SwarmData, move: Move, node: Node) -> Next:
     """A service is spread no further once a move has gone otherwise than predicted."""
 
     def over(failure: str = "") -> StoredRound:
@@ -709,15 +709,15 @@ def _moving(move: Move) -> str:
     return f"moving a replica of {move.service} off node {move.source}"
 
 
-_STEPS: Mapping[Step, Callable[[StoredRound, Facts], Next]] = {
-    Step.CHECK: _check,
-    Step.DRAIN: _drain,
-    Step.RUN: _run,
-    Step.REBOOT: _reboot,
-    Step.RETURN: _return,
-    Step.ACTIVATE: _activate,
-    Step.TEST: _test,
-    Step.SETTLE: _settle,
-    Step.SPREAD: _spread,
-    Step.MOVE: _move,
+_STEPS: Mapping[RoundStep, Callable[[StoredRound, RoundFacts], Next]] = {
+    RoundStep.CHECK: _check,
+    RoundStep.DRAIN: _drain,
+    RoundStep.RUN: _run,
+    RoundStep.REBOOT: _reboot,
+    RoundStep.RETURN: _return,
+    RoundStep.ACTIVATE: _activate,
+    RoundStep.TEST: _test,
+    RoundStep.SETTLE: _settle,
+    RoundStep.SPREAD: _spread,
+    RoundStep.MOVE: _move,
 }

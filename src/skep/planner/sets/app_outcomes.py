@@ -6,7 +6,7 @@ from skep.model.app_jobs import AppOrder, AppRole
 from skep.model.durations import duration_text
 from skep.model.engine import KILLED_CODE
 from skep.model.logs import LogLine
-from skep.model.restic import Cause, Failure, JobState
+from skep.model.restic import Cause, JobFailure, JobState
 from skep.model.runs import JobPart, RunFailure, Verdict
 from skep.model.swarm_errors import is_missing_volume, is_out_of_space
 from skep.planner.sets.app_requests import CUT_CODE, EMPTY_CODE, FULL_CODE, LINK_CODE
@@ -36,46 +36,46 @@ def done_bytes(log: Sequence[LogLine]) -> int:
     return max((int(line.text) for line in log if not line.stderr and line.text.isdecimal()), default=0)
 
 
-def failure(order: AppOrder, node: str, end: Verdict, errors: Sequence[str] = ()) -> Failure:
+def failure(order: AppOrder, node: str, end: Verdict, errors: Sequence[str] = ()) -> JobFailure:
     """The end of a container that has not done its work. `errors` are its last lines, without hidden values."""
     name = subject(order)
     code = end.exit_code
     said = " | ".join(line if len(line) <= LINE_MAX else f"{line[:LINE_MAX]}…" for line in errors)
     said = said and f": {said}"
     if code == FULL_CODE or is_out_of_space(end.message + said):
-        return Failure(Cause.DISK_FULL, f"{name} failed, because the disk of node {node} is full{said}")
+        return JobFailure(Cause.DISK_FULL, f"{name} failed, because the disk of node {node} is full{said}")
     if (order.role, code) == (AppRole.DUMP, EMPTY_CODE):
-        return Failure(
+        return JobFailure(
             Cause.OTHER, f"{name} wrote nothing to its standard output, and an empty dump is no backup{said}"
         )
     if (order.role, code) == (AppRole.LOAD, CUT_CODE):
-        return Failure(Cause.OTHER, f"{name} did not run, because the dump is truncated or missing")
+        return JobFailure(Cause.OTHER, f"{name} did not run, because the dump is truncated or missing")
     if code is not None:
-        return Failure(Cause.OTHER, f"{name} {end.message or 'exited with code 0'}{said}")
+        return JobFailure(Cause.OTHER, f"{name} {end.message or 'exited with code 0'}{said}")
     if is_missing_volume(end.message):
-        return Failure(Cause.NO_VOLUME, f"{name} failed, because its volume has vanished from node {node}")
-    return Failure(_CAUSES[end.failure or RunFailure.INTERRUPTED], f"{name} failed: {end.message}")
+        return JobFailure(Cause.NO_VOLUME, f"{name} failed, because its volume has vanished from node {node}")
+    return JobFailure(_CAUSES[end.failure or RunFailure.INTERRUPTED], f"{name} failed: {end.message}")
 
 
-def stall(order: AppOrder, state: JobState, silent_s: float) -> Failure | None:
+def stall(order: AppOrder, state: JobState, silent_s: float) -> JobFailure | None:
     """The failure of a container that has been in this state for too long."""
     limit_s = SILENCE_S.get(order.role, START_S) if state.has_started else START_S
     if silent_s < limit_s:
         return None
     if state.has_started:
-        return Failure(Cause.OTHER, f"{subject(order)} has made no progress for {duration_text(limit_s)}")
+        return JobFailure(Cause.OTHER, f"{subject(order)} has made no progress for {duration_text(limit_s)}")
     goal = "pass its health check and listen on the network" if order.role is AppRole.COPY else "start"
     why = state.detail and f": {state.detail}"
-    return Failure(Cause.NOT_STARTED, f"{subject(order)} did not {goal} within {duration_text(limit_s)}{why}")
+    return JobFailure(Cause.NOT_STARTED, f"{subject(order)} did not {goal} within {duration_text(limit_s)}{why}")
 
 
-def no_health_check(order: AppOrder) -> Failure:
+def no_health_check(order: AppOrder) -> JobFailure:
     """Swarm calls such a copy running as soon as its container has started."""
     why = "has no health check, so nothing tells when it is ready: add `healthcheck` to the service"
-    return Failure(Cause.NOT_STARTED, f"{subject(order)} {why}")
+    return JobFailure(Cause.NOT_STARTED, f"{subject(order)} {why}")
 
 
-def unclean_stop(order: AppOrder, part: JobPart | None) -> Failure | None:
+def unclean_stop(order: AppOrder, part: JobPart | None) -> JobFailure | None:
     """None only if the copy was seen to exit with code 0 when it was told to stop."""
     if part and part.end and part.end.failure is RunFailure.NODE_DOWN:
         return failure(order, part.node_name, part.end)
@@ -84,14 +84,14 @@ def unclean_stop(order: AppOrder, part: JobPart | None) -> Failure | None:
         return None
     why = "Swarm reports no exit code" if code is None else f"it exited with code {code}"
     advice = ". Check its stop_signal, stop_grace_period and memory limit" if code == KILLED_CODE else ""
-    return Failure(Cause.OTHER, f"{subject(order)} did not stop cleanly, so its files are not used: {why}{advice}")
+    return JobFailure(Cause.OTHER, f"{subject(order)} did not stop cleanly, so its files are not used: {why}{advice}")
 
 
-def failed_check(order: AppOrder, node: str, end: Verdict) -> Failure:
+def failed_check(order: AppOrder, node: str, end: Verdict) -> JobFailure:
     """The failure of the look into a loaded volume."""
     faults = {
         EMPTY_CODE: "has left the volume of x-skep.dump_of empty. Mount that exactly where the image keeps its data",
         LINK_CODE: "keeps a part of its data in another mount, but a dump replaces only the volume of x-skep.dump_of",
     }
     fault = faults.get(end.exit_code or 0)
-    return Failure(Cause.OTHER, f"{subject(order)} {fault}") if fault else failure(order, node, end)
+    return JobFailure(Cause.OTHER, f"{subject(order)} {fault}") if fault else failure(order, node, end)

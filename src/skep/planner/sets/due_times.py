@@ -1,7 +1,7 @@
 """Says from when the schedules of a stack's backups and drills count, and what their due times wait for."""
 
 from skep.model.schedules import ScheduleStart
-from skep.model.stack_transfers import StackTransferKind, StackTransferRecord
+from skep.model.sets import StackTransferKind, StackTransferRecord
 from skep.model.transfers import TransferState
 from skep.planner.backups.members import CoveredStack
 

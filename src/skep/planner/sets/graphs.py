@@ -7,9 +7,9 @@ from skep.model import restic
 from skep.model.app_jobs import AppOrder, AppRole, scratch_name
 from skep.model.backup_sets import BackupSet, Part, SetName, SetReason
 from skep.model.restic import Order
+from skep.model.sets import StackPartView, StackStep, StackTransferKind, StoredStackTransfer, StoredStep
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import ServiceOptions
-from skep.model.stack_transfers import StackPartView, StackStep, StackTransferKind, StoredStackTransfer, StoredStep
 from skep.planner.backups.records import mounted
 
 RESTIC_STEPS = (StackStep.FETCH, StackStep.INIT, StackStep.SAVE, StackStep.SEAL)
@@ -72,11 +72,11 @@ def _backup(graph: Graph, begin: int, parts: Sequence[StackPartView]) -> None:
 def _restore(graph: Graph, begin: int, stored: StoredStackTransfer, services: Mapping[str, WorkloadSpec]) -> None:
     """A load in place runs during the transfer of the volumes. If that replaces data, it waits for the dump."""
     before = [begin]
-    replaces = any(cargo.must_save for cargo in stored.cargo.values())
+    replaces = any(cargo.must_save for cargo in stored.items_by_volume.values())
     for part in (part for part in stored.transfer.parts if part.service):
         fetched = graph.add(StackStep.FETCH, [begin], part)
         loaded = _load(graph, begin, fetched, part, services[part.service])
-        before += [loaded] if stored.cargo[part.volume].scratch else [fetched] * replaces
+        before += [loaded] if stored.items_by_volume[part.volume].scratch else [fetched] * replaces
     graph.add(StackStep.VOLUMES, before)
 
 
@@ -102,7 +102,7 @@ def _load(graph: Graph, begin: int, fetched: int, part: StackPartView, spec: Wor
 
 def is_in_place(stored: StoredStackTransfer, step: StoredStep) -> bool:
     """Whether the step belongs to the load of a real volume."""
-    cargo = stored.cargo.get(step.volume)
+    cargo = stored.items_by_volume.get(step.volume)
     return stored.transfer.kind is StackTransferKind.RESTORE and cargo is not None and cargo.loads_in_place
 
 
@@ -122,14 +122,14 @@ def job_name(stored: StoredStackTransfer, step: StoredStep) -> str:
 
 def _part_scratch(stored: StoredStackTransfer, volume: str) -> str:
     """The scratch volume with a part as the repository has it."""
-    return scratch_name(stored.owner, f"part{list(stored.cargo).index(volume)}")
+    return scratch_name(stored.owner, f"part{list(stored.items_by_volume).index(volume)}")
 
 
 def scratch_volumes(stored: StoredStackTransfer) -> list[tuple[str, str]]:
     """The node's ID and the name of each scratch volume that may exist."""
     begun = [step for step in stored.steps if step.state != "skipped"]
     parts = (step for step in begun if step.kind in (StackStep.DUMP, StackStep.FETCH))
-    loaded = ((step.node, stored.cargo[step.volume].scratch) for step in begun if step.kind is StackStep.COPY)
+    loaded = ((step.node, stored.items_by_volume[step.volume].scratch) for step in begun if step.kind is StackStep.COPY)
     return [(step.node, _part_scratch(stored, step.volume)) for step in parts] + [pair for pair in loaded if pair[1]]
 
 
@@ -141,7 +141,7 @@ def app_order(stored: StoredStackTransfer, step: StoredStep) -> AppOrder:
         (other for other in stored.steps if (other.kind, other.service) == (StackStep.COPY, step.service)), step
     )
     step = copy if step.kind is StackStep.FINISH else step
-    mounts = (stored.cargo[volume] for volume in step.mounts)
+    mounts = (stored.items_by_volume[volume] for volume in step.mounts)
     return AppOrder(
         job_name(stored, step),
         transfer.cluster,
@@ -167,7 +167,7 @@ def restic_order(stored: StoredStackTransfer, step: StoredStep, labels: Mapping[
     name = SetName(stored.transfer.stack, stored.transfer.set_id)
     action: restic.Action
     if step.kind is StackStep.FETCH:
-        cargo = stored.cargo[volume]
+        cargo = stored.items_by_volume[volume]
         is_drill = transfer.kind is StackTransferKind.DRILL
         action = restic.Restore(_part_scratch(stored, volume), cargo.snapshot, volume, read_all=True, labels=labels)
         action = replace(action, is_dump=cargo.is_dump, no_cache=is_drill)
@@ -188,7 +188,7 @@ def _manifest(stored: StoredStackTransfer) -> BackupSet:
     parts = tuple(
         Part(
             part.volume,
-            stored.cargo[part.volume].snapshot,
+            stored.items_by_volume[part.volume].snapshot,
             part.node,
             part.size_bytes or 0,
             part.service and f"{transfer.stack}_{part.service}",

@@ -10,9 +10,8 @@ from skep.model.durations import time_text
 from skep.model.engine import Node
 from skep.model.errors import RefusedError
 from skep.model.images import same_image
-from skep.model.restic import Failure, Listing, Space
-from skep.model.sizes import size_text
-from skep.model.stack_transfers import (
+from skep.model.restic import JobFailure, Listing, Space
+from skep.model.sets import (
     Proof,
     StackPartView,
     StackStep,
@@ -21,7 +20,8 @@ from skep.model.stack_transfers import (
     StackTransferRequest,
     StoredStackTransfer,
 )
-from skep.model.transfers import Cargo, CargoRequest, TransferKind, TransferPlanView
+from skep.model.sizes import size_text
+from skep.model.transfers import StackVolumesRequest, TransferItem, TransferKind, TransferPlanView
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.plans import closed_why
 from skep.planner.backups.reports import ID_SHOWN
@@ -29,8 +29,8 @@ from skep.planner.explain.object_problems import listing
 from skep.planner.sets.app_requests import next_image
 from skep.planner.sets.choice import sets_of
 from skep.planner.sets.graphs import is_in_place, options_of, with_steps
+from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.reports import describe_step
-from skep.planner.sets.sight import StackSight
 from skep.planner.sets.steps import BACKUP, DRILL, proof_of, unloaded_dumps
 from skep.planner.volumes.pins import linked, unmet
 from skep.planner.volumes.sites import site_of
@@ -63,12 +63,14 @@ def with_set(stored: StoredStackTransfer, backup: BackupSet, warnings: Sequence[
     return replace(stored, transfer=transfer)
 
 
-def cargo_request(stored: StoredStackTransfer, stack: CoveredStack, cargo: Sequence[Cargo]) -> CargoRequest:
+def cargo_request(
+    stored: StoredStackTransfer, stack: CoveredStack, cargo: Sequence[TransferItem]
+) -> StackVolumesRequest:
     """The request for the inner transfer. A drill starts none, and only keeps its cargo there."""
     transfer = stored.transfer
     request = stored.request
     assert request is not None
-    return CargoRequest(
+    return StackVolumesRequest(
         TransferKind.BACKUP if transfer.kind is BACKUP else TransferKind.RESTORE,
         transfer.stack,
         transfer.cluster,
@@ -85,7 +87,7 @@ def cargo_request(stored: StoredStackTransfer, stack: CoveredStack, cargo: Seque
 
 
 def with_cargo(
-    stored: StoredStackTransfer, stack: CoveredStack, cargo: Sequence[Cargo], backup: BackupSet | None = None
+    stored: StoredStackTransfer, stack: CoveredStack, cargo: Sequence[TransferItem], backup: BackupSet | None = None
 ) -> StoredStackTransfer:
     """Add the parts and the steps, for cargo that has its nodes."""
     loaders = _loaders(stack)
@@ -119,14 +121,14 @@ def _loaders(stack: CoveredStack) -> dict[str, str]:
 # --- Backups
 
 
-def backup_cargo(sight: StackSight) -> list[Cargo]:
+def backup_cargo(observed: StackObservation) -> list[TransferItem]:
     """Raises RefusedError if there is none."""
-    if not sight.saved:
-        refusal = f"stack {sight.stack.name} has no volume that a set can hold"
-        raise RefusedError("\n".join((refusal, *_outsiders(sight.stack))))
+    if not observed.saved:
+        refusal = f"stack {observed.stack.name} has no volume that a set can hold"
+        raise RefusedError("\n".join((refusal, *_outsiders(observed.stack))))
     return [
-        Cargo(member.volume, is_running=member.while_ == "running", is_dump=bool(member.dumped_by))
-        for member in sight.saved
+        TransferItem(member.volume, is_running=member.while_ == "running", is_dump=bool(member.dumped_by))
+        for member in observed.saved
     ]
 
 
@@ -134,19 +136,19 @@ def _outsiders(stack: CoveredStack) -> Iterator[str]:
     return (f"{outsider.title} stays outside: {outsider.reason.text}" for outsider in stack.outside)
 
 
-def backup_notes(sight: StackSight) -> Iterator[str]:
+def backup_notes(observed: StackObservation) -> Iterator[str]:
     """What the set will lack, and what the backup waits for."""
-    stack = sight.stack
+    stack = observed.stack
     yield from _outsiders(stack)
     for member in (member for member in stack.members if member.dumped_by):
         name = stack.services[member.dumped_by].name
-        if member.dumped_by in sight.stopped:
+        if member.dumped_by in observed.stopped:
             yield f"{name} is stopped, so the set gets the files of volume {member.volume} in place of a dump"
             continue
         yield f"the dump of {name} stands for volume {member.volume}, whose other files are not saved"
-        if not sight.is_up(member.dumped_by):
+        if not observed.is_up(member.dumped_by):
             yield f"it first waits until {name} runs and is healthy"
-    if sight.is_deploying:
+    if observed.is_deploying:
         yield "it first waits until the deploy has ended"
 
 
@@ -161,7 +163,7 @@ def dump_bytes(stored: StoredStackTransfer, last: StackTransfer | None) -> dict[
 # --- Restores and drills
 
 
-def read_cargo(request: StackTransferRequest, stack: CoveredStack, backup: BackupSet) -> list[Cargo]:
+def read_cargo(request: StackTransferRequest, stack: CoveredStack, backup: BackupSet) -> list[TransferItem]:
     """A drill reads all parts, and a restore those of the stack's present members. Raises RefusedError."""
     loaders = _loaders(stack)
     fill = dict(request.fill)
@@ -180,13 +182,15 @@ def read_cargo(request: StackTransferRequest, stack: CoveredStack, backup: Backu
     return [_cargo_of(part, backup, fill.get(part.volume, "")) for part in parts]
 
 
-def _cargo_of(part: Part, backup: BackupSet, node_id: str) -> Cargo:
+def _cargo_of(part: Part, backup: BackupSet, node_id: str) -> TransferItem:
     size = part.volume_bytes or part.size_bytes
-    cargo = Cargo(part.volume, snapshot=part.snapshot, snapshot_s=backup.time_s, size_bytes=size, is_dump=part.is_dump)
+    cargo = TransferItem(
+        part.volume, snapshot=part.snapshot, snapshot_s=backup.time_s, size_bytes=size, is_dump=part.is_dump
+    )
     return replace(cargo, target_id=node_id, target=part.node)
 
 
-def require_missing(cargo: Sequence[Cargo]) -> None:
+def require_missing(cargo: Sequence[TransferItem]) -> None:
     """A rebuild overwrites nothing but its own remains."""
     if full := [item for item in cargo if item.must_save and not item.was_partial]:
         lines = (
@@ -205,16 +209,16 @@ def unmatched(stack: CoveredStack, backup: BackupSet) -> Iterator[str]:
         yield f"volume {volume} of the set is not restored, because the stack's sets no longer hold it"
 
 
-def image_notes(sight: StackSight, backup: BackupSet) -> Iterator[str]:
+def image_notes(observed: StackObservation, backup: BackupSet) -> Iterator[str]:
     """A stopped service counts with the image of its next start, and a renamed one is known by its dump."""
-    services = sight.stack.services
-    loaders = _loaders(sight.stack)
+    services = observed.stack.services
+    loaders = _loaders(observed.stack)
     then = {**backup.images}
-    now = {**sight.images}
+    now = {**observed.images}
     for part in (part for part in backup.parts if loaders.get(part.volume) and part.dumped_by in backup.images):
         then[services[loaders[part.volume]].name] = backup.images[part.dumped_by]
     for name, spec in services.items():
-        if name in sight.stopped or spec.name not in now:
+        if name in observed.stopped or spec.name not in now:
             now[spec.name] = next_image(now.get(spec.name, ""), spec.image)
     return image_changes(replace(backup, images=then), now)
 
@@ -231,7 +235,7 @@ def image_changes(backup: BackupSet, running: Mapping[str, str]) -> Iterator[str
 
 def restore_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[str]:
     """What a restore does not bring back."""
-    for item in (item for item in stored.cargo.values() if item.is_dump):
+    for item in (item for item in stored.items_by_volume.values() if item.is_dump):
         yield f"volume {item.volume} is made anew from the dump, without any database, user or setting that this lacks"
     yield from _outsiders(stack)
     yield "the restore changes no image and runs no job, such as a migration"
@@ -247,10 +251,12 @@ def require_newest(found: Listing, chosen: BackupSet, last: StackTransfer | None
         raise RefusedError(f"{newest}, of {time_text(last.set_s)}, is no longer in repository {last.repository}")
 
 
-def drill_places(sight: StackSight, cargo: Sequence[Cargo], node_id: str = "") -> list[tuple[Cargo, ...]]:
+def drill_places(
+    observed: StackObservation, cargo: Sequence[TransferItem], node_id: str = ""
+) -> list[tuple[TransferItem, ...]]:
     """The places of a drill, best first: beside the live volumes, whose nodes have the images, or on one node."""
-    data = sight.data
-    specs = list(sight.stack.services.values())
+    data = observed.data
+    specs = list(observed.stack.services.values())
     nodes = [node for node in sorted(data.nodes, key=lambda node: node.name) if not closed_why(node)]
 
     def suited(volume: str) -> list[Node]:
@@ -294,7 +300,7 @@ def drill_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[st
 def scratch_bytes(stored: StoredStackTransfer) -> dict[str, int]:
     """By volume, the scratch data of a restore or drill: the fetched part, and the database that is loaded from it."""
     fetched = {step.volume for step in stored.steps if step.kind is StackStep.FETCH}
-    cargo = stored.cargo
+    cargo = stored.items_by_volume
     return {
         part.volume: (part.size_bytes or 0) + (cargo[part.volume].size_bytes or 0) * bool(cargo[part.volume].scratch)
         for part in stored.transfer.parts
@@ -303,7 +309,7 @@ def scratch_bytes(stored: StoredStackTransfer) -> dict[str, int]:
 
 
 def check_space(
-    stored: StoredStackTransfer, sizes: Mapping[str, int], free: Mapping[str, int | Failure]
+    stored: StoredStackTransfer, sizes: Mapping[str, int], free: Mapping[str, int | JobFailure]
 ) -> tuple[list[str], list[str]]:
     """The shortages and the notes for scratch data of these `sizes`, by volume. `free` goes by node ID."""
     needs = Counter[tuple[str, str]]()
@@ -312,7 +318,7 @@ def check_space(
     for part in (part for part in stored.transfer.parts if part.volume in sizes and part.node_id in free):
         needs[part.node_id, part.node] += round(sizes[part.volume] * HEADROOM)
     for (id, name), needed in needs.items():
-        if isinstance(room := free[id], Failure):
+        if isinstance(room := free[id], JobFailure):
             notes.append(f"skep has not checked the space on {name}: {room.message}")
         else:
             line = f"the scratch volumes need about {size_text(needed)} on {name}, which has {size_text(room)} free"
@@ -320,7 +326,7 @@ def check_space(
     return shortages, notes
 
 
-def free_bytes(measure: Space | Failure) -> int | Failure:
+def free_bytes(measure: Space | JobFailure) -> int | JobFailure:
     """A measure as `check_space` takes it."""
     return measure.free_bytes if isinstance(measure, Space) else measure
 

@@ -9,11 +9,11 @@ from skep.model.durations import duration_text
 from skep.model.errors import Fault
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import StackContents
-from skep.model.transfers import Cargo
+from skep.model.transfers import TransferItem
 from skep.model.volumes import Pin, backup_policies
 from skep.planner.backups.members import Membership, members_of, services_of
 from skep.planner.backups.policy_checks import ClusterFacts, due_text, kept_text, repository_fault
-from skep.planner.backups.stack_cargo import stop_notes
+from skep.planner.backups.stack_volumes import stop_notes
 from skep.planner.backups.turns import dependants_of, graph_of
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.stack_service import origin_of
@@ -143,7 +143,7 @@ def _stop_notes(stack: str, promise: SetPromise, sizes: Mapping[str, int | None]
     """A deploy's plan starts no job to measure a volume. Its estimate assumes that one node reads them all."""
     stop_s = promise.policy.stop_deadline_s
     stopped = (m.volume for m in promise.data.members if m.while_ == "stopped")
-    cargo = [Cargo(volume, size_bytes=sizes.get(volume)) for volume in stopped]
+    cargo = [TransferItem(volume, size_bytes=sizes.get(volume)) for volume in stopped]
     stops = f"each backup stops {listing(list(promise.stops))}, for at most {duration_text(stop_s)}"
     if any(item.size_bytes is None for item in cargo):
         yield f"{stops}. `skep stack backup {stack} --dry-run` estimates the stop"

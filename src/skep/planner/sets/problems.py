@@ -7,8 +7,8 @@ from skep.model.backup_policy import StackPolicy
 from skep.model.durations import time_text
 from skep.model.overview import Attention, ProblemView
 from skep.model.schedules import ScheduleStart
+from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.spec import Kind
-from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.transfers import TransferState
 from skep.model.volume_views import StackBackupSummary, VolumeView
 from skep.planner.backups.members import CoveredStack

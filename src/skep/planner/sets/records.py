@@ -4,7 +4,7 @@ from collections import Counter
 from dataclasses import replace
 
 from skep.model.backup_sets import BackupSet
-from skep.model.stack_transfers import (
+from skep.model.sets import (
     SetView,
     StackPartView,
     StackStep,

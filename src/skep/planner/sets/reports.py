@@ -1,8 +1,8 @@
 """The words for a stack transfer: the sentences of its steps, and its events."""
 
 from skep.model.durations import duration_text, time_text
+from skep.model.sets import StackStep, StackTransfer, StoredStackTransfer, StoredStep
 from skep.model.sizes import size_text
-from skep.model.stack_transfers import StackStep, StackTransfer, StoredStackTransfer, StoredStep
 from skep.model.transfers import TransferState
 from skep.planner.backups.reports import ID_SHOWN, subject_of
 from skep.planner.explain.object_problems import listing

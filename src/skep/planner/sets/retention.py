@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from skep.model.backup_policy import MANUAL_DAYS, Keep, StackPolicy
 from skep.model.backup_sets import BackupSet, SetReason
 from skep.model.restic import Listing, Snapshot
-from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.transfers import TransferState
 
 _MANUAL_S = (MANUAL_DAYS + 1) * 86_400.0

@@ -12,16 +12,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model.durations import duration_text
-from skep.model.restic import Cause, Failure, JobState, Outcome, Snapshot
-from skep.model.stack_transfers import Proof, StackStep, StackTransferKind, StoredStackTransfer, StoredStep
-from skep.model.transfers import Cargo, Step, StoredTransfer, TransferState
+from skep.model.restic import Cause, JobFailure, JobState, Outcome, Snapshot
+from skep.model.sets import Proof, StackStep, StackTransferKind, StoredStackTransfer, StoredStep
+from skep.model.transfers import StoredTransfer, TransferItem, TransferState, TransferStep
 from skep.planner.backups import steps as inner_steps
 from skep.planner.backups.marks import WENT_BACK
 from skep.planner.backups.reports import undo_commands
 from skep.planner.backups.steps import END_S, LOCKED_S, RETRY_S, STALL_S, WAIT_S, Wait
 from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, Graph, is_in_place, job_name, writers
+from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.reports import describe_step
-from skep.planner.sets.sight import StackSight
 
 BACKUP = StackTransferKind.BACKUP
 RESTORE = StackTransferKind.RESTORE
@@ -35,12 +35,12 @@ LOCKED_TRIES = round(LOCKED_S / (60 + RETRY_S))
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class StackTransferFacts:
     """The inputs of a decision.
 
     idle_s: the time since a step began or ended, or a restic job made progress.
     jobs: those of the running steps, by their numbers. None stands for a job that does not exist.
-    sight: only if `needs_sight`, and the stack is not removed.
+    sight: only if `needs_observation`, and the stack is not removed.
     others, of_volumes: the other transfers that are active, or have something left to remove.
     is_pruning: the repository's data is being repacked. A job that reads without a lock would take that for damage.
     leftovers: None while the clean-up goes on, and then a warning or "".
@@ -52,7 +52,7 @@ class Facts:
     idle_s: float = 0.0
     jobs: Mapping[int, JobState | None] = field(default_factory=dict)
     inner: StoredTransfer | None = None
-    sight: StackSight | None = None
+    observed: StackObservation | None = None
     is_removed: bool = False
     others: Sequence[StoredStackTransfer] = ()
     of_volumes: Sequence[StoredTransfer] = ()
@@ -68,7 +68,7 @@ REPLAN = Wait("planning again, because the stack has changed", STALL_S)
 """Asks for new parts and steps."""
 
 
-def needs_sight(stored: StoredStackTransfer, facts: Facts) -> bool:
+def needs_observation(stored: StoredStackTransfer, facts: StackTransferFacts) -> bool:
     """Whether a running step depends on the stack and its cluster. A restore looks at the marks around each job."""
     kinds = {step.kind for step in stored.running}
     is_turning = any(job is None or job.outcome for job in facts.jobs.values())
@@ -77,7 +77,7 @@ def needs_sight(stored: StoredStackTransfer, facts: Facts) -> bool:
     return is_turning and not kinds.isdisjoint((StackStep.QUEUED, StackStep.SEAL))
 
 
-def advance(stored: StoredStackTransfer, facts: Facts) -> Turn:
+def advance(stored: StoredStackTransfer, facts: StackTransferFacts) -> Turn:
     """The next state of an active transfer."""
     if _is_outdated(stored, facts):
         return abandoned(stored, WENT_BACK, facts.now_s)
@@ -98,12 +98,12 @@ def advance(stored: StoredStackTransfer, facts: Facts) -> Turn:
     )
 
 
-def _is_outdated(stored: StoredStackTransfer, facts: Facts) -> bool:
+def _is_outdated(stored: StoredStackTransfer, facts: StackTransferFacts) -> bool:
     """Whether the marks show that a restore has gone on since this state. It would overwrite newer data."""
     if facts.inner:
         return facts.inner.is_outdated
-    sight = facts.sight if stored.transfer.kind is RESTORE else None
-    return sight is not None and sight.has_marks_after(stored.cargo, stored.transfer.created_s)
+    observed = facts.observed if stored.transfer.kind is RESTORE else None
+    return observed is not None and observed.has_marks_after(stored.items_by_volume, stored.transfer.created_s)
 
 
 def _needs_stack(stored: StoredStackTransfer, inner: StoredTransfer | None) -> bool:
@@ -111,7 +111,7 @@ def _needs_stack(stored: StoredStackTransfer, inner: StoredTransfer | None) -> b
     return is_early or stored.has_left(StackStep.QUEUED, StackStep.FINISH, *APP_STEPS)
 
 
-def _turn(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
+def _turn(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Turn:
     if step.kind is StackStep.ABORT:
         return _abort(stored, step, facts)
     if step.kind is StackStep.VOLUMES and facts.inner:
@@ -141,7 +141,7 @@ def _warned(stored: StoredStackTransfer, warning: str) -> StoredStackTransfer:
     return _with(stored, warning="; ".join(filter(None, dict.fromkeys((stored.transfer.warning, warning)))))
 
 
-def _launched(stored: StoredStackTransfer, facts: Facts) -> StoredStackTransfer:
+def _launched(stored: StoredStackTransfer, facts: StackTransferFacts) -> StoredStackTransfer:
     """Start each step whose turn has come."""
     for step in stored.steps:
         is_due = step.state == "waiting" and all(stored.steps[number].state == "done" for number in step.after)
@@ -153,7 +153,7 @@ def _launched(stored: StoredStackTransfer, facts: Facts) -> StoredStackTransfer:
     return _with(stored, step=stored.running[0].kind, message=describe_step(stored, stored.running[0]))
 
 
-def _must_wait(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> bool:
+def _must_wait(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> bool:
     """Two jobs that create a repository can damage it."""
     if step.kind is StackStep.COPY and is_in_place(stored, step):
         return not (facts.inner and facts.inner.may_load)
@@ -183,7 +183,7 @@ def proof_of(stored: StoredStackTransfer) -> Proof:
 def unloaded_dumps(stored: StoredStackTransfer) -> list[str]:
     """The volumes that have left the stack since their dumps were taken. A drill only fetches these."""
     loaded = {step.volume for step in stored.steps if step.kind is StackStep.LOAD}
-    return [volume for volume, cargo in stored.cargo.items() if cargo.is_dump and volume not in loaded]
+    return [volume for volume, cargo in stored.items_by_volume.items() if cargo.is_dump and volume not in loaded]
 
 
 # --- The way back
@@ -194,21 +194,23 @@ def failed(stored: StoredStackTransfer, error: str, state: TransferState = Trans
     graph = Graph([*map(_given_up, stored.steps)])
     graph.add(StackStep.CLEAN, [graph.add(StackStep.ABORT)])
     stored = _with(stored, error=error, failed_step=stored.transfer.step)
-    return _launched(replace(stored, outcome=state, steps=graph.steps), Facts())
+    return _launched(replace(stored, outcome=state, steps=graph.steps), StackTransferFacts())
 
 
 def _given_up(step: StoredStep) -> StoredStep:
     return replace(step, state="aborted" if step.is_running else "skipped" if step.state == "waiting" else step.state)
 
 
-def _step_failed(stored: StoredStackTransfer, step: StoredStep, error: str, facts: Facts) -> StoredStackTransfer:
+def _step_failed(
+    stored: StoredStackTransfer, step: StoredStep, error: str, facts: StackTransferFacts
+) -> StoredStackTransfer:
     """A clean-up fails nothing."""
     if step.kind is StackStep.CLEAN:
         return _ended(_warned(stored, f"its jobs and scratch volumes are removed later: {error}"), facts.now_s)
     return failed(_with(stored, step=step.kind), error)
 
 
-def _abort(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
+def _abort(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Turn:
     inner = facts.inner
     is_restore = stored.transfer.kind is RESTORE
     if inner and inner.transfer.is_active:
@@ -221,7 +223,7 @@ def _abort(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
 
 
 def _aftermath(inner: StoredTransfer | None) -> str:
-    fills = {cargo.fill for cargo in inner.cargo} if inner else set()
+    fills = {cargo.fill for cargo in inner.items} if inner else set()
     if "partial" in fills:
         return "Volumes are left incomplete, and their services do not start on them. Run the restore again"
     if "pinned" in fills:
@@ -263,28 +265,28 @@ def cleaned(stored: StoredStackTransfer, leftovers: str) -> StoredStackTransfer:
 # --- Steps without jobs
 
 
-def _begin(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
-    sight = facts.sight
+def _begin(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Turn:
+    observed = facts.observed
     transfer = stored.transfer
-    assert sight is not None
+    assert observed is not None
     if transfer.kind is DRILL and facts.is_pruning:
         return Wait(f"waiting until repository {transfer.repository} is pruned")
     is_backup = transfer.kind is BACKUP
-    if wait := _before_backup(stored, sight, facts.now_s) if is_backup else _earlier_writer(stored, facts.others):
+    if wait := _before_backup(stored, observed, facts.now_s) if is_backup else _earlier_writer(stored, facts.others):
         return wait
-    stored = replace(stored, begun_s=facts.now_s, revision=sight.revision, images=tuple(sight.images.items()))
+    stored = replace(stored, begun_s=facts.now_s, revision=observed.revision, images=tuple(observed.images.items()))
     return _done(_with(stored, set_s=facts.now_s) if transfer.kind is BACKUP else stored, step)
 
 
-def _before_backup(stored: StoredStackTransfer, sight: StackSight, now_s: float) -> Wait | None:
+def _before_backup(stored: StoredStackTransfer, observed: StackObservation, now_s: float) -> Wait | None:
     """A deploy that never ends must not keep the stack from being backed up."""
     transfer = stored.transfer
-    if sight.is_deploying and not transfer.release and now_s - transfer.created_s < WAIT_S:
+    if observed.is_deploying and not transfer.release and now_s - transfer.created_s < WAIT_S:
         return Wait(f"waiting until the deploy of stack {transfer.stack} has ended")
-    if stored.basis != sight.basis:
+    if stored.basis != observed.basis:
         return REPLAN
-    if down := [part.service for part in transfer.parts if part.service and not sight.is_up(part.service)]:
-        name = sight.stack.services[down[0]].name
+    if down := [part.service for part in transfer.parts if part.service and not observed.is_up(part.service)]:
+        name = observed.stack.services[down[0]].name
         way = f"To save its files instead, run `skep workload stop {name}`"
         return Wait(f"the dump needs {name}, which does not run or is not healthy. {way}", HEALTHY_S)
     return None
@@ -299,16 +301,18 @@ def _earlier_writer(stored: StoredStackTransfer, others: Sequence[StoredStackTra
     return None
 
 
-def _hand_over(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
+def _hand_over(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Turn:
     """The last checks before the inner transfer starts."""
-    sight = facts.sight
+    observed = facts.observed
     transfer = stored.transfer
     refusal = facts.jobs.get(step.number)
-    assert sight is not None
-    if refusal and isinstance(refusal.outcome, Failure):
+    assert observed is not None
+    if refusal and isinstance(refusal.outcome, JobFailure):
         return _step_failed(stored, step, refusal.outcome.message, facts)
-    loaded = {f"{transfer.stack}_{part.service}" for part in transfer.parts if stored.cargo[part.volume].scratch}
-    for name in (name for name, image in stored.images if name in loaded and sight.images.get(name, image) != image):
+    loaded = {
+        f"{transfer.stack}_{part.service}" for part in transfer.parts if stored.items_by_volume[part.volume].scratch
+    }
+    for name in (name for name, image in stored.images if name in loaded and observed.images.get(name, image) != image):
         return _step_failed(stored, step, f"{name} got another image while its dump was loaded", facts)
     return Wait(describe_step(stored, step), STALL_S)
 
@@ -321,7 +325,7 @@ def _follow(stored: StoredStackTransfer, step: StoredStep, inner: StoredTransfer
 
 
 def _with_inner(stored: StoredStackTransfer, inner: StoredTransfer) -> StoredStackTransfer:
-    for cargo in inner.cargo:
+    for cargo in inner.items:
         stored = _with_cargo(stored, cargo)
     stored = _with(
         stored, services=inner.transfer.services, outage_s=inner.transfer.outage_s, undo=undo_commands(inner)
@@ -329,7 +333,7 @@ def _with_inner(stored: StoredStackTransfer, inner: StoredTransfer) -> StoredSta
     return stored if inner.transfer.warning in stored.transfer.warning else _warned(stored, inner.transfer.warning)
 
 
-def _with_cargo(stored: StoredStackTransfer, cargo: Cargo) -> StoredStackTransfer:
+def _with_cargo(stored: StoredStackTransfer, cargo: TransferItem) -> StoredStackTransfer:
     """A snapshot of overwritten data counts from the first write on."""
     assert stored.volumes is not None
     parts = {part.volume: part for part in stored.transfer.parts}
@@ -337,7 +341,7 @@ def _with_cargo(stored: StoredStackTransfer, cargo: Cargo) -> StoredStackTransfe
         parts[cargo.volume] = replace(parts[cargo.volume], size_bytes=cargo.size_bytes)
     elif cargo.fill and cargo.volume in parts:
         parts[cargo.volume] = replace(parts[cargo.volume], saved_snapshot=cargo.saved)
-    volumes = replace(stored.volumes, cargo=tuple((stored.cargo | {cargo.volume: cargo}).values()))
+    volumes = replace(stored.volumes, cargo=tuple((stored.items_by_volume | {cargo.volume: cargo}).values()))
     return _with(replace(stored, volumes=volumes), parts=tuple(parts.values()))
 
 
@@ -350,10 +354,10 @@ def holds_deploys(stored: StoredStackTransfer, inner: StoredTransfer | None, *, 
     """A release would break a dump off, and a restore would take its migration back. No dump delays a rollback."""
     if stored.transfer.kind is not RESTORE:
         return not is_rollback and any(step.kind is StackStep.DUMP for step in stored.running)
-    return stored.has_left(StackStep.VOLUMES) and (inner is None or Step.START in inner.steps)
+    return stored.has_left(StackStep.VOLUMES) and (inner is None or TransferStep.START in inner.steps)
 
 
-def _clean(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
+def _clean(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Turn:
     """The services of a rebuilt stack do not wait for the clean-up."""
     if facts.leftovers is not None:
         return cleaned(_ended(stored, facts.now_s), facts.leftovers)
@@ -365,14 +369,14 @@ def _clean(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
 # --- Steps with jobs
 
 
-def _watch(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
+def _watch(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Turn:
     """A job that has vanished is not created again: a second load would add to the first."""
     job = facts.jobs.get(step.number)
     message = describe_step(stored, step)
     if job is None:
         removed = f"job {job_name(stored, step)} was removed"
         return _step_failed(stored, step, removed, facts) if step.state == "seen" else Wait(message, STALL_S)
-    if isinstance(job.outcome, Failure):
+    if isinstance(job.outcome, JobFailure):
         return _after_failure(stored, step, job.outcome, facts)
     if job.outcome:
         return _after_success(stored, step, job.outcome, facts)
@@ -382,18 +386,20 @@ def _watch(stored: StoredStackTransfer, step: StoredStep, facts: Facts) -> Turn:
     return Wait(f"{message}: {job.detail}" if job.detail else message, limit_s)
 
 
-def _after_success(stored: StoredStackTransfer, step: StoredStep, outcome: Outcome, facts: Facts) -> Turn:
+def _after_success(stored: StoredStackTransfer, step: StoredStep, outcome: Outcome, facts: StackTransferFacts) -> Turn:
     if isinstance(outcome, Snapshot):
         if not outcome.size_bytes:
             return _step_failed(stored, step, f"the saved dump of {step.service} is empty", facts)
-        cargo = replace(stored.cargo[step.volume], snapshot=outcome.id, size_bytes=outcome.size_bytes)
+        cargo = replace(stored.items_by_volume[step.volume], snapshot=outcome.id, size_bytes=outcome.size_bytes)
         stored = _with_cargo(stored, cargo)
-    if step.kind is StackStep.SEAL and facts.sight and facts.sight.images != dict(stored.images):
+    if step.kind is StackStep.SEAL and facts.observed and facts.observed.images != dict(stored.images):
         stored = _warned(stored, "the stack got other images during the backup, so its files may be from after that")
     return _done(stored, step)
 
 
-def _after_failure(stored: StoredStackTransfer, step: StoredStep, failure: Failure, facts: Facts) -> Turn:
+def _after_failure(
+    stored: StoredStackTransfer, step: StoredStep, failure: JobFailure, facts: StackTransferFacts
+) -> Turn:
     cause = failure.cause
     again = replace(step, state="waiting", tries=step.tries + 1)
     is_first_write = step.kind is StackStep.SAVE and not stored.has_begun(StackStep.INIT, StackStep.VOLUMES)

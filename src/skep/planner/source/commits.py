@@ -6,7 +6,17 @@ from dataclasses import replace
 from skep.model.commit import Commit, CommitInfo, CommitRefusedError
 from skep.model.errors import shortened
 from skep.model.source import EARLIER_MAX, SourceRecord, StackSync, SyncState
-from skep.planner.source.progress import ABSENT, BUSY, DETAIL_MAX, GONE, Standing, Standings, Syncs, moved, reconsidered
+from skep.planner.source.progress import (
+    ABSENT,
+    BUSY,
+    DETAIL_MAX,
+    GONE,
+    StackState,
+    StackStates,
+    Syncs,
+    moved,
+    reconsidered,
+)
 
 _BEGUN = (SyncState.WAITING, SyncState.DEPLOYING)
 """Without `pending`, which each commit makes of a stack that was refused long ago."""
@@ -19,15 +29,15 @@ def refused(record: SourceRecord, error: CommitRefusedError) -> SourceRecord:
 
 
 def accepted(
-    record: SourceRecord, commit: Commit, standings: Standings, setup: Mapping[str, str], *, prune: bool
+    record: SourceRecord, commit: Commit, states: StackStates, setup: Mapping[str, str], *, prune: bool
 ) -> SourceRecord:
     """The record with the work of a commit. `setup` has the digests of the last install. Repeats change nothing."""
-    held = _held_removals(record, commit, standings) if prune else ()
+    held = _held_removals(record, commit, states) if prune else ()
     needs_install = tuple(sorted(file for file, digest in setup.items() if commit.setup.get(file) != digest))
     after = replace(_at(record, commit.info), refusal="", held=held, needs_install=needs_install, has_synced=True)
     if held:
         return after
-    syncs = assigned(record.stacks, commit, standings, prune=prune, retries=record.retries)
+    syncs = assigned(record.stacks, commit, states, prune=prune, retries=record.retries)
     is_news = (record.commit, record.needs_install) != (commit.info, needs_install)
     return replace(after, stacks=reconsidered(syncs) if is_news else syncs)
 
@@ -39,27 +49,27 @@ def _at(record: SourceRecord, commit: CommitInfo) -> SourceRecord:
     )
 
 
-def _own(syncs: Syncs, standings: Standings) -> set[str]:
+def _own(syncs: Syncs, states: StackStates) -> set[str]:
     """The stacks that the source has deployed."""
-    return {name for name in syncs.keys() & standings if syncs[name].uid == standings[name].uid}
+    return {name for name in syncs.keys() & states if syncs[name].uid == states[name].uid}
 
 
-def _held_removals(record: SourceRecord, commit: Commit, standings: Standings) -> tuple[str, ...]:
+def _held_removals(record: SourceRecord, commit: Commit, states: StackStates) -> tuple[str, ...]:
     """The removals, if they are more than half of the stacks. Removing one of them by hand releases no other."""
     decided = {name for name, sync in record.stacks.items() if sync.state in (SyncState.REMOVING, SyncState.HELD)}
-    own = {name for name in _own(record.stacks, standings) - decided if standings[name].exists}
+    own = {name for name in _own(record.stacks, states) - decided if states[name].exists}
     removed = own - {*commit.stacks, *commit.unreadable}
     is_held = 2 * len(removed) > len(own) or (record.held and record.commit == commit.info)
     return tuple(sorted(removed)) if is_held else ()
 
 
-def assigned(syncs: Syncs, commit: Commit, standings: Standings, *, prune: bool, retries: bool) -> Syncs:
+def assigned(syncs: Syncs, commit: Commit, states: StackStates, *, prune: bool, retries: bool) -> Syncs:
     """The work for the commit's stacks, and for those that it has removed."""
     after = {}
     unknown = StackSync(SyncState.PENDING, commit.info)
-    for name in sorted({*commit.stacks, *commit.unreadable, *_own(syncs, standings)}):
+    for name in sorted({*commit.stacks, *commit.unreadable, *_own(syncs, states)}):
         old = syncs.get(name, unknown)
-        stack = standings.get(name, ABSENT)
+        stack = states.get(name, ABSENT)
         new = replace(unknown, generation=stack.generation, uid=old.uid, undone=old.undone, commits=old.commits)
         if name in commit.stacks:
             new = replace(new, mark=commit.stacks[name].mark)
@@ -69,11 +79,11 @@ def assigned(syncs: Syncs, commit: Commit, standings: Standings, *, prune: bool,
             after[name] = old if (old.mark, old.detail) == (new.mark, new.detail) else new
         else:
             after[name] = _removed(old if old.state in GONE else replace(new, undone=""), prune, retries)
-    leaving = (name for name, sync in after.items() if sync.state is SyncState.REMOVING and standings[name].exists)
+    leaving = (name for name, sync in after.items() if sync.state is SyncState.REMOVING and states[name].exists)
     return after | {name: _with_heirs(after[name], after, commit.info) for name in leaving}
 
 
-def _declared(old: StackSync, new: StackSync, stack: Standing, retries: bool) -> StackSync:
+def _declared(old: StackSync, new: StackSync, stack: StackState, retries: bool) -> StackSync:
     """Content that has failed is deployed again only on request, even if a later commit still has it."""
     deploys = stack.verdict(new.mark).deploys
     if old.mark == new.mark:

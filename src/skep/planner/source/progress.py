@@ -30,7 +30,7 @@ GONE = frozenset({SyncState.REMOVING, SyncState.ORPHANED, SyncState.HELD})
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class StackState:
     """A stack as the server has it. The default is one that does not exist. Nor does one that is being deleted.
 
     versions: the hashes of the contents in its history. `delivered` is that of its `delivery`.
@@ -63,10 +63,10 @@ class Standing:
         return Verdict.UNCONFIRMED if self.undone and verdict is not Verdict.CHANGED else verdict
 
 
-ABSENT = Standing()
+ABSENT = StackState()
 
 Syncs = Mapping[str, StackSync]
-Standings = Mapping[str, Standing]
+StackStates = Mapping[str, StackState]
 
 
 def moved(sync: StackSync, state: SyncState, detail: str = "") -> StackSync:
@@ -93,7 +93,7 @@ class Blocked:
     faults: tuple[str, ...]
 
 
-def next_requests(syncs: Syncs, standings: Standings, specs: Sequence[StackSpec]) -> list[tuple[str, ...]]:
+def next_requests(syncs: Syncs, states: StackStates, specs: Sequence[StackSpec]) -> list[tuple[str, ...]]:
     """The due stacks that wait for no maker of their networks, configs or secrets. A failed maker holds back none."""
     needs = needs_of(specs)
     first = awaited_first(specs)
@@ -101,17 +101,17 @@ def next_requests(syncs: Syncs, standings: Standings, specs: Sequence[StackSpec]
 
     def is_awaited(maker: str) -> bool:
         if syncs[maker].state is SyncState.WAITING:
-            return not standings.get(maker, ABSENT).exists
+            return not states.get(maker, ABSENT).exists
         return maker in due or (syncs[maker].state is SyncState.DEPLOYING and maker in first)
 
     requests = (request for wave in waves({name: needs[name] for name in due}) for request in wave)
     return [request for request in requests if not any(map(is_awaited, needs[request[0]] - {*request}))]
 
 
-def next_removals(syncs: Syncs, standings: Standings) -> list[str]:
+def next_removals(syncs: Syncs, states: StackStates) -> list[str]:
     """The due removals that wait for no new stack."""
     due = (name for name, sync in syncs.items() if sync.state is SyncState.REMOVING and not sync.heirs)
-    return [name for name in due if standings[name].exists]
+    return [name for name in due if states[name].exists]
 
 
 def attempted(sync: StackSync, blocked: Blocked | None, now_s: float) -> StackSync:
@@ -147,9 +147,9 @@ def reconsidered(syncs: Syncs) -> Syncs:
 # --- Results
 
 
-def followed(syncs: Syncs, standings: Standings, now_s: float) -> Syncs:
+def followed(syncs: Syncs, states: StackStates, now_s: float) -> Syncs:
     """Catch up with the stacks on the server. One that the commit lacks is forgotten once a user deploys it anew."""
-    seen = {name: standings.get(name, ABSENT) for name in syncs}
+    seen = {name: states.get(name, ABSENT) for name in syncs}
     is_rolling = any(sync.state is SyncState.DEPLOYING and not seen[name].is_rolled_out for name, sync in syncs.items())
     after = {
         name: _leaving(sync, seen[name], now_s)
@@ -162,7 +162,7 @@ def followed(syncs: Syncs, standings: Standings, now_s: float) -> Syncs:
     return reconsidered(after) if any(syncs[name].state in BUSY | GONE for name in done) else after
 
 
-def _followed(sync: StackSync, stack: Standing, now_s: float, is_rolling: bool) -> StackSync:
+def _followed(sync: StackSync, stack: StackState, now_s: float, is_rolling: bool) -> StackSync:
     verdict = stack.verdict(sync.mark)
     sync = replace(sync, undone=sync.undone if stack.undone else "")
     if not sync.is_sent:
@@ -184,7 +184,7 @@ def _followed(sync: StackSync, stack: Standing, now_s: float, is_rolling: bool) 
     return moved(sync, SyncState.SYNCED, stack.remark)
 
 
-def _leaving(sync: StackSync, stack: Standing, now_s: float) -> StackSync:
+def _leaving(sync: StackSync, stack: StackState, now_s: float) -> StackSync:
     if stack.exists or sync.state is not SyncState.REMOVING:
         return sync
     sync = replace(sync, since_s=sync.since_s or now_s, heirs=())
@@ -192,7 +192,7 @@ def _leaving(sync: StackSync, stack: Standing, now_s: float) -> StackSync:
     return moved(sync, SyncState.HELD, detail) if now_s - sync.since_s >= REMOVAL_S else sync
 
 
-def _by_hand(sync: StackSync, stack: Standing, *, has_succeeded: bool) -> StackSync:
+def _by_hand(sync: StackSync, stack: StackState, *, has_succeeded: bool) -> StackSync:
     """A change by hand stays, but does not turn the commit into a success."""
     change = f" ({stack.delivery.replaced})" if stack.delivery and stack.delivery.replaced else ""
     detail = f"{'changed' if stack.exists else 'removed'} by hand{change}"
@@ -202,7 +202,7 @@ def _by_hand(sync: StackSync, stack: Standing, *, has_succeeded: bool) -> StackS
     return moved(sync, SyncState.FAILED, f"{detail}, before the commit's version had succeeded")
 
 
-def _rolled_back(sync: StackSync, stack: Standing) -> StackSync:
+def _rolled_back(sync: StackSync, stack: StackState) -> StackSync:
     """The failure is final once the rollback has ended, because only then do the services match each other."""
     sync = replace(sync, undone=sync.commit.id)
     if stack.failure:
@@ -212,7 +212,7 @@ def _rolled_back(sync: StackSync, stack: Standing) -> StackSync:
     return moved(sync, SyncState.DEPLOYING, f"rolling back, because {stack.undone}")
 
 
-def _awaited(sync: StackSync, stack: Standing, now_s: float, is_rolling: bool) -> StackSync:
+def _awaited(sync: StackSync, stack: StackState, now_s: float, is_rolling: bool) -> StackSync:
     """The time for the URLs starts after all rollouts, since one of them may be the proxy's."""
     if stack.failure:
         return moved(sync, SyncState.FAILED, stack.failure)

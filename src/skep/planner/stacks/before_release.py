@@ -7,8 +7,8 @@ from itertools import takewhile
 
 from skep.model.backup_policy import StackPolicy
 from skep.model.durations import time_text
+from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.spec import WorkloadSpec
-from skep.model.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.state import Deploy, Revision
 from skep.model.transfers import TransferState
 from skep.model.views import ServicePlanView

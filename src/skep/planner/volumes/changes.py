@@ -12,12 +12,12 @@ from skep.model.service_update import STORED_LOGIN, guarded
 from skep.model.spec import WorkloadSpec
 from skep.model.volumes import VolumeSite, VolumeState, kept_volumes, pins_of, volumes_on, with_pins, without_pins
 from skep.planner.render.constraints import holds
-from skep.planner.volumes.pins import Newcomer, Sightings, first_node, linked, pinned_by, unmet
+from skep.planner.volumes.pins import Newcomer, VolumePresence, first_node, linked, pinned_by, unmet
 from skep.planner.volumes.sites import SwarmData, site_of, successor
 
 
 @dataclass(frozen=True, slots=True)
-class Survey:
+class VolumeSurvey:
     """A whole Swarm, its declared workloads, and the sites of its volumes by name."""
 
     data: SwarmData
@@ -28,17 +28,17 @@ class Survey:
         return self.sites.get(volume) or site_of(self.data, volume)
 
 
-def survey_of(data: SwarmData, specs: Sequence[WorkloadSpec], sites: Sequence[VolumeSite]) -> Survey:
+def survey_of(data: SwarmData, specs: Sequence[WorkloadSpec], sites: Sequence[VolumeSite]) -> VolumeSurvey:
     """Add the volumes and the services that are declared, but wait to be created."""
     found = {volume: site_of(data, volume) for one in specs for volume in pinned_by(one)}
     found |= {site.volume: site for site in sites}
     for volume, site in found.items():
         services = {*site.services, *(one.name for one in specs if volume in kept_volumes(one))}
         found[volume] = replace(site, services=tuple(sorted(services)))
-    return Survey(data, specs, dict(sorted(found.items())))
+    return VolumeSurvey(data, specs, dict(sorted(found.items())))
 
 
-def together(survey: Survey, volume: str) -> list[str]:
+def together(survey: VolumeSurvey, volume: str) -> list[str]:
     """The volume, and then those that must share its node. Services that skep does not manage link them too."""
     volumes: set[str] = set()
     more = {volume}
@@ -54,7 +54,7 @@ def together(survey: Survey, volume: str) -> list[str]:
 # --- The node
 
 
-def present_node(survey: Survey, site: VolumeSite, seen: Sightings) -> Node:
+def present_node(survey: VolumeSurvey, site: VolumeSite, seen: VolumePresence) -> Node:
     """The node that has the volume. Raises RefusedError rather than guess."""
     volume = site.volume
     pin = site.pin
@@ -92,7 +92,7 @@ def two_copies(site: VolumeSite) -> str:
     )
 
 
-def fresh_node(survey: Survey, site: VolumeSite, seen: Sightings) -> Node:
+def fresh_node(survey: VolumeSurvey, site: VolumeSite, seen: VolumePresence) -> Node:
     """The node on which the services of a volume start anew. Its old node is left out, so that a group can take it."""
     volume = site.volume
     data = survey.data
@@ -104,7 +104,9 @@ def fresh_node(survey: Survey, site: VolumeSite, seen: Sightings) -> Node:
     taken = {*seen.has, *seen.errors, *([site.pin.node_id] if site.pin else [])}
     nodes = [node for node in data.nodes if node.id not in taken and not excluded(survey, volumes, node)]
     service: JsonObject = next((without_pins(one.spec) for one in data.users(volume)), {})
-    found = first_node(Newcomer(volume, service, (), (), was_deployed=False), replace(data, nodes=nodes), Sightings())
+    found = first_node(
+        Newcomer(volume, service, (), (), was_deployed=False), replace(data, nodes=nodes), VolumePresence()
+    )
     if not isinstance(found, Node):
         raise RefusedError(
             f"no other node can run {', '.join(site.services)} on an empty volume {volume}. Add a node first, or "
@@ -122,7 +124,7 @@ def _names(nodes: Sequence[Node]) -> str:
     return ", ".join(sorted(node.name for node in nodes))
 
 
-def copy_in_use(survey: Survey, site: VolumeSite, node: Node, *, is_known_old: bool) -> str:
+def copy_in_use(survey: VolumeSurvey, site: VolumeSite, node: Node, *, is_known_old: bool) -> str:
     """Why the volume's copy on this node is not an old one, or ""."""
     volume = site.volume
     pin = site.pin
@@ -147,7 +149,7 @@ def moves(site: VolumeSite, node: Node) -> bool:
     return has_choice or site.pin is None or site.pin.node_id != node.id
 
 
-def loss(survey: Survey, site: VolumeSite, node: Node, seen: Sightings) -> str:
+def loss(survey: VolumeSurvey, site: VolumeSite, node: Node, seen: VolumePresence) -> str:
     """The data that the volume's services lose by a pin to this node, or "". UnavailableError if the node fails."""
     if not moves(site, node) or site.state is VolumeState.REMOTE:
         return ""
@@ -173,7 +175,7 @@ def loss(survey: Survey, site: VolumeSite, node: Node, seen: Sightings) -> str:
     return f"{', '.join(site.services) or 'its next service'} will run on {copy}{stays}"
 
 
-def _behind(survey: Survey, site: VolumeSite, node: Node, seen: Sightings) -> list[str]:
+def _behind(survey: VolumeSurvey, site: VolumeSite, node: Node, seen: VolumePresence) -> list[str]:
     """The other nodes that have data in use. If the place is open, a user who names a copy has made the choice."""
     data = survey.data
     pin = site.pin
@@ -187,7 +189,7 @@ def _behind(survey: Survey, site: VolumeSite, node: Node, seen: Sightings) -> li
     return sorted(names | ({pin.strayed_to} - {"", node.name} if pin else set()))
 
 
-def to_constrain(survey: Survey, volumes: Sequence[str]) -> list[Service]:
+def to_constrain(survey: VolumeSurvey, volumes: Sequence[str]) -> list[Service]:
     """The services that lack a constraint. An update would start a run again, so those stay as they are."""
     names = {name for volume in volumes for name in survey.site(volume).unpinned}
     return [service for service in survey.data.services if service.name in names and RUN_LABEL not in service.labels]
@@ -219,7 +221,7 @@ def label_step(site: VolumeSite, node: Node) -> str:
     return f"pin volume {site.volume} to node {node.name}{before}"
 
 
-def service_steps(survey: Survey, volumes: Sequence[str], node: Node, jobs: Sequence[Service]) -> Iterator[str]:
+def service_steps(survey: VolumeSurvey, volumes: Sequence[str], node: Node, jobs: Sequence[Service]) -> Iterator[str]:
     """What happens to each service. `jobs` get no update."""
     unpinned = to_constrain(survey, volumes)
     for service in survey.data.services:
@@ -233,7 +235,9 @@ def service_steps(survey: Survey, volumes: Sequence[str], node: Node, jobs: Sequ
             yield f"add the constraint to service {service.name}, which may restart"
 
 
-def notes(survey: Survey, seen: Mapping[str, Sightings], node: Node, jobs: Sequence[Service]) -> Iterator[str]:
+def notes(
+    survey: VolumeSurvey, seen: Mapping[str, VolumePresence], node: Node, jobs: Sequence[Service]
+) -> Iterator[str]:
     """What else the user must know about the pins of these volumes."""
     name = node.name
     for service, constraints in excluded(survey, list(seen), node).items():
@@ -241,15 +245,15 @@ def notes(survey: Survey, seen: Mapping[str, Sightings], node: Node, jobs: Seque
     if node.state == "down" or node.availability != "active":
         yield f"no service starts on node {name} while it is {'down' if node.state == 'down' else 'not active'}"
     yield from (f"job {one.name} is not run again: its next run gets the constraint" for one in jobs)
-    for volume, sightings in seen.items():
+    for volume, presence in seen.items():
         site = survey.site(volume)
         if not site.services:
             yield f"no service mounts volume {volume} yet"
-        elif moves(site, node) and node.id not in sightings.has | sightings.lacks:
+        elif moves(site, node) and node.id not in presence.has | presence.lacks:
             yield f"skep cannot look on node {name}: if it has no volume {volume}, that starts empty"
 
 
-def excluded(survey: Survey, volumes: Sequence[str], node: Node) -> dict[str, str]:
+def excluded(survey: VolumeSurvey, volumes: Sequence[str], node: Node) -> dict[str, str]:
     """The services of these volumes whose own constraints exclude the node, with those constraints."""
     names = {name for volume in volumes for name in survey.site(volume).services}
     found = {one.name: _unmet(one, node) for one in survey.data.services if one.name in names}

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from skep.model.durations import time_text
 from skep.model.engine import Node
-from skep.model.restic import Cause, Failure, Listing, SnapshotKind
+from skep.model.restic import Cause, JobFailure, Listing, SnapshotKind
 from skep.model.state import ConditionType, VolumeTrouble
 from skep.model.transfers import BackupSearch, StoredTransfers, TransferState
 from skep.planner.volumes.pins import ServicePins, waiting
@@ -24,9 +24,9 @@ class NewVolume:
     origin: str
 
 
-def search_of(new: NewVolume, outcome: Listing | Failure) -> BackupSearch:
+def search_of(new: NewVolume, outcome: Listing | JobFailure) -> BackupSearch:
     """The result of a look into the repository. One that does not exist yet has no backups."""
-    if isinstance(outcome, Failure):
+    if isinstance(outcome, JobFailure):
         error = "" if outcome.cause is Cause.NO_REPOSITORY else outcome.message
         return BackupSearch(new.origin, new.repository, error=error)
     own = (found for found in outcome.snapshots if found.cluster == new.cluster)

@@ -99,7 +99,7 @@ def unmet(spec: WorkloadSpec, node: Node) -> list[str]:
 
 
 @dataclass(frozen=True, slots=True)
-class Sightings:
+class VolumePresence:
     """What the nodes' own engines say about one volume, by node ID. Nodes that are in no field cannot be asked.
 
     remote: some node mounts it from elsewhere.
@@ -128,7 +128,7 @@ class Newcomer:
     was_deployed: bool
 
 
-def first_node(new: Newcomer, data: SwarmData, seen: Sightings) -> Node | VolumeTrouble:
+def first_node(new: Newcomer, data: SwarmData, seen: VolumePresence) -> Node | VolumeTrouble:
     """The node that has the volume already, or else the best one for it. Never a guess about existing data."""
     allowed = [node for node in data.nodes if not any(unmet(one, node) for one in new.sharers)]
     allowed = [node for node in allowed if all(node.id == other for other in new.beside)]

@@ -791,7 +791,7 @@ export interface Round {
   group: string;
   windowEndSeconds: number;
   state: RoundState;
-  step: skep__model__maintenance__Step;
+  step: RoundStep;
   nodeId: string;
   message: string;
   error: string;
@@ -819,6 +819,8 @@ export interface RoundPlan {
 }
 
 export type RoundState = "running" | "stopped" | "succeeded" | "cancelled";
+
+export type RoundStep = "check" | "drain" | "run" | "reboot" | "return" | "activate" | "test" | "settle" | "spread" | "move";
 
 export interface Run {
   name: string;
@@ -1275,7 +1277,7 @@ export interface Transfer {
   cluster: string;
   repository: string;
   state: TransferState;
-  step: skep__model__transfers__Step;
+  step: TransferStep;
   message: string;
   volumes: Array<string>;
   asName: string;
@@ -1297,7 +1299,7 @@ export interface Transfer {
   snapshotSeconds: number;
   savedSnapshot: string;
   error: string;
-  failedStep: skep__model__transfers__Step | null;
+  failedStep: TransferStep | null;
   warning: string;
   stack: string;
 }
@@ -1327,6 +1329,8 @@ export interface TransferPlanView {
 }
 
 export type TransferState = "running" | "succeeded" | "failed" | "cancelled" | "missed" | "skipped";
+
+export type TransferStep = "queued" | "init" | "constrain" | "lock" | "read" | "measure" | "save" | "read-back" | "keep" | "first-backup" | "first-restore" | "wait" | "stop" | "backup" | "mark" | "restore" | "load" | "undo" | "pin" | "start" | "confirm" | "tidy" | "done";
 
 export interface UnmanagedStackView {
   name: string;
@@ -1401,7 +1405,3 @@ export interface Work {
   timeoutSeconds: number;
   rebootTimeoutSeconds: number;
 }
-
-export type skep__model__maintenance__Step = "check" | "drain" | "run" | "reboot" | "return" | "activate" | "test" | "settle" | "spread" | "move";
-
-export type skep__model__transfers__Step = "queued" | "init" | "constrain" | "lock" | "read" | "measure" | "save" | "read-back" | "keep" | "first-backup" | "first-restore" | "wait" | "stop" | "backup" | "mark" | "restore" | "load" | "undo" | "pin" | "start" | "confirm" | "tidy" | "done";

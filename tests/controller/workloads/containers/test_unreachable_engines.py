@@ -9,7 +9,7 @@ def test_the_log_has_each_reason_of_a_silence_once() -> None:
     """An engine that restarts first hangs up, and says then what is wrong with its certificate."""
 
     async def body(place: Place) -> None:
-        await place.sight()
+        await place.snapshot()
         place.answers[FIVE[0]] = GONE
         with capture_logs() as lines:
             place.book.doubt("lab", "e0", "broke")

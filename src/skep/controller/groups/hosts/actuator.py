@@ -15,7 +15,7 @@ from skep.model.nodes import summary_of
 from skep.model.spec_time import spec_ms_of, time_label
 from skep.model.state import Desired, Entry, Member, Observed, Role
 from skep.planner import hosts
-from skep.planner.hosts import HostSight
+from skep.planner.hosts import HostsObservation
 from skep.ports import Advance
 
 WELL_S = 60.0
@@ -77,16 +77,16 @@ class HostActuator:
     async def observe(self, desired: Desired) -> Observed:
         parts = self._parts
         nodes, unreachable = (None, "") if desired.frees or self._ends else await self._nodes()
-        sight = await parts.sight(self._group, self._listed, nodes, unreachable)
-        observed = hosts.observe(sight)
-        endpoints = endpoints_of(self._group, sight.records)
+        observation = await parts.observe(self._group, self._listed, nodes, unreachable)
+        observed = hosts.observe(observation)
+        endpoints = endpoints_of(self._group, observation.records)
         for member in () if desired.removed else observed.members:
             endpoint = endpoints[member.id]
             pause_s = WELL_S if member.healthy and not parts.logins.last(endpoint).error else TROUBLED_S
             parts.logins.refresh(self._group.plugin, endpoint, pause_s, partial(parts.wake, desired.key))
         if nodes is not None:
             return observed
-        return replace(observed, members=tuple(self._with_last_node(m, sight) for m in observed.members))
+        return replace(observed, members=tuple(self._with_last_node(m, observation) for m in observed.members))
 
     async def _nodes(self) -> tuple[Mapping[str, Node] | None, str]:
         """Return the nodes, or None and the reason. There is no reason before the Swarm is formed.
@@ -106,8 +106,8 @@ class HostActuator:
                 return None, str(error)
             return parts.nodes.get(self._cluster) if self._is_dry_run else None, ""
 
-    def _with_last_node(self, member: Member, sight: HostSight) -> Member:
-        record = sight.records.get(member.id)
+    def _with_last_node(self, member: Member, observation: HostsObservation) -> Member:
+        record = observation.records.get(member.id)
         node = self._parts.nodes.get(self._cluster, {}).get(record.node_id if record else "")
         return replace(member, node=summary_of(node)) if node else member
 

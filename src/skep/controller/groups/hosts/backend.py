@@ -90,8 +90,10 @@ class HostGroups:
     async def _state(
         self, group: HostGroup, groups: Iterable[HostGroup], volumes: Mapping[str, tuple[str, ...]], *, frees: bool
     ) -> tuple[Desired, Observed]:
-        sight = await self.parts.sight(group, listed_by(groups, group.cluster), self.parts.nodes.get(group.cluster))
-        observed = hosts.observe(sight)
+        observation = await self.parts.observe(
+            group, listed_by(groups, group.cluster), self.parts.nodes.get(group.cluster)
+        )
+        observed = hosts.observe(observation)
         members = tuple(replace(one, volumes=volumes.get(one.id, ())) for one in observed.members)
         return replace(desired_of(group, 0), frees=frees), replace(observed, members=members)
 

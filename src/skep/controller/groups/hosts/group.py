@@ -15,7 +15,7 @@ from skep.model.hosts import HostRecord, HostSpec
 from skep.model.spec import GroupSpec, Key
 from skep.model.state import Role
 from skep.node_drain import NodeDrain
-from skep.planner.hosts import HostSight
+from skep.planner.hosts import HostsObservation
 from skep.ports import Clock, Engines, LendsHosts
 
 LIST_S = 10.0
@@ -107,15 +107,17 @@ class HostParts:
         self.nodes[cluster] = nodes
         return nodes
 
-    async def sight(
+    async def observe(
         self, group: HostGroup, listed: Mapping[str, str], nodes: Mapping[str, Node] | None, unreachable: str = ""
-    ) -> HostSight:
+    ) -> HostsObservation:
         """Gather the knowledge about a group. Calls no host and no engine."""
         records = await self.roster.of(group.cluster)
         logins = {address: self.logins.last(endpoint) for address, endpoint in endpoints_of(group, records).items()}
         facts = {address: login.facts for address, login in logins.items() if login.facts}
         errors = {address: login.error for address, login in logins.items() if login.failures >= FAILURES_SHOWN}
-        return HostSight(group.spec.id, group.role, group.labels, listed, records, facts, errors, nodes, unreachable)
+        return HostsObservation(
+            group.spec.id, group.role, group.labels, listed, records, facts, errors, nodes, unreachable
+        )
 
 
 def endpoints_of(group: HostGroup, records: Mapping[str, HostRecord]) -> dict[str, str]:

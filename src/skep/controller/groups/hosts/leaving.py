@@ -11,7 +11,7 @@ from skep.model.hosts import HostRecord
 from skep.model.nodes import drain_of
 from skep.model.plan import HostChange
 from skep.model.state import Entry, Phase, Role
-from skep.planner.hosts import HostSight
+from skep.planner.hosts import HostsObservation
 from skep.planner.quorum import may_remove_unreachable
 from skep.ports import Advance
 
@@ -73,14 +73,14 @@ class Leaving:
 
         return await self._parts.roster.update(self._cluster, self._address, if_own)
 
-    async def _sight(self) -> HostSight:
-        return await self._parts.sight(self._group, {}, await self._parts.read_nodes(self._cluster))
+    async def _observe(self) -> HostsObservation:
+        return await self._parts.observe(self._group, {}, await self._parts.read_nodes(self._cluster))
 
     async def _removable_node(self) -> Node | None:
         """The host's node. The planner counts only the group's managers, so the quorum is checked here again."""
-        sight = await self._sight()
-        node = sight.node_of(self._address)
-        voters = [n for n in (sight.nodes or {}).values() if n.reachability]
+        observed = await self._observe()
+        node = observed.node_of(self._address)
+        voters = [n for n in (observed.nodes or {}).values() if n.reachability]
         others = sum(one.reachability == "reachable" and one is not node for one in voters)
         if node and node.reachability and not may_remove_unreachable(others, len(voters)):
             raise RejectedError(
@@ -98,10 +98,10 @@ class Leaving:
 
     async def _forget(self, advance: Advance) -> None:
         """Remove the node that the host once was. Only then may the host join again (N6)."""
-        sight = await self._sight()
-        if not sight.has_lost_node(self._address):
+        observed = await self._observe()
+        if not observed.has_lost_node(self._address):
             raise RejectedError(f"the node of {self._address} is kept: the last login does not show that it is lost")
-        if node := sight.node_of(self._address):
+        if node := observed.node_of(self._address):
             await self._swarm.remove(node, self._drain_wait_s, advance, dead=True)
         await self._update(lambda _: None)
 

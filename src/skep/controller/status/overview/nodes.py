@@ -17,7 +17,7 @@ from skep.model.plan import REMOVALS, ActionKind, Reason
 from skep.model.state import EVERYTHING, HEALTH, Health, Life, Member, Role
 from skep.model.volumes import volumes_on
 from skep.planner.explain.forecast import Forecast
-from skep.planner.explain.object_problems import NO_STEP, RETRYING_S, Step
+from skep.planner.explain.object_problems import NO_STEP, RETRYING_S, AutomaticStep
 from skep.planner.explain.problems import NodeFacts
 
 _SWARM_STATES = {"ready": NodeState.READY, "down": NodeState.DOWN, "disconnected": NodeState.DOWN}
@@ -25,7 +25,7 @@ _SWARM_STATES = {"ready": NodeState.READY, "down": NodeState.DOWN, "disconnected
 UNKNOWN_S = 10.0
 """Unknown health is a problem after this long. All nodes are briefly unknown after the election of a leader."""
 
-_REPLACEMENT = Step("skep creates a new machine")
+_REPLACEMENT = AutomaticStep("skep creates a new machine")
 
 
 def cluster_summary(reader: ClusterReader, nodes: Mapping[str, NodeSummary]) -> ClusterSummary:
@@ -109,7 +109,7 @@ def _engines(reader: ClusterReader, sight: ClusterSnapshot, static: StaticCluste
         elif engine.error:
             lost_s = wall_time_s(losses.get(source, 0.0), now)
             state = NodeState.DOWN
-            step = Step("skep declares it lost and replaces its containers", lost_s)
+            step = AutomaticStep("skep declares it lost and replaces its containers", lost_s)
         node = _node(reader, source, names.get(source, source), state, engine.capacity)
         node = replace(node, address=urlsplit(engine.endpoint).hostname or "")
         yield NodeFacts(node, error=engine.error, since_s=now.wall_s - silences.get(source, 0.0), step=step)
@@ -186,22 +186,22 @@ def _with_steps(facts: NodeFacts, member: Member, forecast: Forecast, now: Now) 
     desired = forecast.desired
     coming = forecast.of(member)
     entry = forecast.entry_of(member)
-    step = Step(coming.text, wall_time_s(coming.at_s, now))
+    step = AutomaticStep(coming.text, wall_time_s(coming.at_s, now))
     then = NO_STEP
     life = Life.STOPPED if entry and entry.kind is ActionKind.START else member.life
     unknown_s = RETRYING_S if desired.hosts else UNKNOWN_S
     patience_s = {NodeState.JOINING: desired.limits.startup_s / 2, NodeState.UNKNOWN: unknown_s}
     if entry is not None and entry.kind in REMOVALS:
         staying = sum(m.life not in (Life.GONE, Life.DEAD) and m is not member for m in forecast.observed.members)
-        step = step if step.text else Step("skep removes it")
+        step = step if step.text else AutomaticStep("skep removes it")
         then = _REPLACEMENT if staying < desired.size else NO_STEP
     elif life is Life.STOPPED:
-        step = Step("skep restarts it", step.at_s)
+        step = AutomaticStep("skep restarts it", step.at_s)
         if desired.role is not Role.MANAGER and not member.volumes:
-            then = Step(f"skep replaces it after {desired.limits.start_attempts} failed starts")
+            then = AutomaticStep(f"skep replaces it after {desired.limits.start_attempts} failed starts")
     elif life is Life.RUNNING and _was_just_restarted(member, forecast):
         life = Life.STOPPED
-        step = Step("skep waits for it to become healthy after the restart")
+        step = AutomaticStep("skep waits for it to become healthy after the restart")
     return replace(
         facts,
         node=replace(facts.node, cpus_used=None, memory_used=None) if facts.node.state in DOWN else facts.node,
@@ -226,6 +226,6 @@ def _vanished(facts: NodeFacts, old: NodeSummary, group: ObjectState) -> NodeFac
     is_lost = old.state in DOWN or (is_repairing and old.state is not NodeState.LEAVING)
     state = NodeState.LOST if is_lost else NodeState.LEAVING
     node = replace(facts.node, group=old.group, machine=old.machine, state=state, cpus_used=None, memory_used=None)
-    removal = Step("the Swarm reports the node as down, and moves its replicas")
+    removal = AutomaticStep("the Swarm reports the node as down, and moves its replicas")
     step, then = (_REPLACEMENT, removal) if group.view.ready < group.view.desired else (removal, NO_STEP)
     return NodeFacts(node, Life.GONE, step=step, then=then)

@@ -28,7 +28,7 @@ from skep.model.overview import (
 from skep.model.spec import GroupSpec, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, ConditionType, Life, Member
 from skep.planner.crashes import was_up_before_exit
-from skep.planner.explain.object_problems import NO_STEP, ObjectFacts, Shortfall, Step, object_problems
+from skep.planner.explain.object_problems import NO_STEP, AutomaticStep, ObjectFacts, Shortfall, object_problems
 from skep.planner.explain.problems import Symptom
 from skep.planner.members import LASTING_MAX_S, take
 from skep.store.documents import spec_of
@@ -169,7 +169,7 @@ def _awaits_user(seen: LastReconcile) -> bool:
     return seen.desired.blocked or seen.differs_from_backup or isinstance(seen.actuator, NowhereActuator)
 
 
-def _deadline(state: ObjectState, now: Now) -> Step:
+def _deadline(state: ObjectState, now: Now) -> AutomaticStep:
     """Return skep's response to a rollout that misses its progress deadline (W46, W47)."""
     seen = state.seen
     ledger = state.record.ledger
@@ -180,7 +180,7 @@ def _deadline(state: ObjectState, now: Now) -> Step:
     if left_s == math.inf or not response:
         return NO_STEP
     action = f"rolls back to generation {state.record.settled}" if response == "rollback" else "pauses the rollout"
-    return Step(f"without progress, skep {action}", wall_time_s(seen.at_s + left_s, now))
+    return AutomaticStep(f"without progress, skep {action}", wall_time_s(seen.at_s + left_s, now))
 
 
 def _missing_machines(state: ObjectState, now: Now) -> Iterator[Shortfall]:
@@ -190,7 +190,7 @@ def _missing_machines(state: ObjectState, now: Now) -> Iterator[Shortfall]:
     for member in state.seen.observed.members:
         if member.life in (Life.RUNNING, Life.PENDING) and not member.healthy and not state.view.removed:
             name = machine_name(member)
-            yield Shortfall(name, step=Step(f"skep waits for {name} to become healthy"))
+            yield Shortfall(name, step=AutomaticStep(f"skep waits for {name} to become healthy"))
     for opening in forecast.openings:
         name = opening.slot or "a machine"
         yield Shortfall(name, step=step_of(name, opening.next, now), error=opening.next.error)

@@ -187,7 +187,7 @@ class ClusterReader:
     async def _kind(self) -> ClusterKind:
         """A Swarm that is still being formed is of unknown kind."""
         if self._sources.static.has(self.name):
-            self.sight = await self._sources.static.sight(self.name)
+            self.sight = await self._sources.static.snapshot(self.name)
             return self.sight.kind
         self.sight = None
         try:

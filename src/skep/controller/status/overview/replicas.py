@@ -22,7 +22,7 @@ from skep.model.spec import WorkloadSpec
 from skep.model.state import Health, Life, Member, Record
 from skep.model.views import KeyView
 from skep.planner.explain.forecast import Forecast, Next
-from skep.planner.explain.object_problems import NO_STEP, Step
+from skep.planner.explain.object_problems import NO_STEP, AutomaticStep
 from skep.planner.members import follows_newest
 from skep.store.documents import SpecDocument
 
@@ -51,7 +51,7 @@ class ReplicaFacts:
     """
 
     summary: ReplicaSummary
-    step: Step = NO_STEP
+    step: AutomaticStep = NO_STEP
     origin: str = ""
     outdated: bool = False
     container: str = ""
@@ -62,9 +62,9 @@ def wall_time_s(monotonic_s: float, now: Now) -> float:
     return round(now.wall_s + monotonic_s - now.monotonic_s, 1) if monotonic_s else 0.0
 
 
-def step_of(name: str, coming: Next, now: Now) -> Step:
+def step_of(name: str, coming: Next, now: Now) -> AutomaticStep:
     """Turn a member's forecast into a step."""
-    return Step(f"{name}: {coming.text}", wall_time_s(coming.at_s, now)) if coming.text else NO_STEP
+    return AutomaticStep(f"{name}: {coming.text}", wall_time_s(coming.at_s, now)) if coming.text else NO_STEP
 
 
 def replicas_of(state: ObjectState, nodes: Mapping[str, NodeSummary], now: Now) -> Iterable[ReplicaFacts]:
@@ -172,18 +172,20 @@ def _with_unique_names(replicas: Iterable[ReplicaFacts]) -> Iterator[ReplicaFact
         yield replace(replica, summary=summary)
 
 
-def _task_step(name: str, task: Task, failed: Task | None, delay_s: float) -> Step:
+def _task_step(name: str, task: Task, failed: Task | None, delay_s: float) -> AutomaticStep:
     if task.desired_state not in LIVE:
         return NO_STEP
     if task.state == "pending" and task.error:
-        return Step(f"the Swarm places {name} when a node fits")
+        return AutomaticStep(f"the Swarm places {name} when a node fits")
     if task.state == "starting":
-        return Step(f"the Swarm is restarting {name}" if failed else f"{name} counts as ready once it is healthy")
+        return AutomaticStep(
+            f"the Swarm is restarting {name}" if failed else f"{name} counts as ready once it is healthy"
+        )
     if task.desired_state == "ready" and failed is not None:
-        return Step(f"the Swarm retries {name}", round(task.created_s + delay_s, 1))
+        return AutomaticStep(f"the Swarm retries {name}", round(task.created_s + delay_s, 1))
     if task.state in ENDED:
-        return Step(f"the Swarm retries {name}", round(task.since_s + delay_s, 1))
-    return Step(f"the Swarm starts {name}")
+        return AutomaticStep(f"the Swarm retries {name}", round(task.since_s + delay_s, 1))
+    return AutomaticStep(f"the Swarm starts {name}")
 
 
 def _containers(view: KeyView, forecast: Forecast, actuator: ContainerActuator, now: Now) -> Iterator[ReplicaFacts]:

@@ -109,7 +109,7 @@ class ContainerActuator:
         known = (other.found, other.foreign, other._vanished)
         return seen == known and self._workload == other._workload
 
-    def sight(self) -> ClusterSnapshot:
+    def snapshot(self) -> ClusterSnapshot:
         """Return the cached state of the engines."""
         return self._book.known(self._workload.cluster)
 
@@ -122,7 +122,7 @@ class ContainerActuator:
         return self._book.losses(self._workload.cluster)
 
     async def observe(self, desired: Desired) -> Observed:
-        listing = await self._listings.take(self.sight(), [entry.source for entry in self._workload.entries])
+        listing = await self._listings.take(self.snapshot(), [entry.source for entry in self._workload.entries])
         adopted = await self._adopted(desired)
         marked = [(f, _marks_of(f.container, adopted)) for f in listing.found]
         unowned = [f for f, marks in marked if not marks.uid and container_spec.is_unowned(f.container)]
@@ -260,13 +260,13 @@ class ContainerActuator:
         """Return the adopted containers that no longer exist. Empty unless every engine was listed."""
         if not adopted or listing.silent or listing.unlisted or listing.lost:
             return frozenset()
-        sources = {e.source for e in self.sight().engines}
+        sources = {e.source for e in self.snapshot().engines}
         there = {f.container.id for f in listing.found}
         return frozenset(a.id for a in adopted.values() if a.source in sources and a.id not in there)
 
     def _observed(self, listing: Listing, members: Iterable[Member], unsure: frozenset[str], beside: str) -> Observed:
         """Build the observation. `unsure` names the engines whose adoption candidates could not be checked."""
-        engines = self.sight().engines if listing.silent else ()
+        engines = self.snapshot().engines if listing.silent else ()
         return Observed(
             members=tuple(members),
             silent=listing.silent,

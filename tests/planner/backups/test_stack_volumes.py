@@ -7,19 +7,19 @@ import pytest
 
 from skep.model.errors import RefusedError
 from skep.model.restic import Space
-from skep.model.transfers import Cargo, CargoRequest, StoredTransfer, TransferKind, TransferRecord
-from skep.planner.backups import stack_cargo
-from skep.planner.volumes.pins import Sightings
+from skep.model.transfers import StackVolumesRequest, StoredTransfer, TransferItem, TransferKind, TransferRecord
+from skep.planner.backups import stack_volumes
+from skep.planner.volumes.pins import VolumePresence
 from tests.planner.backups.swarms import node
 from tests.planner.backups.test_plans import declared, swarm
 
 GB = 10**9
-DATA, LOG = Cargo("data", "A", "a", size_bytes=40 * GB), Cargo("log", "B", "b", size_bytes=30 * GB)
+DATA, LOG = TransferItem("data", "A", "a", size_bytes=40 * GB), TransferItem("log", "B", "b", size_bytes=30 * GB)
 
 
-def transfer(kind: str, *cargo: Cargo) -> StoredTransfer:
-    request = CargoRequest(TransferKind(kind), "shop", "prod", "offsite", cargo)
-    return stack_cargo.new_transfer(request, defaultdict(lambda: TransferRecord("prod", "")), 0)
+def transfer(kind: str, *cargo: TransferItem) -> StoredTransfer:
+    request = StackVolumesRequest(TransferKind(kind), "shop", "prod", "offsite", cargo)
+    return stack_volumes.new_transfer(request, defaultdict(lambda: TransferRecord("prod", "")), 0)
 
 
 @pytest.mark.parametrize(
@@ -33,8 +33,8 @@ def transfer(kind: str, *cargo: Cargo) -> StoredTransfer:
         (LOG, 605, "10m5s", True),
     ],
 )
-def test_the_estimate_of_a_stop(log: Cargo, last_s: float, estimate: str, warns: bool) -> None:
-    first, *warnings = stack_cargo.stop_notes((DATA, log), 600, 2, last_s)
+def test_the_estimate_of_a_stop(log: TransferItem, last_s: float, estimate: str, warns: bool) -> None:
+    first, *warnings = stack_volumes.stop_notes((DATA, log), 600, 2, last_s)
     assert (estimate in first, bool(warnings)) == (True, warns), first
 
 
@@ -61,20 +61,22 @@ TARGETS = {
 @pytest.mark.parametrize(("parts", "given", "expected"), TARGETS.values(), ids=TARGETS)
 def test_the_targets_of_a_restore(parts: tuple, given: dict[str, str], expected: str) -> None:
     survey, has = swarm(*parts), frozenset(given.get("holder", ""))
-    cargo = stack_cargo.with_homes((Cargo(name, target=given.get("preferred", "")) for name in ("data", "log")), survey)
-    seen = {"data": Sightings(lacks=frozenset("abc")), "log": Sightings(has, frozenset("abc") - has)}
-    request = CargoRequest(TransferKind.RESTORE, "shop", "prod", "offsite", cargo)
-    cargo, refusals = stack_cargo.with_targets(request, survey, survey.data.node(given.get("named", "")), seen)
+    cargo = stack_volumes.with_homes(
+        (TransferItem(name, target=given.get("preferred", "")) for name in ("data", "log")), survey
+    )
+    seen = {"data": VolumePresence(lacks=frozenset("abc")), "log": VolumePresence(has, frozenset("abc") - has)}
+    request = StackVolumesRequest(TransferKind.RESTORE, "shop", "prod", "offsite", cargo)
+    cargo, refusals = stack_volumes.with_targets(request, survey, survey.data.node(given.get("named", "")), seen)
     assert expected in " ".join(refusals or [item.target for item in cargo])
 
 
 def test_the_volumes_of_one_node_must_fit_together() -> None:
     spaces = dict.fromkeys(("data", "log"), Space(exists=True, is_empty=True, size_bytes=0, free_bytes=50 * GB))
     data, log = replace(DATA, target_id="A", target="a"), replace(LOG, target_id="B", target="b")
-    stored, free, _ = stack_cargo.with_space(transfer("restore", data, log), spaces)
-    assert (free, [cargo.must_save for cargo in stored.cargo]) == ({"A": 10 * GB, "B": 20 * GB}, [True, True])
+    stored, free, _ = stack_volumes.with_space(transfer("restore", data, log), spaces)
+    assert (free, [cargo.must_save for cargo in stored.items]) == ({"A": 10 * GB, "B": 20 * GB}, [True, True])
     with pytest.raises(RefusedError, match=r"a has .* free"):
-        stack_cargo.with_space(transfer("restore", data, replace(log, target_id="A", target="a")), spaces)
+        stack_volumes.with_space(transfer("restore", data, replace(log, target_id="A", target="a")), spaces)
 
 
 @pytest.mark.parametrize(("is_new", "order"), [(True, "mark restore load pin"), (False, "mark load restore pin")])

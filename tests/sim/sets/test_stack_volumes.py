@@ -7,12 +7,19 @@ from typing import Any
 
 import pytest
 
-from skep.controller.backups.stack_cargo import StackCargo
+from skep.controller.backups.stack_volumes import StackVolumes
 from skep.controller.features.backups import BackupFeature
 from skep.model.copy_marks import CopyState, marked
 from skep.model.errors import RefusedError
 from skep.model.runs import RunRequest
-from skep.model.transfers import Cargo, CargoRequest, Reservation, Step, StoredTransfer, TransferKind
+from skep.model.transfers import (
+    Reservation,
+    StackVolumesRequest,
+    StoredTransfer,
+    TransferItem,
+    TransferKind,
+    TransferStep,
+)
 from skep.model.views import Caller
 from skep.model.volume_views import VolumeRequest
 from skep.planner.backups import turns
@@ -26,7 +33,7 @@ from tests.sim.recovery.test_restored_backups import either_copy
 pytestmark = pytest.mark.slow
 
 DATA, UPLOADS = "shop_data", "shop_uploads"
-BOTH = (Cargo(DATA), Cargo(UPLOADS))
+BOTH = (TransferItem(DATA), TransferItem(UPLOADS))
 ONE_STOP = ["-worker", "-web", "-db", "+db", "+web", "+worker"]
 
 
@@ -73,24 +80,24 @@ class App:
         return self.shop.content(self.web, UPLOADS).rows
 
     @property
-    def cargo(self) -> StackCargo:
-        return next(part for part in self.shop.core._features if isinstance(part, BackupFeature)).stack_cargo
+    def stack_volumes(self) -> StackVolumes:
+        return next(part for part in self.shop.core._features if isinstance(part, BackupFeature)).stack_volumes
 
     @property
     def key(self) -> tuple[str, str, str]:
         return "managers", "shop", self.id
 
-    async def start(self, kind: TransferKind, cargo: tuple[Cargo, ...] = BOTH, **fields: Any) -> None:
+    async def start(self, kind: TransferKind, cargo: tuple[TransferItem, ...] = BOTH, **fields: Any) -> None:
         self.id += "1"
         self.shop.is_restoring |= kind is RESTORE
-        request = CargoRequest(kind, "shop", "managers", "offsite", cargo, self.id, set_id=self.id, **fields)
-        self.plan = await self.cargo.plan(request)
+        request = StackVolumesRequest(kind, "shop", "managers", "offsite", cargo, self.id, set_id=self.id, **fields)
+        self.plan = await self.stack_volumes.plan(request)
         self.changes.clear()
-        await self.cargo.start(replace(request, cargo=self.plan.cargo))
+        await self.stack_volumes.start(replace(request, cargo=self.plan.items))
 
     async def until(self, holds: Callable[[StoredTransfer], object]) -> StoredTransfer:
         async with asyncio.timeout(3000):
-            while not holds(stored := self.cargo.find(*self.key)):
+            while not holds(stored := self.stack_volumes.find(*self.key)):
                 assert stored.transfer.is_active, stored.transfer
                 await self.sleep(0.02)
         return stored
@@ -101,12 +108,12 @@ class App:
         await self.sleep(10)
         return stored
 
-    async def parts(self) -> tuple[Cargo, ...]:
+    async def parts(self) -> tuple[TransferItem, ...]:
         """Back up, and then add an upload."""
         await self.start(BACKUP)
-        cargo = (await self.ended()).cargo
+        cargo = (await self.ended()).items
         self.upload("new")
-        return tuple(Cargo(item.volume, snapshot=item.snapshot) for item in cargo)
+        return tuple(TransferItem(item.volume, snapshot=item.snapshot) for item in cargo)
 
     def partial(self, machine: Machine) -> tuple[str, ...]:
         return marked(self.shop.swarm.shown(self.shop.swarm.nodes[machine.host.node_id]), CopyState.PARTIAL)
@@ -130,10 +137,10 @@ async def back_up_in_order(app: App) -> None:
     stored = await app.ended()
     assert app.changes == ONE_STOP, "out of order"
     saved = {snapshot.id: snapshot.content for snapshot in app.shop.restic.repository.snapshots}
-    assert [saved[item.snapshot].torn for item in stored.cargo] == [False, False]
+    assert [saved[item.snapshot].torn for item in stored.items] == [False, False]
     assert "stop shop_worker, shop_web, shop_db for at most 10m" in app.plan.view.steps
     assert "judging by" in app.plan.view.notes[0]
-    assert app.cargo.records.of("managers", DATA).last_good is None
+    assert app.stack_volumes.records.of("managers", DATA).last_good is None
     await app.start(BACKUP, stop_s=2)
     assert ("as the last one" in app.plan.view.notes[0], "would pass" in app.plan.view.notes[1]) == (True, True)
 
@@ -151,18 +158,18 @@ def test_the_checks_notice_a_broken_order(monkeypatch: pytest.MonkeyPatch, name:
 @with_app
 async def test_a_running_volume_stops_nothing_and_adds_nothing_to_the_stop(app):
     await app.start(BACKUP, tuple(replace(item, is_running=True) for item in BOTH))
-    assert (all(item.snapshot for item in (await app.ended()).cargo), app.changes) == (True, [])
+    assert (all(item.snapshot for item in (await app.ended()).items), app.changes) == (True, [])
     app.shop.restic.delays_s[DATA] = 100
-    await app.start(BACKUP, (Cargo(DATA, is_running=True), Cargo(UPLOADS)), stop_s=60)
-    data, uploads = (await app.ended()).cargo
+    await app.start(BACKUP, (TransferItem(DATA, is_running=True), TransferItem(UPLOADS)), stop_s=60)
+    data, uploads = (await app.ended()).items
     assert (app.changes, data.snapshot_s > uploads.snapshot_s) == (["-worker", "-web", "+web", "+worker"], True)
 
 
 MOMENTS = {
-    "first stop": lambda now: now.transfer.step is Step.STOP,
+    "first stop": lambda now: now.transfer.step is TransferStep.STOP,
     "last stop": lambda now: now.is_halted and not now.queued,
-    "copy": lambda now: now.transfer.step is Step.BACKUP,
-    "start": lambda now: now.transfer.step is Step.START,
+    "copy": lambda now: now.transfer.step is TransferStep.BACKUP,
+    "start": lambda now: now.transfer.step is TransferStep.START,
 }
 
 
@@ -176,7 +183,7 @@ def test_the_order_holds_after_a_fault(moment: str, fault: str) -> None:
         await app.until(MOMENTS[moment])
         app.shop.restic.repository.cut, app.shop.restic.repository.full = fault == "deadline", fault == "full"
         if fault == "cancel":
-            await app.cargo.cancel(*app.key, "cancelled")
+            await app.stack_volumes.cancel(*app.key, "cancelled")
         elif fault == "crash":
             await app.shop.restart()
         stored = await app.ended({"cancel": "cancelled", "crash": "succeeded"}.get(fault, "failed"))
@@ -192,7 +199,7 @@ async def test_dependants_start_with_a_warning_if_the_database_does_not_return(a
     await app.until(MOMENTS["start"])
     app.shop.sim.world.stop(app.db)
     await app.sleep(30)
-    assert "waiting for shop_db to be ready" in app.cargo.find(*app.key).transfer.message
+    assert "waiting for shop_db to be ready" in app.stack_volumes.find(*app.key).transfer.message
     assert "shop_db was not ready" in (await app.ended()).transfer.warning
     assert app.running == {"web", "worker", "other"}
 
@@ -212,7 +219,7 @@ async def test_a_restore_starts_nothing_until_all_volumes_are_back_and_can_be_un
     data, uploads = await app.parts()
     app.shop.restic.write(app.db.host, "scratch", "loaded")
     await app.start(RESTORE, (replace(data, is_dump=True, scratch="scratch"), uploads))
-    await app.shop.reach(Step.RESTORE)
+    await app.shop.reach(TransferStep.RESTORE)
     app.shop.restic.delays_s[UPLOADS] = 40
     await app.sleep(30)
     assert (app.running, app.partial(app.db), app.partial(app.web)) == ({"other"}, (DATA,), (UPLOADS,))
@@ -245,10 +252,10 @@ async def test_a_restore_names_a_dependant_that_has_ended_and_does_not_wait_for_
 async def test_a_failure_undoes_a_volume_that_was_complete(app):
     data, uploads = await app.parts()
     await app.start(RESTORE, (data, uploads))
-    await app.shop.reach(Step.RESTORE)
+    await app.shop.reach(TransferStep.RESTORE)
     app.shop.restic.delays_s[DATA] = 40
-    await app.until(lambda now: now.cargo[1].is_done)
-    await app.cargo.cancel(*app.key, "cancelled")
+    await app.until(lambda now: now.items[1].is_done)
+    await app.stack_volumes.cancel(*app.key, "cancelled")
     assert undo_commands(await app.ended("cancelled")) == ()
     assert (app.changes, app.uploads) == (ONE_STOP, ("old", "new"))
     assert app.shop.content(app.db).rows == tuple(app.shop.rows)
@@ -258,13 +265,13 @@ async def test_a_failure_undoes_a_volume_that_was_complete(app):
 async def test_a_dead_node_keeps_no_other_from_its_undo_and_its_volume_goes_elsewhere(app):
     parts = await app.parts()
     await app.start(RESTORE, parts)
-    await app.shop.reach(Step.RESTORE)
+    await app.shop.reach(TransferStep.RESTORE)
     app.shop.restic.delays_s[DATA] = 40
     await app.sleep(10)
     app.shop.sim.world.stop(app.db)
     await app.ended("failed")
     assert (app.uploads, app.running) == (("old", "new"), {"other"})
-    assert "skep stack restore shop" in app.cargo.records.of("managers", DATA).damage
+    assert "skep stack restore shop" in app.stack_volumes.records.of("managers", DATA).damage
     with pytest.raises(RefusedError, match=r"is down\. Add --node"):
         await app.start(RESTORE, parts)
     app.shop.restic.repository.locks.clear()
@@ -278,13 +285,13 @@ async def test_new_volumes_need_one_job_each_and_are_marked_before_their_load(ap
     _, uploads = await app.parts()
     app.shop.sim.world.stop(app.web)
     await app.sleep(40)
-    await app.start(RESTORE, (uploads, Cargo("shop_new", is_dump=True)), node=app.db.id)
+    await app.start(RESTORE, (uploads, TransferItem("shop_new", is_dump=True)), node=app.db.id)
     app.shop.restic.calls.clear()
     await app.until(lambda now: now.may_load)
     assert "shop_new" in app.partial(app.db)
     await app.sleep(STALL_S + 10)
     assert (app.shop.runs_on("shop_web"), app.shop.labelled("shop_new")) == ([], [])
-    await app.cargo.loaded(*app.key)
+    await app.stack_volumes.loaded(*app.key)
     await app.ended()
     assert [words[0] for _, words in app.shop.restic.calls] == ["restore"]
     assert (app.partial(app.db), app.shop.labelled("shop_new")) == ((), [app.db.id])
@@ -292,7 +299,7 @@ async def test_new_volumes_need_one_job_each_and_are_marked_before_their_load(ap
 
 @with_app
 async def test_no_dump_is_loaded_into_a_volume_that_has_got_data_since_the_plan(app):
-    await app.start(RESTORE, (Cargo("shop_new", is_dump=True, target=app.web.id),))
+    await app.start(RESTORE, (TransferItem("shop_new", is_dump=True, target=app.web.id),))
     app.shop.restic.write(app.web.host, "shop_new", "row")
     assert ("since the plan" in (await app.ended("failed")).transfer.error, app.partial(app.web)) == (True, ())
 
@@ -301,11 +308,11 @@ async def test_no_dump_is_loaded_into_a_volume_that_has_got_data_since_the_plan(
 def test_an_older_store_learns_of_a_load_in_place(take):
     async def test(app: App) -> None:
         older = await take(app.shop.sim)
-        await app.start(RESTORE, (Cargo("shop_new", is_dump=True),))
+        await app.start(RESTORE, (TransferItem("shop_new", is_dump=True),))
         await app.until(lambda now: now.may_load)
         await go_back(app.shop, older)
         await app.sleep(20)
-        assert "incomplete" in app.cargo.records.of("managers", "shop_new").damage
+        assert "incomplete" in app.stack_volumes.records.of("managers", "shop_new").damage
 
     with_app(test)()
 
@@ -316,10 +323,10 @@ async def test_a_reservation_keeps_commands_from_its_volumes_and_nodes(app):
     reservation = Reservation("managers", "shop", "drill", (DATA,), (app.db.host.node_id,))
     await shop.start(BACKUP)
     with pytest.raises(RefusedError, match="skep volume wait shop_data"):
-        async with app.cargo.reserving(reservation):
+        async with app.stack_volumes.reserving(reservation):
             pass
     await shop.result()
-    app.cargo.records.reservations = lambda: [reservation]
+    app.stack_volumes.records.reservations = lambda: [reservation]
     for command in (
         lambda: shop.start(MOVE, node=app.web.id),
         lambda: shop.core.volumes.pin(forced, app.web.id),

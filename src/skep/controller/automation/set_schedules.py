@@ -8,7 +8,7 @@ from skep.controller.automation.scheduler import WHO, Schedule, Scheduler, Sched
 from skep.controller.backups.policies import Policies
 from skep.controller.maintenance.holds import Holds
 from skep.controller.sets.transfers import StackTransfers
-from skep.model.stack_transfers import StackTransferKind, StackTransferRequest
+from skep.model.sets import StackTransferKind, StackTransferRequest
 from skep.model.transfers import TransferState
 from skep.planner.backups.members import CoveredStack
 from skep.planner.schedules import PassOver, Rewind, Start, Step
@@ -17,7 +17,7 @@ from skep.ports import Clock
 from skep.store.documents import STACK_SCHEDULES_PATH
 
 
-class StackSchedules(Schedules):
+class SetSchedules(Schedules):
     """They go by `schedule_name`. `StackTransfers` skips a due time that meets a transfer of its own kind."""
 
     path = STACK_SCHEDULES_PATH

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
-from skep.model.stack_transfers import StackTransfer, StackTransferRecord, StoredStackTransfer, StoredStackTransfers
+from skep.model.sets import StackTransfer, StackTransferRecord, StoredStackTransfer, StoredStackTransfers
 from skep.model.transfers import Reservation
 from skep.planner.sets.records import reservation_of, with_change
 from skep.store.documents import STACK_TRANSFERS_PATH

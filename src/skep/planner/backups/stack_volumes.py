@@ -6,29 +6,29 @@ from dataclasses import replace
 from skep.model.durations import duration_text
 from skep.model.engine import Node
 from skep.model.errors import RefusedError
-from skep.model.restic import Failure, Space
+from skep.model.restic import JobFailure, Space
 from skep.model.sizes import size_text
 from skep.model.transfers import (
-    Cargo,
-    CargoRequest,
-    Step,
+    StackVolumesRequest,
     StoredTransfer,
     StoredTransfers,
     Transfer,
+    TransferItem,
     TransferKind,
     TransferPlanView,
     TransferRecord,
     TransferState,
+    TransferStep,
 )
 from skep.planner.backups import plans
+from skep.planner.backups.observation import TransferObservation, given_up, guarded_volumes
 from skep.planner.backups.reports import ID_SHOWN, describe_step
-from skep.planner.backups.sight import Sight, given_up, guarded_volumes
 from skep.planner.backups.steps import is_worth_saving, needs_saving, steps_of
 from skep.planner.backups.targets import after_move
 from skep.planner.backups.turns import in_start_order
 from skep.planner.explain.object_problems import listing
-from skep.planner.volumes.changes import Survey, together
-from skep.planner.volumes.pins import Newcomer, Sightings, first_node, linked
+from skep.planner.volumes.changes import VolumeSurvey, together
+from skep.planner.volumes.pins import Newcomer, VolumePresence, first_node, linked
 from skep.planner.volumes.sites import SwarmData
 
 READ_BYTES_PER_S = 100e6
@@ -41,7 +41,7 @@ RESTART_S = 5.0
 # --- Nodes
 
 
-def is_unused(survey: Survey, document: StoredTransfers, seen: Sightings) -> bool:
+def is_unused(survey: VolumeSurvey, document: StoredTransfers, seen: VolumePresence) -> bool:
     """Whether a volume has never had data, like that of a job before its first run."""
     site = survey.site(document.volume)
     data = survey.data
@@ -51,17 +51,17 @@ def is_unused(survey: Survey, document: StoredTransfers, seen: Sightings) -> boo
     return places <= seen.lacks and not (has_run or had_data or seen.has)
 
 
-def with_homes(cargo: Iterable[Cargo], survey: Survey) -> tuple[Cargo, ...]:
+def with_homes(cargo: Iterable[TransferItem], survey: VolumeSurvey) -> tuple[TransferItem, ...]:
     """The cargo with its present nodes and its labels."""
     pairs = ((item, plans.cargo_of(survey, item.volume)) for item in cargo)
     return tuple(replace(item, home_id=now.home_id, home=now.home, labels=now.labels) for item, now in pairs)
 
 
 def with_targets(
-    request: CargoRequest, survey: Survey, named: Node | None, seen: Mapping[str, Sightings]
-) -> tuple[tuple[Cargo, ...], list[str]]:
+    request: StackVolumesRequest, survey: VolumeSurvey, named: Node | None, seen: Mapping[str, VolumePresence]
+) -> tuple[tuple[TransferItem, ...], list[str]]:
     """The cargo of a restore with the nodes that get it, and the refusals. Volumes that share a service share one."""
-    cargo = {item.volume: item for item in request.cargo}
+    cargo = {item.volume: item for item in request.items}
     refusals: list[str] = []
     data = survey.data
     for group in dict.fromkeys(tuple(sorted(together(survey, volume))) for volume in cargo):
@@ -84,7 +84,9 @@ def with_targets(
     return tuple(cargo.values()), refusals
 
 
-def _given_node(survey: Survey, group: Sequence[str], members: Sequence[Cargo], named: Node | None) -> Node | None:
+def _given_node(
+    survey: VolumeSurvey, group: Sequence[str], members: Sequence[TransferItem], named: Node | None
+) -> Node | None:
     """A node that is down may return with newer data, so only a user takes its volumes elsewhere."""
     for item in (item for item in members if item.target_id):
         if node := survey.data.node(item.target_id):
@@ -97,23 +99,27 @@ def _given_node(survey: Survey, group: Sequence[str], members: Sequence[Cargo], 
     return node
 
 
-def _free_node(survey: Survey, data: SwarmData, members: Sequence[Cargo], seen: Mapping[str, Sightings]) -> Node:
+def _free_node(
+    survey: VolumeSurvey, data: SwarmData, members: Sequence[TransferItem], seen: Mapping[str, VolumePresence]
+) -> Node:
     """The node that a deploy would choose. The preferred one comes first, unless another has one of the volumes."""
     unpinned = [item for item in members if not item.home_id]
     item = max(unpinned, key=lambda item: len(seen[item.volume].has), default=members[0])
-    sightings = seen[item.volume] if unpinned else Sightings()
+    presence = seen[item.volume] if unpinned else VolumePresence()
     _, sharers = linked(item.volume, survey.specs)
     new = Newcomer(item.volume, next((spec.stack.body for spec in sharers if spec.stack), {}), sharers, (), False)
-    found = first_node(new, data, sightings)
+    found = first_node(new, data, presence)
     if not isinstance(found, Node):
         raise RefusedError(f"{found.cause}. {plans.ADD_NODE}")
-    namesakes = (node for node in data.nodes if node.name == item.target and not sightings.has)
-    preferred = (first_node(replace(new, beside={node.id}), data, sightings) for node in namesakes)
+    namesakes = (node for node in data.nodes if node.name == item.target and not presence.has)
+    preferred = (first_node(replace(new, beside={node.id}), data, presence) for node in namesakes)
     return next((node for node in preferred if isinstance(node, Node)), found)
 
 
-def _target_refusals(request: CargoRequest, survey: Survey, group: Sequence[str], node: Node) -> Iterator[str]:
-    members = {item.volume for item in request.cargo}
+def _target_refusals(
+    request: StackVolumesRequest, survey: VolumeSurvey, group: Sequence[str], node: Node
+) -> Iterator[str]:
+    members = {item.volume for item in request.items}
     for volume in group:
         pin = survey.site(volume).pin
         if volume in members:
@@ -128,17 +134,17 @@ def _target_refusals(request: CargoRequest, survey: Survey, group: Sequence[str]
     if why := plans.closed_why(node):
         yield f"node {node.name} {why}"
     elif any(survey.site(volume).node != node for volume in members.intersection(group)):
-        yield from plans.misfits(survey, group, node)
+        yield from plans.placement_faults(survey, group, node)
 
 
 def with_space(
-    stored: StoredTransfer, spaces: Mapping[str, Space | Failure]
+    stored: StoredTransfer, spaces: Mapping[str, Space | JobFailure]
 ) -> tuple[StoredTransfer, dict[str, int], list[str]]:
     """Add the measures of a restore's volumes. Also returns the bytes that stay free, by node, and notes.
 
     A new volume needs no measure if another one shows its node's disk. Raises RefusedError if the data cannot fit.
     """
-    cargo = {item.volume: item for item in stored.cargo}
+    cargo = {item.volume: item for item in stored.items}
     free = {}
     notes = []
     refusals = []
@@ -147,10 +153,10 @@ def with_space(
             cargo[volume] = replace(cargo[volume], is_new=not space.exists, must_save=needs_saving(stored, space))
         else:
             cargo[volume] = replace(cargo[volume], must_save=not cargo[volume].is_new)
-    for id, name in dict(map(stored.target_of, stored.cargo)).items():
-        here = [item for item in stored.cargo if item.target_id == id]
+    for id, name in dict(map(stored.target_of, stored.items)).items():
+        here = [item for item in stored.items if item.target_id == id]
         outcomes = [spaces[item.volume] for item in here if item.volume in spaces]
-        if failure := next((outcome for outcome in outcomes if isinstance(outcome, Failure)), None):
+        if failure := next((outcome for outcome in outcomes if isinstance(outcome, JobFailure)), None):
             notes.append(f"skep has not checked the space on {name}: {failure.message}")
             continue
         found = [outcome for outcome in outcomes if isinstance(outcome, Space)]
@@ -163,7 +169,7 @@ def with_space(
     return replace(stored, cargo=tuple(cargo.values())), free, notes
 
 
-def _size(cargo: Iterable[Cargo]) -> int:
+def _size(cargo: Iterable[TransferItem]) -> int:
     return sum(item.size_bytes or 0 for item in cargo)
 
 
@@ -175,7 +181,7 @@ def transfer_id(stack: str, id: str) -> str:
     return f"{stack}-{id}"
 
 
-def new_transfer(request: CargoRequest, records: Mapping[str, TransferRecord], now_s: float) -> StoredTransfer:
+def new_transfer(request: StackVolumesRequest, records: Mapping[str, TransferRecord], now_s: float) -> StoredTransfer:
     """The request's cargo has its nodes. A backup leaves the dumps to its caller."""
     is_backup = request.kind is TransferKind.BACKUP
     cargo = tuple(
@@ -184,13 +190,13 @@ def new_transfer(request: CargoRequest, records: Mapping[str, TransferRecord], n
             was_partial=plans.was_partial(item, item.target_id, records[item.volume]),
             has_fallback=item.has_fallback and not records[item.volume].damage,
         )
-        for item in request.cargo
+        for item in request.items
         if not (is_backup and item.is_dump)
     )
     transfer = Transfer(
         transfer_id(request.stack, request.id),
         request.kind,
-        (cargo or request.cargo)[0].volume,
+        (cargo or request.items)[0].volume,
         request.cluster,
         request.repository,
         volumes=tuple(item.volume for item in cargo),
@@ -212,30 +218,34 @@ def new_transfer(request: CargoRequest, records: Mapping[str, TransferRecord], n
     )
 
 
-def _backup_steps(cargo: Sequence[Cargo]) -> tuple[Step, ...]:
+def _backup_steps(cargo: Sequence[TransferItem]) -> tuple[TransferStep, ...]:
     """The running volumes come last: they add nothing to the stop, and have every file that the others refer to."""
-    stopped = (Step.FIRST_BACKUP, Step.WAIT, Step.STOP, Step.BACKUP, Step.START)
+    stopped = (TransferStep.FIRST_BACKUP, TransferStep.WAIT, TransferStep.STOP, TransferStep.BACKUP, TransferStep.START)
     modes = {item.is_running for item in cargo}
-    return (*(stopped if False in modes else ()), *((Step.WAIT, Step.BACKUP) if True in modes else ()))
+    return (*(stopped if False in modes else ()), *((TransferStep.WAIT, TransferStep.BACKUP) if True in modes else ()))
 
 
-def _restore_steps(cargo: Sequence[Cargo], *, saves: bool) -> tuple[Step, ...]:
+def _restore_steps(cargo: Sequence[TransferItem], *, saves: bool) -> tuple[TransferStep, ...]:
     """A load in place runs beside the other copies, unless those overwrite data. The dump may turn out to be bad."""
     steps = steps_of(TransferKind.RESTORE, saves=saves)
     if not any(item.loads_in_place for item in cargo):
         return steps
-    fills = (Step.RESTORE, Step.LOAD) if all(item.is_new for item in cargo) else (Step.LOAD, Step.RESTORE)
-    place = steps.index(Step.RESTORE)
-    return (*steps[:place], Step.MARK, *fills, *steps[place + 1 :])
+    fills = (
+        (TransferStep.RESTORE, TransferStep.LOAD)
+        if all(item.is_new for item in cargo)
+        else (TransferStep.LOAD, TransferStep.RESTORE)
+    )
+    place = steps.index(TransferStep.RESTORE)
+    return (*steps[:place], TransferStep.MARK, *fills, *steps[place + 1 :])
 
 
 # --- The plan
 
 
-def release_refusals(stored: StoredTransfer, sight: Sight) -> Iterator[str]:
+def release_refusals(stored: StoredTransfer, observed: TransferObservation) -> Iterator[str]:
     """A start runs the newest spec, even one that Swarm has rolled back. A backup waits for the release instead."""
     stack = stored.transfer.stack
-    names = sorted(user.name for user in sight.users if user.is_releasing)
+    names = sorted(user.name for user in observed.users if user.is_releasing)
     if names and stored.transfer.kind is TransferKind.RESTORE:
         yield (
             f"the release of {listing(names)} has not succeeded, and the start after the restore would repeat it. "
@@ -249,7 +259,7 @@ def last_outage_s(stored: StoredTransfer, earlier: Iterable[StoredTransfer]) -> 
 
     def counts(other: StoredTransfer) -> bool:
         transfer = other.transfer
-        stopped = {item.volume for item in other.cargo if not item.is_running}
+        stopped = {item.volume for item in other.items if not item.is_running}
         is_complete = transfer.state is TransferState.SUCCEEDED or transfer.outage_s >= other.stop_s
         return transfer.kind is TransferKind.BACKUP and is_complete and stopped == {*guarded_volumes(stored)}
 
@@ -257,7 +267,7 @@ def last_outage_s(stored: StoredTransfer, earlier: Iterable[StoredTransfer]) -> 
     return max(((transfer.created_s, transfer.outage_s) for transfer in outages), default=(0.0, 0.0))[1]
 
 
-def stop_notes(cargo: Sequence[Cargo], stop_s: float, services: int, last_s: float) -> Iterator[str]:
+def stop_notes(cargo: Sequence[TransferItem], stop_s: float, services: int, last_s: float) -> Iterator[str]:
     """Estimate the stop of a backup. Nodes read their volumes at the same time."""
     stopped = [item for item in cargo if not item.is_running]
     if not last_s and (unknown := [item.volume for item in stopped if item.size_bytes is None]):
@@ -274,18 +284,20 @@ def stop_notes(cargo: Sequence[Cargo], stop_s: float, services: int, last_s: flo
         )
 
 
-def plan_view(stored: StoredTransfer, sight: Sight, notes: Sequence[str]) -> TransferPlanView:
+def plan_view(stored: StoredTransfer, observed: TransferObservation, notes: Sequence[str]) -> TransferPlanView:
     """The plan of the transfer, which its caller completes with the steps for dumps."""
-    ended = (f"{name} has ended, and runs again only after a deploy of its stack" for name in given_up(stored, sight))
-    view = plans.plan_view(stored, sight, [*ended, *notes])
-    order = in_start_order(view.stops, sight.dependants)
+    ended = (
+        f"{name} has ended, and runs again only after a deploy of its stack" for name in given_up(stored, observed)
+    )
+    view = plans.plan_view(stored, observed, [*ended, *notes])
+    order = in_start_order(view.stops, observed.dependants)
     lines = _backup_lines if stored.transfer.kind is TransferKind.BACKUP else _restore_lines
     return replace(view, steps=tuple(lines(stored, order)))
 
 
 def _backup_lines(stored: StoredTransfer, order: Sequence[str]) -> Iterator[str]:
     def copies(*, is_running: bool, when: str) -> Iterator[str]:
-        for item in (item for item in stored.cargo if item.is_running == is_running):
+        for item in (item for item in stored.items if item.is_running == is_running):
             yield f"copy volume {item.volume} from {item.home} to repository {stored.transfer.repository}{when}"
 
     yield from copies(is_running=False, when=" before the stop" if order else "")
@@ -297,15 +309,15 @@ def _backup_lines(stored: StoredTransfer, order: Sequence[str]) -> Iterator[str]
 
 
 def _restore_lines(stored: StoredTransfer, order: Sequence[str]) -> Iterator[str]:
-    filled = [item for item in stored.cargo if item.must_save and is_worth_saving(stored, item)]
+    filled = [item for item in stored.items if item.must_save and is_worth_saving(stored, item)]
     yield from (f"check that the snapshot of {item.volume} can be read" for item in filled if not item.is_dump)
     yield from [f"stop {', '.join(reversed(order))}"] if order else ()
-    for item in filled if Step.SAVE in stored.steps else ():
+    for item in filled if TransferStep.SAVE in stored.steps else ():
         yield f"save the present data of {item.volume} on {item.target}, and read it back"
-    for item in stored.cargo:
+    for item in stored.items:
         of_dump = "load the dump" if item.is_new else "copy the loaded files"
         action = of_dump if item.is_dump else f"restore snapshot {item.snapshot[:ID_SHOWN]}"
         yield f"{action} into volume {item.volume} on {item.target}"
-    for item in (item for item in stored.cargo if item.home_id != item.target_id):
+    for item in (item for item in stored.items if item.home_id != item.target_id):
         yield f"pin volume {item.volume} to node {item.target}"
     yield from [f"start {', '.join(order)}"] if order else ()

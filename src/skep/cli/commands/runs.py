@@ -8,7 +8,7 @@ from typing import Any
 from skep.cli.api_requests import path_of, quoted
 from skep.cli.client import Client
 from skep.cli.commands.workload_logs import print_logs
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.output import Table, emit, flush, moment, plain, show_whole
 from skep.cli.polling import poll
 from skep.cli.schedule_tables import jobs
@@ -46,7 +46,9 @@ def run(client: Client, name: str, command: Sequence[str], detach: bool, wait: b
       skep run --detach --why "new index" shop_web -- app reindex
     """
     if not command:
-        raise Failure(f"name a command, as in `skep run {name} -- app migrate`. For its own, use `skep job run {name}`")
+        raise CommandError(
+            f"name a command, as in `skep run {name} -- app migrate`. For its own, use `skep job run {name}`"
+        )
     check_detach(detach, wait)
     started = _start(client, name, command, form, waits=not detach, **options)
     if started is None:
@@ -58,7 +60,7 @@ def run(client: Client, name: str, command: Sequence[str], detach: bool, wait: b
         _until(client, client.post(f"{_path(started)}/cancel", {"why": "interrupted"}), _has_ended)
         raise
     if ended["exitCode"] is None:
-        raise Failure(_outcome(ended))
+        raise CommandError(_outcome(ended))
     return int(ended["exitCode"])
 
 
@@ -81,7 +83,7 @@ def job_run(client: Client, name: str, wait: bool, form: str, **options: Any) ->
         _notify(f"run {started['name']} continues. To stop it, run `skep job cancel {started['workload']}`")
         raise
     if ended["state"] != "succeeded":
-        raise Failure(_outcome(ended))
+        raise CommandError(_outcome(ended))
     _notify(_outcome(ended))
 
 
@@ -104,7 +106,7 @@ def _start(
         emit(plan, form, lambda: _plan_lines(plan))
         flush()
         if plan["refusal"]:
-            raise Failure(plan["refusal"])
+            raise CommandError(plan["refusal"])
         return None
     started: View = client.post(_runs_path(name), body)
     if not waits:
@@ -140,7 +142,7 @@ def _follow(client: Client, run: View, form: str) -> View:
     if form == "table" and run["startedSeconds"]:
         try:
             print_logs(client, f"{_path(run)}/logs", run["name"], True, (0, None), None, False, True, "text")
-        except Failure as error:
+        except CommandError as error:
             _notify(f"output may be missing: {error}")
     run = _until(client, run, _has_ended)
     emit(run, form, list)
@@ -149,7 +151,7 @@ def _follow(client: Client, run: View, form: str) -> View:
 
 
 def wait_for_runs(client: Client, workload: str, deadline_s: float) -> None:
-    """Return once the workload has no active run. Raises Failure at the deadline, which is monotonic."""
+    """Return once the workload has no active run. Raises CommandError at the deadline, which is monotonic."""
     told = ""
     path = _runs_path(workload)
     advice = f"See `skep job history {workload}`"
@@ -158,7 +160,7 @@ def wait_for_runs(client: Client, workload: str, deadline_s: float) -> None:
             return
         if active[0] != told:
             _notify(f"waiting for run {(told := active[0])}")
-    raise Failure(f"run {told} has not ended. To end it, run `skep job cancel {workload} {told}`")
+    raise CommandError(f"run {told} has not ended. To end it, run `skep job cancel {workload} {told}`")
 
 
 def _has_ended(run: View) -> bool:
@@ -183,8 +185,8 @@ def _until(client: Client, run: View, is_reached: Callable[[View], bool]) -> Vie
             if run["message"] not in ("", told) and time.monotonic() - began_s > POLL_MAX_S:
                 _notify(f"run {run['name']} waits: {(told := run['message'])}")
             run = next(polls)
-    except Refusal as error:  # not found
-        raise Failure(f"run {run['name']} is no longer kept. For its outcome, see `skep events`") from error
+    except ServerRefusalError as error:  # not found
+        raise CommandError(f"run {run['name']} is no longer kept. For its outcome, see `skep events`") from error
     return run
 
 
@@ -225,7 +227,9 @@ def cancel(client: Client, name: str, run_name: str, why: str, form: str) -> Non
     """
     active = [] if run_name else [one["name"] for one in client.get(_runs_path(name)) if one["state"] in ACTIVE]
     if not run_name and len(active) != 1:
-        raise Failure(f"name one of the active runs: {', '.join(active)}" if active else f"{name} has no active run")
+        raise CommandError(
+            f"name one of the active runs: {', '.join(active)}" if active else f"{name} has no active run"
+        )
     path = f"{_runs_path(name)}/{quoted(run_name or active[0])}/cancel"
     ended = _until(client, client.post(path, {"why": why}), _has_ended)
     emit(ended, form, lambda: [plain(_outcome(ended))])
@@ -279,13 +283,13 @@ def logs(client: Client, name: str, run_name: str, failed: bool, **options: Any)
       skep job logs shop_report shop_report-20260102-023000
     """
     if failed and run_name:
-        raise Failure("--failed and a RUN cannot be combined")
+        raise CommandError("--failed and a RUN cannot be combined")
     if run_name:
         found = client.get(f"{_runs_path(name)}/{quoted(run_name)}")
     else:
         found = _newest(client.get(_runs_path(name)), name, failed=failed, follow=options["follow"])
     if _has_ended(found) and not found["startedSeconds"]:
-        raise Failure(f"there is no output, because {_outcome(found)}")
+        raise CommandError(f"there is no output, because {_outcome(found)}")
     return print_logs(client, f"{_path(found)}/logs", found["name"], **options)
 
 
@@ -296,7 +300,7 @@ def _newest(runs: Sequence[View], name: str, *, failed: bool, follow: bool) -> V
     else:
         found = [one for one in runs if one["startedSeconds"] or (follow and not _has_ended(one))] or list(runs)
     if not found:
-        raise Failure(f"{name} has no {'failed run' if failed else 'runs'}")
+        raise CommandError(f"{name} has no {'failed run' if failed else 'runs'}")
     return found[0]
 
 

@@ -6,7 +6,7 @@ from typing import Any
 from skep.cli import volume_tables
 from skep.cli.api_requests import quoted, stack_path
 from skep.cli.client import Client
-from skep.cli.errors import Failure, Refusal
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.output import emit, flush, moment, plain, show_whole
 from skep.cli.polling import reject_stale
 from skep.cli.transfer_requests import ASK_S, TransferRequests
@@ -88,10 +88,10 @@ def wait(client: Client, name: str, awaited: str, timeout_s: float, form: str) -
     transfer_id = _newest_id(client, name, awaited) if awaited in {"backup", "restore", "drill"} else awaited
     try:
         _Requests(client, name, form).wait(transfer_id, timeout_s)
-    except Refusal as error:
+    except ServerRefusalError as error:
         if error.status != 404:
             raise
-        raise Failure(f"{error}\nTo wait for a deploy, run `skep wait stack/{name}`.") from error
+        raise CommandError(f"{error}\nTo wait for a deploy, run `skep wait stack/{name}`.") from error
 
 
 def _newest_id(client: Client, name: str, kind: str) -> str:
@@ -99,10 +99,10 @@ def _newest_id(client: Client, name: str, kind: str) -> str:
     client.on_stale = reject_stale
     found = [one for one in client.get(stack_path(name, "backups?stored=true"))["transfers"] if one["kind"] == kind]
     if not found:
-        raise Failure(f"stack {name} has no running or recent {kind}: see `skep stack backups {name}`")
+        raise CommandError(f"stack {name} has no running or recent {kind}: see `skep stack backups {name}`")
     newest = next((one for one in found if one["state"] == "running"), found[0])
     if newest["state"] != "running":
-        Failure(f"note: no {kind} is running. The last one is from {moment(newest['createdSeconds'])}").show()
+        CommandError(f"note: no {kind} is running. The last one is from {moment(newest['createdSeconds'])}").show()
     return str(newest["id"])
 
 
@@ -133,7 +133,7 @@ def backups(client: Client, name: str, repository: str, form: str) -> None:
     emit(found, form, lambda: [*_backups_lines(found)])
     if found["errors"]:
         flush()
-        raise Failure("\n".join(map(plain, found["errors"])))
+        raise CommandError("\n".join(map(plain, found["errors"])))
 
 
 def _backups_lines(found: View) -> Iterator[str]:

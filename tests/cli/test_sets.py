@@ -9,7 +9,7 @@ import pytest
 
 from skep.cli.completion import offered
 from skep.model.errors import NotFoundError
-from skep.model.stack_transfers import Proof, SetView, StackBackupsView, StackPartView, StackTransfer, StackTransferKind
+from skep.model.sets import Proof, SetView, StackBackupsView, StackPartView, StackTransfer, StackTransferKind
 from skep.model.transfers import TransferState
 from skep.model.volume_views import StackBackupSummary, VolumeListView
 from tests.api.front_double import FrontDouble

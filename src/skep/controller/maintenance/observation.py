@@ -15,13 +15,13 @@ from skep.controller.node_facts.mounts import likely
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.operations.node_engines import NodeEngines
 from skep.controller.operations.nodes import LIST_S
+from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.transfers import TransferRecords
 from skep.controller.urls import Urls
 from skep.controller.workloads.swarm.group_readiness import Readiness
 from skep.model.engine import ALIVE, LIVE, Node
 from skep.model.errors import RefusedError, SkepError, StaleTermError, UnavailableError, shortened
-from skep.model.maintenance import PortReply, Step, StoredRound
+from skep.model.maintenance import PortReply, RoundStep, StoredRound
 from skep.model.nodes import address_of, serves
 from skep.model.plan import ActionKind
 from skep.model.service_drain import is_updating
@@ -29,7 +29,7 @@ from skep.model.spec import Kind
 from skep.node_drain import NodeDrain
 from skep.planner.backups.reports import subject_of
 from skep.planner.explain.object_problems import listing
-from skep.planner.maintenance.steps import Facts, command_id, needs_urls, ports_to_try
+from skep.planner.maintenance.steps import RoundFacts, command_id, needs_urls, ports_to_try
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, Engines, HostControl
 from skep.system.logs import log
@@ -93,9 +93,9 @@ def error_text(error: SkepError | TimeoutError) -> str:
     return shortened(str(error) or "no response", MESSAGE_MAX)
 
 
-async def observe(parts: MaintenanceParts, stored: StoredRound) -> Facts:
+async def observe(parts: MaintenanceParts, stored: StoredRound) -> RoundFacts:
     """The host may respond while the managers do not, and the reverse. The Swarm comes later, so it is fresh."""
-    facts = Facts(0.0)
+    facts = RoundFacts(0.0)
     for read in (_of_host, _of_swarm, _of_ports, _of_urls):
         try:
             async with asyncio.timeout(HOST_S):
@@ -107,23 +107,25 @@ async def observe(parts: MaintenanceParts, stored: StoredRound) -> Facts:
     return replace(facts, now_s=parts.clock.wall_s())
 
 
-async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -> Facts:
+async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: RoundFacts) -> RoundFacts:
     round = stored.round
     visit = stored.visit
     match round.step:
-        case Step.DRAIN if not visit.endpoint:
+        case RoundStep.DRAIN if not visit.endpoint:
             node = (await parts.swarm(round.cluster, only_nodes=True)).node(round.node_id)
             endpoint = await parts.node_engines.login_of(round.cluster, node) if node else ""
             boot = await parts.hosts.boot(endpoint) if endpoint else None
-            await parts.queue.mounts.look(round.cluster, node_id=round.node_id, wanted=likely)  # for `Facts.predict`
+            await parts.queue.mounts.look(
+                round.cluster, node_id=round.node_id, wanted=likely
+            )  # for `RoundFacts.predict`
             return replace(facts, endpoint=endpoint, boot=boot)
-        case Step.RUN | Step.ACTIVATE if _needs_command(stored):
+        case RoundStep.RUN | RoundStep.ACTIVATE if _needs_command(stored):
             return replace(facts, command=await parts.hosts.command(visit.endpoint, command_id(round, visit.attempt)))
-        case Step.REBOOT:
+        case RoundStep.REBOOT:
             return replace(facts, boot=await parts.hosts.boot(visit.endpoint))
-        case Step.RETURN:
+        case RoundStep.RETURN:
             return replace(facts, engine=await parts.engines.engine(visit.endpoint).info())
-        case Step.TEST if not (round.cancelled_by or visit.is_forced):
+        case RoundStep.TEST if not (round.cancelled_by or visit.is_forced):
             fault = await parts.node_facts.forwarding_fault(round.cluster, round.node_id)
             return replace(facts, network=fault or await parts.node_facts.overlay_of(round.cluster, round.node_id))
     return facts
@@ -132,33 +134,33 @@ async def _of_host(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -
 def _needs_command(stored: StoredRound) -> bool:
     round = stored.round
     visit = stored.visit
-    if round.step is Step.RUN:
+    if round.step is RoundStep.RUN:
         return bool(round.work.run) and not visit.has_run
     return visit.awaits_command and not round.cancelled_by
 
 
-async def _of_swarm(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -> Facts:
+async def _of_swarm(parts: MaintenanceParts, stored: StoredRound, facts: RoundFacts) -> RoundFacts:
     round = stored.round
     cluster = stored.round.cluster
-    only_nodes = round.step in (Step.RUN, Step.REBOOT, Step.RETURN, Step.ACTIVATE, Step.TEST)
+    only_nodes = round.step in (RoundStep.RUN, RoundStep.REBOOT, RoundStep.RETURN, RoundStep.ACTIVATE, RoundStep.TEST)
     swarm = await parts.swarm(cluster, only_nodes=only_nodes)
     node = swarm.node(stored.move.source_id if stored.move else round.node_id)
-    if round.step in (Step.CHECK, Step.DRAIN, Step.SPREAD):
+    if round.step in (RoundStep.CHECK, RoundStep.DRAIN, RoundStep.SPREAD):
         busy = parts.transfers.busy_nodes(cluster).items()
         transfers = {id: subject_of(one) for id, one in busy}
         if parts.holds.is_starting_backup(cluster):
             transfers = {other.id: "a backup that is starting" for other in swarm.nodes} | transfers
         facts = replace(facts, transfers=transfers, predict=await parts.queue.predictor(cluster))
-    if node and round.step in (Step.DRAIN, Step.RUN, Step.REBOOT):
+    if node and round.step in (RoundStep.DRAIN, RoundStep.RUN, RoundStep.REBOOT):
         tasks = await parts.steps(cluster).tasks_on(node)
         count = sum(task.state in ALIVE for task in tasks)
         facts = replace(facts, tasks_here=count, trouble=parts.queue.detail(cluster, node))
-    if node and round.step is Step.MOVE:
+    if node and round.step is RoundStep.MOVE:
         facts = replace(facts, trouble=await parts.steps(cluster).moves.failure(node))
     return replace(facts, swarm=swarm)
 
 
-async def _of_ports(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -> Facts:
+async def _of_ports(parts: MaintenanceParts, stored: StoredRound, facts: RoundFacts) -> RoundFacts:
     if facts.swarm is None:
         return facts
     wanted = ports_to_try(stored, facts.swarm)
@@ -172,7 +174,7 @@ async def _of_ports(parts: MaintenanceParts, stored: StoredRound, facts: Facts) 
     return replace(facts, ports=tried)
 
 
-async def _of_urls(parts: MaintenanceParts, stored: StoredRound, facts: Facts) -> Facts:
+async def _of_urls(parts: MaintenanceParts, stored: StoredRound, facts: RoundFacts) -> RoundFacts:
     is_needed = facts.swarm and needs_urls(stored, facts.swarm)
     return replace(facts, urls=await parts.urls.probe_cluster(stored.round.cluster)) if is_needed else facts
 
@@ -192,7 +194,7 @@ async def _try_ports(
     return await parts.hosts.try_ports("", address_of(node), ports)
 
 
-async def with_rivals(parts: MaintenanceParts, scope: DrainScope, facts: Facts) -> Facts:
+async def with_rivals(parts: MaintenanceParts, scope: DrainScope, facts: RoundFacts) -> RoundFacts:
     """Add what else has its turn in the Swarm. The caller keeps the groups from planning until it has decided."""
     observations = parts.observations
     groups = await parts.catalog.list(Kind.GROUP)

@@ -90,7 +90,7 @@ class TransferCancelBody(Body):
     why: Why = ""
 
 
-def transfers_router(transfers: Transfers) -> APIRouter:
+def backups_router(transfers: Transfers) -> APIRouter:
     """The routes below /v1/volumes/{name}."""
     router = APIRouter(tags=["volumes"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
     one = answer(Transfer)

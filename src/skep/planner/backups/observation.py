@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from skep.model.transfers import Dependant, Step, StoredTransfer, TransferKind
+from skep.model.transfers import Dependant, StoredTransfer, TransferKind, TransferStep
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +36,7 @@ class User:
 
 
 @dataclass(frozen=True, slots=True)
-class Sight:
+class TransferObservation:
     """The cluster as it concerns one transfer.
 
     marks: the tasks or containers that the users have had on the transfer's nodes.
@@ -56,38 +56,38 @@ class Sight:
     labels: Mapping[str, str] = field(default_factory=dict)
     strays: Mapping[str, str] = field(default_factory=dict)
     loose: Sequence[str] = ()
-    misfit: str = ""
+    placement_fault: str = ""
     dependants: tuple[Dependant, ...] = ()
     is_blank: bool = False
 
 
 def watched_nodes(stored: StoredTransfer) -> dict[str, str]:
     """The names of the nodes on which the transfer reads or writes, by ID."""
-    sources = () if stored.transfer.kind is TransferKind.RESTORE else stored.cargo
-    nodes = (*((cargo.home_id, cargo.home) for cargo in sources), *map(stored.target_of, stored.cargo))
+    sources = () if stored.transfer.kind is TransferKind.RESTORE else stored.items
+    nodes = (*((cargo.home_id, cargo.home) for cargo in sources), *map(stored.target_of, stored.items))
     return {id: name for id, name in nodes if id}
 
 
 def will_start(stored: StoredTransfer) -> bool:
     """Whether the transfer will stop its services, or has yet to see them start again."""
-    return Step.START in (stored.transfer.step, *stored.steps)
+    return TransferStep.START in (stored.transfer.step, *stored.steps)
 
 
-def given_up(stored: StoredTransfer, sight: Sight) -> list[str]:
+def given_up(stored: StoredTransfer, observed: TransferObservation) -> list[str]:
     """The services that the restore of a stack leaves as they are, like a worker that has ended with its database."""
     is_restore = stored.transfer.stack and stored.transfer.kind is TransferKind.RESTORE
-    return sorted(user.name for user in sight.users if is_restore and user.is_wanted and user.has_given_up)
+    return sorted(user.name for user in observed.users if is_restore and user.is_wanted and user.has_given_up)
 
 
-def stopped_services(stored: StoredTransfer, sight: Sight) -> tuple[str, ...]:
+def stopped_services(stored: StoredTransfer, observed: TransferObservation) -> tuple[str, ...]:
     """The services that the transfer would stop now, and must then see running again."""
-    wanted = (user for user in sight.users if Step.STOP in stored.steps and user.is_wanted)
+    wanted = (user for user in observed.users if TransferStep.STOP in stored.steps and user.is_wanted)
     names = {user.name for user in wanted if user.is_up or stored.transfer.kind is not TransferKind.BACKUP}
-    return tuple(sorted(names.difference(given_up(stored, sight))))
+    return tuple(sorted(names.difference(given_up(stored, observed))))
 
 
 def guarded_volumes(stored: StoredTransfer) -> tuple[str, ...]:
     """The volumes whose users matter now. The backup of a stack copies the stopped ones first, and then the others."""
     if not (stored.transfer.stack and stored.transfer.kind is TransferKind.BACKUP):
         return stored.transfer.volumes
-    return tuple(cargo.volume for cargo in stored.cargo if cargo.is_running != will_start(stored))
+    return tuple(cargo.volume for cargo in stored.items if cargo.is_running != will_start(stored))

@@ -7,15 +7,15 @@ from dataclasses import dataclass, replace
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.model.backup_policy import full_name
-from skep.model.transfers import Reservation, Step, StoredTransfer, StoredTransfers, Transfer, TransferRecord
+from skep.model.transfers import Reservation, StoredTransfer, StoredTransfers, Transfer, TransferRecord, TransferStep
 from skep.store.documents import TRANSFERS_PATH
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class TransferProgress:
     """How far a step has come. It is not stored."""
 
-    step: Step
+    step: TransferStep
     message: str
     bytes_done: int = 0
     bytes_total: int = 0
@@ -29,7 +29,7 @@ class TransferRecords:
         self._lock = asyncio.Lock()
         self._documents = Documents(store, TRANSFERS_PATH, StoredTransfers)
         self._open: dict[str, StoredTransfers] = {}
-        self._progress: dict[tuple[str, str, str], Progress] = {}
+        self._progress: dict[tuple[str, str, str], TransferProgress] = {}
         self.listeners: list[Callable[[str, str], None]] = []
         self.load = self._documents.load
         self._documents.listeners.append(self._note)
@@ -78,7 +78,7 @@ class TransferRecords:
 
         return (await self.change(transfer.cluster, transfer.volume, changed)).named(transfer.id)
 
-    def show(self, transfer: Transfer, progress: Progress | None) -> None:
+    def show(self, transfer: Transfer, progress: TransferProgress | None) -> None:
         key = (transfer.cluster, transfer.volume, transfer.id)
         before = self._progress.pop(key, None)
         if progress:
@@ -150,7 +150,7 @@ class TransferRecords:
         """The needs of all active transfers, and the reservations of all stacks but this one."""
         for stored in self.unfinished():
             if (transfer := stored.transfer).is_active:
-                nodes = tuple(id for cargo in stored.cargo for id in (cargo.home_id, stored.target_of(cargo)[0]) if id)
+                nodes = tuple(id for cargo in stored.items for id in (cargo.home_id, stored.target_of(cargo)[0]) if id)
                 needs = Reservation(transfer.cluster, transfer.stack, transfer.kind, transfer.volumes, nodes)
                 yield replace(needs, repository=transfer.repository, volume=transfer.volume)
         yield from (reservation for reservation in self.reservations() if reservation.stack != but_stack)
@@ -168,5 +168,5 @@ class TransferRecords:
     def target_id(self, cluster: str, volume: str) -> str:
         """The node to which an active transfer copies the volume, or ""."""
         active = (stored for each in self.open(cluster) for stored in each.transfers if stored.transfer.is_active)
-        targets = (stored.target_of(cargo) for stored in active for cargo in stored.cargo if cargo.volume == volume)
+        targets = (stored.target_of(cargo) for stored in active for cargo in stored.items if cargo.volume == volume)
         return next((id for id, _ in targets), "")

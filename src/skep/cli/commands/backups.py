@@ -6,7 +6,7 @@ from typing import Any
 from skep.cli import volume_tables
 from skep.cli.api_requests import quoted, volume_path
 from skep.cli.client import Client
-from skep.cli.errors import Failure
+from skep.cli.errors import CommandError
 from skep.cli.output import emit, flush, moment, plain, show_whole
 from skep.cli.transfer_requests import ASK_S, TransferRequests
 from skep.cli.volume_tables import View, removal_command, short_id
@@ -118,7 +118,7 @@ def history(client: Client, name: str, cluster: str, repository: str, form: str)
     emit(found, form, lambda: _history_lines(found))
     if found["errors"]:
         flush()
-        raise Failure("\n".join(map(plain, found["errors"])))
+        raise CommandError("\n".join(map(plain, found["errors"])))
 
 
 def _history_lines(found: View) -> list[str]:

@@ -14,7 +14,7 @@ from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
 
 
-class CheckupFeature(Feature):
+class DoctorFeature(Feature):
     """Both work on request, and by themselves if the settings say so."""
 
     def __init__(self, core: Core, backups: BackupFeature) -> None:

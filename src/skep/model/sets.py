@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Literal
 
-from skep.model.transfers import Cargo, CargoRequest, TransferState
+from skep.model.transfers import StackVolumesRequest, TransferItem, TransferState
 
 
 class StackTransferKind(StrEnum):
@@ -264,7 +264,7 @@ class StoredStackTransfer:
     """A stack transfer with the state of its steps. Only `transfer` stays after the clean-up.
 
     owner: names its jobs, its scratch volumes and the transfer of its `volumes`. Unlike its ID, it never comes again.
-    volumes: has a cargo for each of the transfer's parts, in their order.
+    volumes: has an item for each of the transfer's parts, in their order.
     volume_bytes: in a backup, the sizes of the volumes whose dumps it takes.
     basis: identifies the state of the stack for which a backup was planned.
     revision, images: those that ran at the wall time `begun_s`.
@@ -274,7 +274,7 @@ class StoredStackTransfer:
     transfer: StackTransfer
     owner: str = ""
     request: StackTransferRequest | None = None
-    volumes: CargoRequest | None = None
+    volumes: StackVolumesRequest | None = None
     steps: tuple[StoredStep, ...] = ()
     volume_bytes: tuple[tuple[str, int], ...] = ()
     basis: str = ""
@@ -296,9 +296,9 @@ class StoredStackTransfer:
         return [step for step in self.steps if step.is_running]
 
     @property
-    def cargo(self) -> dict[str, Cargo]:
-        """By volume."""
-        return {cargo.volume: cargo for cargo in self.volumes.cargo} if self.volumes else {}
+    def items_by_volume(self) -> dict[str, TransferItem]:
+        """The volumes that it saves or fills, by name."""
+        return {item.volume: item for item in self.volumes.items} if self.volumes else {}
 
     def has_begun(self, *kinds: StackStep) -> bool:
         """Whether something may have been done for a step of these kinds."""

@@ -15,7 +15,7 @@ from skep.model.state import ConditionType
 from skep.model.urls import UrlState
 from skep.model.views import KeyView
 from skep.planner.explain.messages import STOPPED
-from skep.planner.source.progress import Standing, Standings
+from skep.planner.source.progress import StackState, StackStates
 from skep.planner.stacks.deploy import ServiceState
 from skep.store.documents import SpecDocument
 
@@ -37,17 +37,17 @@ class StackObserver:
     status: Status
     urls: Urls
 
-    async def observe(self, awaited: Collection[str] = ()) -> Standings:
+    async def observe(self, awaited: Collection[str] = ()) -> StackStates:
         """The `awaited` stacks are reconciled first."""
         await self.deliveries.observations.refresh(*(Key(Kind.STACK, name) for name in awaited))
         documents = await self.deliveries.catalog.list(Kind.STACK)
         views = await self.status.views_of(documents)
         return {view.name: await self._observe(document, view) for document, view in zip(documents, views, strict=True)}
 
-    async def _observe(self, document: SpecDocument, view: KeyView) -> Standing:
+    async def _observe(self, document: SpecDocument, view: KeyView) -> StackState:
         if document.removed:
             holds = (found.message for found in view.conditions if found.type is ConditionType.WAITING)
-            return Standing(document.uid, failure="; ".join((*holds, *view.doing)))
+            return StackState(document.uid, failure="; ".join((*holds, *view.doing)))
         delivery = self.deliveries.view(document)
         standing = _with_rollout(_from_history(document, delivery), document, view)
         if standing.is_rolled_out and delivery and not (delivery.confirmed or delivery.replaced):
@@ -65,12 +65,12 @@ class StackObserver:
         )
 
 
-def _from_history(document: SpecDocument, delivery: DeliveryView | None) -> Standing:
+def _from_history(document: SpecDocument, delivery: DeliveryView | None) -> StackState:
     """A retry repeats the present contents, so the revision that has brought them tells who chose them."""
     history = since_deletion(document)
     versions = [version_of(revision.spec) for revision in history]
     delivered = document.delivery.contents[:_DIGITS] if document.delivery else ""
-    standing = Standing(document.uid, document.generation, delivery, versions, delivered)
+    standing = StackState(document.uid, document.generation, delivery, versions, delivered)
     if not history:
         return standing
     index = len([*takewhile(lambda version: version == versions[0], versions)]) - 1
@@ -82,7 +82,7 @@ def _from_history(document: SpecDocument, delivery: DeliveryView | None) -> Stan
     return replace(standing, undone=history[index].why) if is_undone else standing
 
 
-def _with_rollout(standing: Standing, document: SpecDocument, view: KeyView) -> Standing:
+def _with_rollout(standing: StackState, document: SpecDocument, view: KeyView) -> StackState:
     conditions = view.conditions if view.observed_generation >= view.generation else ()
     reasons = {condition.reason for condition in conditions}
     failures = [found.message for found in conditions if found.type is ConditionType.PROGRESSING and not found.status]

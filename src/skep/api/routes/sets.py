@@ -9,13 +9,13 @@ from pydantic import Field
 from skep.api.bodies import StrictRoute, Why
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import may_change, until_stop, who
+from skep.api.routes.backups import TIME_S_MAX, transfer_id
 from skep.api.routes.events import WAIT_S_MAX
-from skep.api.routes.transfers import TIME_S_MAX, transfer_id
 from skep.api.routes.volumes import Name
 from skep.api.schemas import Body, answer
 from skep.controller.sets.transfers import StackTransfers
 from skep.model.errors import Fault, InvalidError
-from skep.model.stack_transfers import (
+from skep.model.sets import (
     StackBackupsView,
     StackTransfer,
     StackTransferKind,
@@ -75,7 +75,7 @@ class StackCancelBody(Body):
     why: Why = ""
 
 
-def stack_transfers_router(transfers: StackTransfers) -> APIRouter:
+def sets_router(transfers: StackTransfers) -> APIRouter:
     """Routes below /v1/stacks/{name}."""
     router = APIRouter(tags=["stacks"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
     single = answer(StackTransfer)

@@ -12,7 +12,7 @@ from skep.planner.volumes.sites import SwarmData
 
 
 @dataclass(frozen=True, slots=True)
-class StackSight:
+class StackObservation:
     """`data` has the tasks of the services that mount its members.
 
     revision: the newest generation that has reached a workload. It `is_deploying` until it succeeds or fails.

@@ -8,26 +8,26 @@ from dataclasses import replace
 from skep.controller.backups.places import Places
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.model.errors import RefusedError
-from skep.model.restic import Failure, Space
+from skep.model.restic import JobFailure, Space
 from skep.model.transfers import (
-    Cargo,
-    CargoPlan,
-    CargoRequest,
     Reservation,
+    StackVolumesPlan,
+    StackVolumesRequest,
     StoredTransfer,
     StoredTransfers,
+    TransferItem,
     TransferKind,
     TransferRecord,
     TransferState,
 )
-from skep.planner.backups import plans, stack_cargo, steps
+from skep.planner.backups import plans, stack_volumes, steps
+from skep.planner.backups.observation import stopped_services
 from skep.planner.backups.records import with_transfer
 from skep.planner.backups.reports import subject_of
-from skep.planner.backups.sight import stopped_services
 from skep.ports import Clock
 
 
-class StackCargo:
+class StackVolumes:
     """The transfer is stored with its first volume, and found by its cluster, stack and ID."""
 
     def __init__(self, places: Places, jobs: ResticJobs, clock: Clock) -> None:
@@ -38,67 +38,67 @@ class StackCargo:
 
     # --- Plans
 
-    async def plan(self, request: CargoRequest) -> CargoPlan:
+    async def plan(self, request: StackVolumesRequest) -> StackVolumesPlan:
         """Choose the nodes, and measure. Raises RefusedError with a line for each refusal.
 
         A backup leaves out volumes that never had data.
         """
-        self._require_idle(request.cluster, (item.volume for item in request.cargo), request.stack)
+        self._require_idle(request.cluster, (item.volume for item in request.items), request.stack)
         request, notes = await self._routed(request)
         records = self._records_of(request)
-        stored = stack_cargo.new_transfer(request, records, self._clock.wall_s())
-        sight = await self._places.sight(stored)
-        refusals = [*plans.refusals(stored, sight, records, self._jobs.repositories[request.repository])]
-        refusals += stack_cargo.release_refusals(stored, sight)
+        stored = stack_volumes.new_transfer(request, records, self._clock.wall_s())
+        observed = await self._places.observe(stored)
+        refusals = [*plans.refusals(stored, observed, records, self._jobs.repositories[request.repository])]
+        refusals += stack_volumes.release_refusals(stored, observed)
         if fault := await self._jobs.access_fault(request.cluster, request.repository):
             refusals.append(fault)
         if refusals:
             raise RefusedError("\n".join(refusals))
-        stored, of_mounts = await self._places.stops.plan(stored, sight)
+        stored, of_mounts = await self._places.stops.plan(stored, observed)
         if request.kind is TransferKind.BACKUP:
-            notes += await self._estimate(stored, len(stopped_services(stored, sight)))
-            return CargoPlan(stack_cargo.plan_view(stored, sight, [*notes, *of_mounts]), request.cargo, {})
-        present = [item for item in stored.cargo if not item.is_new]
-        of_disks = {item.target_id: item for item in (*stored.cargo, *present)}.values()
+            notes += await self._estimate(stored, len(stopped_services(stored, observed)))
+            return StackVolumesPlan(stack_volumes.plan_view(stored, observed, [*notes, *of_mounts]), request.items, {})
+        present = [item for item in stored.items if not item.is_new]
+        of_disks = {item.target_id: item for item in (*stored.items, *present)}.values()
         spaces = await self._measure(request.cluster, [*dict.fromkeys((*present, *of_disks))])
-        stored, free, notes = stack_cargo.with_space(stored, spaces)
-        return CargoPlan(stack_cargo.plan_view(stored, sight, [*of_mounts, *notes]), stored.cargo, free)
+        stored, free, notes = stack_volumes.with_space(stored, spaces)
+        return StackVolumesPlan(stack_volumes.plan_view(stored, observed, [*of_mounts, *notes]), stored.items, free)
 
-    async def _routed(self, request: CargoRequest) -> tuple[CargoRequest, list[str]]:
+    async def _routed(self, request: StackVolumesRequest) -> tuple[StackVolumesRequest, list[str]]:
         cluster = request.cluster
-        volumes = [item.volume for item in request.cargo]
+        volumes = [item.volume for item in request.items]
         await self._places.marks.recall(cluster)
         survey, named = await self._places.survey(cluster, request.node)
         looks = (self._places.pins.look_for(cluster, volume, survey.data.nodes) for volume in volumes)
         seen = dict(zip(volumes, await asyncio.gather(*looks), strict=True))
-        request = replace(request, cargo=stack_cargo.with_homes(request.cargo, survey))
+        request = replace(request, cargo=stack_volumes.with_homes(request.items, survey))
         unused = []
         if request.kind is TransferKind.RESTORE:
-            cargo, refusals = stack_cargo.with_targets(request, survey, named, seen)
+            cargo, refusals = stack_volumes.with_targets(request, survey, named, seen)
         else:
-            unused = [v for v in volumes if stack_cargo.is_unused(survey, self.records.document(cluster, v), seen[v])]
-            cargo = tuple(item for item in request.cargo if item.volume not in unused)
+            unused = [v for v in volumes if stack_volumes.is_unused(survey, self.records.document(cluster, v), seen[v])]
+            cargo = tuple(item for item in request.items if item.volume not in unused)
             refusals = [why for item in cargo for why in plans.source_refusals(survey, item.volume, request.stack)]
         if refusals or not cargo:
             raise RefusedError("\n".join(refusals) or f"no volume of stack {request.stack} has data yet")
         return replace(request, cargo=cargo), [f"volume {name} is left out: no service has used it" for name in unused]
 
-    def _records_of(self, request: CargoRequest) -> dict[str, TransferRecord]:
-        return {item.volume: self.records.of(request.cluster, item.volume) for item in request.cargo}
+    def _records_of(self, request: StackVolumesRequest) -> dict[str, TransferRecord]:
+        return {item.volume: self.records.of(request.cluster, item.volume) for item in request.items}
 
     async def _estimate(self, stored: StoredTransfer, services: int) -> list[str]:
         if not services:
             return []
         cluster = stored.transfer.cluster
-        if not (last_s := stack_cargo.last_outage_s(stored, self.records.of_stack(cluster, stored.transfer.stack))):
-            spaces = await self._measure(cluster, [item for item in stored.cargo if not item.is_running])
+        if not (last_s := stack_volumes.last_outage_s(stored, self.records.of_stack(cluster, stored.transfer.stack))):
+            spaces = await self._measure(cluster, [item for item in stored.items if not item.is_running])
             sizes = {volume: space.size_bytes for volume, space in spaces.items() if isinstance(space, Space)}
-            cargo = tuple(replace(item, size_bytes=sizes.get(item.volume)) for item in stored.cargo)
+            cargo = tuple(replace(item, size_bytes=sizes.get(item.volume)) for item in stored.items)
             stored = replace(stored, cargo=cargo)
-        return [*stack_cargo.stop_notes(stored.cargo, stored.stop_s, services, last_s)]
+        return [*stack_volumes.stop_notes(stored.items, stored.stop_s, services, last_s)]
 
-    async def _measure(self, cluster: str, cargo: Sequence[Cargo]) -> dict[str, Space | Failure]:
-        async def measure(item: Cargo) -> tuple[str, Space | Failure]:
+    async def _measure(self, cluster: str, cargo: Sequence[TransferItem]) -> dict[str, Space | JobFailure]:
+        async def measure(item: TransferItem) -> tuple[str, Space | JobFailure]:
             return item.volume, await self._jobs.measure(cluster, item.target_id or item.home_id, item.volume)
 
         return dict(await asyncio.gather(*map(measure, cargo)))
@@ -118,13 +118,13 @@ class StackCargo:
 
     # --- The transfer
 
-    async def start(self, request: CargoRequest) -> StoredTransfer:
+    async def start(self, request: StackVolumesRequest) -> StoredTransfer:
         """Store the transfer of the planned cargo, unless its ID has one. Its steps notice what has changed since."""
         await self._places.marks.recall(request.cluster)
         async with self._places.pins.lock(request.cluster):
             if known := self.find(request.cluster, request.stack, request.id):
                 return known
-            stored = stack_cargo.new_transfer(request, self._records_of(request), self._clock.wall_s())
+            stored = stack_volumes.new_transfer(request, self._records_of(request), self._clock.wall_s())
             self._require_idle(request.cluster, stored.transfer.volumes, request.stack)
 
             def added(document: StoredTransfers) -> StoredTransfers:
@@ -135,7 +135,7 @@ class StackCargo:
 
     def find(self, cluster: str, stack: str, id: str) -> StoredTransfer | None:
         """The transfer with its progress. Trust its `may_load` only after `Marks.recall`."""
-        own_id = stack_cargo.transfer_id(stack, id)
+        own_id = stack_volumes.transfer_id(stack, id)
         return next((stored for stored in self.records.of_stack(cluster, stack) if stored.transfer.id == own_id), None)
 
     async def loaded(self, cluster: str, stack: str, id: str) -> None:
