@@ -249,10 +249,13 @@ def test_servers_ask_for_their_passphrases_in_turn(url: str, host: SshHost) -> N
         assert (terminal.exit_code(), "sesame" in terminal.text, host.logins) == (0, False, 2)
 
 
-def test_ctrl_c_at_a_prompt_restores_the_terminal(url: str, host: SshHost) -> None:
+@pytest.mark.parametrize("is_deaf", [False, True], ids=["ssh ends", "ssh misses the signals"])
+def test_ctrl_c_at_a_prompt_restores_the_terminal(url: str, host: SshHost, is_deaf: bool) -> None:
     host.add_passphrase()
     with Terminal([*PROGRAM, "status", "--server", f"{url},{url}/"], os.environ, 200) as terminal:
         terminal.expect("Enter passphrase")
+        if is_deaf:
+            os.kill(*host.clients(), signal.SIGSTOP)
         terminal.type("\x03")
         assert (terminal.exit_code(), terminal.is_restored, host.clients()) == (130, True, [])
 

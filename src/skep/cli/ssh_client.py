@@ -18,6 +18,7 @@ from typing import IO
 from skep.cli import client, relay
 from skep.cli.client import Client, UnusableError
 from skep.cli.errors import CommandError, unreachable
+from skep.cli.terminal_echo import TerminalEcho
 from skep.model import user_text
 from skep.specs.endpoints import WANTED, SshTarget, needs_sudo, ssh_target, without_password
 from skep.system import server_socket
@@ -29,10 +30,11 @@ QUIET_LOGIN_S = 2.0
 """The time that completion and the live screen wait for a login. The login itself goes on."""
 
 RETRY_S = 1.0
+"""The pause after a failed login. It doubles up to `RETRY_S_MAX`, because hosts ban clients that fail often."""
 RETRY_S_MAX = 30.0
-"""The pause after a failed login doubles, because hosts ban clients that fail often."""
 
 CONNECT_S = 10
+"""ssh's limit on opening a connection, unless the user's configuration has one."""
 PROXY_CONNECT_S = 30
 """With a jump host, ssh's limit includes the login there. Docker's client also allows 30 s."""
 
@@ -40,6 +42,8 @@ ALIVE_S = 5
 """ssh gives a link up after three such silences, which is before a request times out."""
 
 STOP_S = 2.0
+"""The time that ssh gets to end, before it is killed."""
+
 WORDS_BYTES = 4096
 """The end of ssh's output that an error shows. The warning about a changed host key has about 900 bytes."""
 
@@ -60,7 +64,7 @@ module.serve({path!a}, {as_root})
 
 
 class SshClient(Client):
-    """`path` is the server's URL. Raises CommandError if it is invalid.
+    """A client of one server, which it reaches through an ssh login. Raises CommandError if `url` is invalid.
 
     `is_installed`: the server is root's. The login asks nothing until `allow_prompts`, so several can run at once.
     """
@@ -111,7 +115,7 @@ class SshClient(Client):
         return ours
 
     def explained(self, error: Exception) -> Exception:
-        """The relay and ssh know why a connection has closed."""
+        """Replace the error of a closed connection by the reason that the relay or ssh has given."""
         fault = self._session.fault() if self._session and isinstance(error, ConnectionError) else None
         return fault or error
 
@@ -153,7 +157,10 @@ class SshClient(Client):
                     connection.close()
 
     def _logged_in(self) -> "_Session":
-        """Raises OSError. It is an UnusableError if no login has worked yet, because a retry would fail too."""
+        """Return a session whose login has worked, and log in first if there is none.
+
+        Raises OSError. It is an UnusableError if no login has worked yet, because a retry would fail too.
+        """
         session = self._current_session()
         if not session.settled.wait(client.NOTICE_S) and not self._is_quiet and (words := session.words()):
             CommandError(f"still logging in to {self.path}:\n{words}").show()  # such as a link to approve the login
@@ -209,7 +216,7 @@ def needs_answer(words: str) -> bool:
 
 
 def _has_terminal() -> bool:
-    """ssh asks on the controlling terminal, whatever the standard streams are."""
+    """Whether there is a controlling terminal. ssh asks there, whatever the standard streams are."""
     try:
         os.close(os.open("/dev/tty", os.O_RDWR))
     except OSError:
@@ -223,7 +230,10 @@ def _destination(target: SshTarget) -> list[str]:
 
 
 def login_command(target: SshTarget, remote: str, *, is_quiet: bool) -> list[str]:
-    """The user's configuration decides, except where it is meant for a shell, or leaves a wait without a limit."""
+    """The ssh command that runs `remote` on the target.
+
+    The user's configuration decides, except where it is meant for a shell, or leaves a wait without a limit.
+    """
     query = ["ssh", "-G", *_destination(target)]
     shown = subprocess.run(query, stdin=subprocess.DEVNULL, capture_output=True, timeout=PROXY_CONNECT_S, check=False)
     configured = dict(line.partition(" ")[::2] for line in shown.stdout.decode(errors="replace").splitlines())
@@ -255,7 +265,9 @@ class _Session:
         self.settled = threading.Event()
         self.uid = -1
         self.end_reason = ""
-        self.began_s = self.ended_s = time.monotonic()
+        self.began_s = time.monotonic()
+        self.ended_s = self.began_s
+        self._echo = None if is_quiet else TerminalEcho()
         self._numbers = itertools.count()
         self._refusal: OSError | None = None
         command = login_command(target, REMOTE_COMMAND, is_quiet=is_quiet)
@@ -306,7 +318,10 @@ class _Session:
             return self._process.wait(STOP_S)
         except subprocess.TimeoutExpired:
             self._process.kill()
-            return self._process.wait()
+            code = self._process.wait()
+            if self._echo and self.uid < 0:
+                self._echo.restore()
+            return code
 
     def _run(self, source: IO[bytes], sink: IO[bytes], program: bytes) -> None:
         def send_program() -> None:
@@ -321,7 +336,8 @@ class _Session:
         except ValueError as error:
             self.stop(str(error))
         reason = self._exit_reason(self._await_exit(), printed)
-        self.ended_s, self.end_reason = time.monotonic(), self.end_reason or reason
+        self.ended_s = time.monotonic()
+        self.end_reason = self.end_reason or reason
         self._relay.end()
         self.settled.set()
         for stream in (source, sink, self._errors):
@@ -362,7 +378,7 @@ def _text(output: bytes) -> str:
 
 
 def _terminate_below(pid: int) -> None:
-    """During a login, ssh would leave its jump hosts' clients and proxy commands running."""
+    """End the descendants of a process. During a login, ssh would leave its jump hosts and proxies running."""
     with suppress(OSError):
         for child in map(int, _children(pid).split()):
             _terminate_below(child)
