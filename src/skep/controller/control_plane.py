@@ -1,36 +1,17 @@
-"""Lists the controller's features, and runs them for one term of leadership.
+"""The controller as a whole: builds its features, and runs them for one term of leadership.
 
-A request to change an object goes to `commands/`, which stores the spec and wakes the object's worker in `loop/`. The
-worker's reconciler acts through a backend in `groups/` or `workloads/`. `status/` answers from the last reconcile.
-
-All I/O goes through ports, so the simulation runs this same code. Rule numbers in this package, such as W2 or N15,
-refer to docs/reference/semantics.md.
+`features/wiring.py` lists the features. `controller/__init__.py` explains the parts that they are made of.
 """
 
 import asyncio
 from functools import partial
 
 from skep.controller.clusters.event_watch import EventWatch
-from skep.controller.features.alerts import AlertFeature
-from skep.controller.features.backups import BackupFeature
-from skep.controller.features.core import Core, Feature
 from skep.controller.features.dependencies import Dependencies, Options, Server
-from skep.controller.features.doctor import DoctorFeature
-from skep.controller.features.drains import DrainFeature
-from skep.controller.features.installation import InstallationFeature
-from skep.controller.features.maintenance import MaintenanceFeature
-from skep.controller.features.objects import Objects
-from skep.controller.features.pause import PauseFeature
-from skep.controller.features.sets import SetFeature
-from skep.controller.features.source import SourceFeature
-from skep.controller.features.urls import UrlFeature
+from skep.controller.features.wiring import build_features
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler, WorkerPool
 from skep.controller.repository.records import RecordRepository
-from skep.controller.source.observation import StackObserver
-from skep.controller.source.source import Source
-from skep.controller.stacks.before_release import ReleaseBackups
-from skep.controller.stacks.deliveries import Deliveries
 from skep.model.errors import RefusedError
 from skep.model.spec import Kind
 from skep.store.documents import SpecDocument, spec_of
@@ -42,78 +23,54 @@ class ControlPlane:
     def __init__(self, world: Dependencies, options: Options) -> None:
         self._world = world
         self._options = options
-        core = Core(world, options)
+        features = build_features(world, options)
+        core = features.core
+        objects = features.objects
         self._core = core
-        backups = BackupFeature(core, self._node_id)
-        sets = SetFeature(core, backups)
-        drains = DrainFeature(core, backups)
-        checkups = DoctorFeature(core, backups)
-        urls = UrlFeature(core)
-        maintenance = MaintenanceFeature(core, drains, urls.urls)
-        alerts = AlertFeature(core)
-        objects = Objects(core, drains)
         self._objects = objects
-        releases = ReleaseBackups(objects.stacks, backups.policies, sets.transfers, core.pins.transfers, core.clock)
-        objects.stack_gates.extend((releases.gate, sets.transfers.gate))
-        objects.commands.on_applied.append(backups.restored_keeps.confirm)
-        self._features: tuple[Feature, ...] = (core, alerts, backups, drains, checkups, maintenance, urls, sets)
-        """They start in this order, on which the seeds of the simulation depend."""
-        self.site_pause = PauseFeature(core)
-        self._features += (self.site_pause,)
-        own = options.installed
-        self.installed = own
-        self.installation = InstallationFeature(core, backups, sets, own) if own else None
-        if self.installation:
-            self._features += (self.installation,)
-            objects.stack_gates.insert(0, self.installation.gate)
+        self._features = features.in_start_order()
 
         self.server: Server = world.server
+        self.installed = options.installed
         self.catalog = core.catalog
         self.event_log = core.event_log
         self.status = core.status
+        self.second_names = core.status.second_names
         self.observations = core.observations
         self.ready = core.observations.ready
         self.replicas = core.replicas
         self.node_engines = core.node_engines
         self.node_facts = core.node_facts
         self.logs = core.logs
+        self.previous_logs = core.previous_logs
         self.exec = core.exec
         self.client_logins = core.client_logins
         self.pins = core.pins
         self.runs = core.runs
         self.run_logs = core.run_logs
         self.schedules = core.schedules
-        self.previous_logs = core.previous_logs
-        self.second_names = core.status.second_names
-        self.transfers = backups.transfers
-        self.restic_jobs = backups.jobs
-        self.sets = sets.transfers
-        self.nodes = drains.nodes
-        self.volumes = drains.volumes
-        self.doctor = checkups.doctor
-        self.disks = checkups.disks
-        self.maintenance = maintenance.rounds
-        self.alerts = alerts.alerts
-        self.urls = urls.urls
+
         self.commands = objects.commands
         self.dry_runs = objects.dry_runs
         self.lifecycle = objects.lifecycle
         self.stacks = objects.stacks
         self.service_changes = objects.service_changes
         self.clusters = objects.clusters
-        self.deliveries = Deliveries(core.catalog, core.observations, backups.restored_keeps)
-        self.source = self._add_source()
 
-    def _add_source(self) -> Source | None:
-        if not (self.installation and self._options.source):
-            return None
-        observer = StackObserver(self.deliveries, self.status, self.urls)
-        feature = SourceFeature(self._core, self._objects, self.installation.servers, observer)
-        self._features += (feature,)
-        return feature.source
-
-    async def _node_id(self, name: str, cluster: str) -> str:
-        return (await self.nodes.find_alive(name, cluster)).id
+        self.transfers = features.backups.transfers
+        self.restic_jobs = features.backups.jobs
+        self.sets = features.sets.transfers
+        self.nodes = features.drains.nodes
+        self.volumes = features.drains.volumes
+        self.doctor = features.doctor.doctor
+        self.disks = features.doctor.disks
+        self.maintenance = features.maintenance.rounds
+        self.alerts = features.alerts.alerts
+        self.urls = features.urls.urls
+        self.site_pause = features.pause
+        self.deliveries = features.deliveries
+        self.installation = features.installation
+        self.source = features.source.source if features.source else None
 
     def is_ready(self) -> bool:
         """Whether this is the active controller, which holds the current term."""
@@ -187,8 +144,10 @@ class ControlPlane:
         options = self._options
         views = self.status.cache
         pools = {
-            kind: WorkerPool(kind, one, self.catalog, world.clock, world.rng, options.resync_s, views, records.made_in)
-            for kind, one in self._reconcilers(group, records).items()
+            kind: WorkerPool(
+                kind, reconciler, self.catalog, world.clock, world.rng, options.resync_s, views, records.made_in
+            )
+            for kind, reconciler in self._reconcilers(group, records).items()
         }
         world.wakeups.attach(
             lambda key: pools[key.kind].wake(key), self.observations.keys_on, pools[Kind.WORKLOAD].wake_together

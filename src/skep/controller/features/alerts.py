@@ -10,7 +10,7 @@ from skep.model.spec import Kind
 
 
 class AlertFeature(Feature):
-    """Alerts come from the overview, so they need it."""
+    """Alerts and heartbeats. They come from the overview, so they run only if that is on."""
 
     def __init__(self, core: Core) -> None:
         store = core.store
@@ -22,7 +22,6 @@ class AlertFeature(Feature):
         name = core.options.controller
         health = ServerHealth(store, supervisor, clock, name, core.publish)
         self._health = health
-        supervisor.has_outage = lambda: health.is_store_failing or monitor.has_outage()
         results = Results(core.catalog, core.observations)
         senders = core.world.senders
         parts = CourierParts(
@@ -30,7 +29,12 @@ class AlertFeature(Feature):
         )
         self.alerts = Alerts(core.options.receivers, parts)
 
+    def has_outage(self) -> bool:
+        """Whether the store fails, or the overview reports an outage."""
+        return self._health.is_store_failing or self._core.status.monitor.has_outage()
+
     async def _is_new(self) -> bool:
+        """Whether this is an installation that has no hosts yet."""
         return self._core.options.installed is not None and not await self._core.catalog.list(Kind.GROUP)
 
     def start(self, supervisor: Supervisor) -> None:

@@ -26,7 +26,10 @@ from skep.store.documents import UPKEEP_PATH
 
 
 class BackupFeature(Feature):
-    """`node_id` finds a node by its name and cluster."""
+    """Backups, restores and moves of volumes, with their schedules, retention and problems.
+
+    `node_id` finds a node by its name and cluster.
+    """
 
     def __init__(self, core: Core, node_id: Callable[[str, str], Awaitable[str]]) -> None:
         world = core.world
@@ -75,8 +78,7 @@ class BackupFeature(Feature):
         )
         self.searches = BackupSearches(places, jobs, core.supervisor)
         jobs.listeners.append(self.searches.note)
-        core.pins.search = self.searches.start
-        self.last_good = core.status.monitor.last_backups = self._problems.last_good
+        self.last_good = self._problems.last_good
         self.gaps = Gaps(core.catalog, core.topology, core.repositories, self.last_good, options.installed is not None)
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
         sets = SetRetention(core.catalog, core.stack_records, records, jobs, clock, world.rng)

@@ -54,7 +54,10 @@ from skep.model.spec import Key, Kind
 
 
 class Feature(Protocol):
-    """Followers build a feature too, for its queries. Only a leader calls these methods."""
+    """The parts of one subject, with their background work.
+
+    Followers build a feature too, for its queries. Only a leader calls these methods.
+    """
 
     async def begin(self, *, is_restored: bool) -> None:
         """Load what must be known before the first reconcile. `is_restored`: the store has gone back in time."""
@@ -65,7 +68,10 @@ class Feature(Protocol):
 
 
 class Core(Feature):
-    """Use `store`, and not that of `world`. `publish` replaces the problems of a source in the overview."""
+    """The parts that all features share.
+
+    Use `store`, and not that of `world`. `publish` replaces the problems of one source in the overview.
+    """
 
     def __init__(self, world: Dependencies, options: Options) -> None:
         self.world = world
@@ -96,10 +102,7 @@ class Core(Feature):
         self.observations = observations
         topology = Topology(world.plugins, clusters.standing, observations.made_in)
         self.topology = topology
-        clusters.attach(self._formed_clusters, lambda group: observations.made_in(Key(Kind.GROUP, group)))
         self.homes = GroupHomes(store, world.plugins, options.host, catalog, topology)
-        clusters.elsewhere = self.homes.of_cluster
-        clusters.manager_group = self._manager_group
         roster = Roster(store, catalog, clusters)
         endpoints = world.node_endpoints
         parts = HostParts(roster, clusters, world.engines, self.event_log, clock, world.rng, world.wakeups.wake)
@@ -183,18 +186,26 @@ class Core(Feature):
         supervisor.repeat("cluster names", self.identities.update, cluster_changed)
 
     def scheduler(self, schedules: Schedules) -> Scheduler:
+        """Build a scheduler that the site's pause holds and lists. The caller starts it."""
         self.schedulers.append(Scheduler(self.store, schedules, self.pause, self.supervisor, self.clock))
         return self.schedulers[-1]
 
     async def groups_on(self, cluster: str) -> tuple[Key, ...]:
+        """The groups whose machines are nodes of the cluster."""
         places = self.topology.places(await self.catalog.list(Kind.GROUP))
         return tuple(place.key for place in places if place.cluster == cluster and place.role is not None)
 
     async def drain_scope(self, cluster: str) -> DrainScope:
         return DrainScope(cluster, await self.groups_on(cluster), self.options.drain_wait_s)
 
-    async def _manager_group(self, cluster: str) -> str:
+    def cluster_of_group(self, group: str) -> str:
+        """The cluster that holds the group's machines, or ""."""
+        return self.observations.made_in(Key(Kind.GROUP, group))
+
+    async def manager_group(self, cluster: str) -> str:
+        """The name of the group that has the cluster's managers, or ""."""
         return self.topology.manager_group(cluster, await self.catalog.list(Kind.GROUP))
 
-    async def _formed_clusters(self) -> frozenset[str]:
+    async def formed_clusters(self) -> frozenset[str]:
+        """The clusters that stored groups of managers form."""
         return self.topology.formed(await self.catalog.list(Kind.GROUP))

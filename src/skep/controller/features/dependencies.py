@@ -20,9 +20,7 @@ from skep.model.restic import HELPER_IMAGE, Repository
 from skep.model.source import SourceOptions
 from skep.model.state import Limits
 from skep.model.urls import UrlCheck, UrlFault, UrlReply
-from skep.model.views import (
-    Info,
-)
+from skep.model.views import Info
 from skep.planner.draft import BURST_MAX
 from skep.ports import (
     Clock,
@@ -101,12 +99,12 @@ class Server:
 
 
 async def no_other_server(address: str) -> ServerReply:
-    """For a server whose store no other one can share."""
+    """The `ask_server` of a server whose store no other one can share."""
     return ServerReply(error="the state is still in one server's SQLite file")
 
 
 class _NoSenders:
-    """For a control plane without receivers."""
+    """The senders of a control plane without receivers."""
 
     async def send(self, receiver: Receiver, message: Message) -> ReceiverAnswer:
         return await self.ping(receiver)
@@ -116,7 +114,7 @@ class _NoSenders:
 
 
 class _NoUrlProbes:
-    """For a control plane without stacks."""
+    """The probes of a control plane without stacks."""
 
     async def probe(self, check: UrlCheck) -> UrlReply:
         return UrlReply("this program probes no URLs", fault=UrlFault.RESPONSE)

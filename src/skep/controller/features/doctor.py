@@ -15,7 +15,10 @@ from skep.controller.loop.supervisor import Supervisor
 
 
 class DoctorFeature(Feature):
-    """Both work on request, and by themselves if the settings say so."""
+    """Checkups of a Swarm, and the measuring and cleaning of its disks.
+
+    Both work on request, and by themselves if the settings say so.
+    """
 
     def __init__(self, core: Core, backups: BackupFeature) -> None:
         world = core.world

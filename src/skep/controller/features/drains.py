@@ -10,7 +10,7 @@ from skep.controller.operations.volumes import Volumes
 
 
 class DrainFeature(Feature):
-    """A drain may first move the node's volumes."""
+    """Drains of nodes, and requests about volumes. A drain may first move the node's volumes."""
 
     def __init__(self, core: Core, backups: BackupFeature) -> None:
         world = core.world

@@ -11,12 +11,11 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.documents import Documents
 from skep.model.installed import ExpectedServers, Installed
 from skep.model.rebuild import Rebuild
-from skep.planner.explain.installed_problems import in_installation
 from skep.store.documents import REBUILDS_PATH, SOURCES_PATH
 
 
 class InstallationFeature(Feature):
-    """`own` is this server."""
+    """The expected servers, the repositories' secrets and the rebuilds of an installation. `own` is this server."""
 
     def __init__(self, core: Core, backups: BackupFeature, sets: SetFeature, own: Installed) -> None:
         world = core.world
@@ -25,7 +24,6 @@ class InstallationFeature(Feature):
         self._core = core
         self._own = own
         self._access = core.repositories.access
-        monitor.advise = in_installation
         self.servers = InstalledServers(own, core.store, world.ask_server, monitor, core.maintenance_records, clock)
         self.repositories = RepositoryDeliveries(
             own.name,
@@ -56,7 +54,10 @@ class InstallationFeature(Feature):
         )
 
     async def record_install(self, expected: ExpectedServers) -> ExpectedServers:
-        """An install without a source takes the stacks back. A later source then begins with a handover of its own."""
+        """Store the servers that `skep install` has set up.
+
+        An install without a source takes the stacks back. A later source then begins with a handover of its own.
+        """
         store = self._core.store
         own = self._own
         is_dropped = self._core.options.source is None and expected.settings.get(own.address) == own.digest

@@ -12,7 +12,7 @@ from skep.controller.workloads.swarm.group_readiness import GroupReadiness
 
 
 class MaintenanceFeature(Feature):
-    """Rounds start on request, or by a group's schedule."""
+    """Rounds of patches and reboots. They start on request, or by a group's schedule."""
 
     def __init__(self, core: Core, drains: DrainFeature, urls: Urls) -> None:
         world = core.world

@@ -47,7 +47,10 @@ from skep.model.spec import Key, Kind
 
 
 class Objects:
-    """Fills the core's `kinds`. Their work is the reconcile loop, which `control_plane.py` starts."""
+    """The handlers of groups, workloads and stacks, and the commands that change their specs.
+
+    It fills the core's `kinds`. Their background work is the reconcile loop, which `control_plane.py` starts.
+    """
 
     def __init__(self, core: Core, drains: DrainFeature) -> None:
         self._core = core

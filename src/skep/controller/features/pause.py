@@ -9,7 +9,10 @@ from skep.store.documents import REBUILDS_PATH
 
 
 class PauseFeature(Feature):
-    """Every server has it, since the state of an installation can move to any other."""
+    """The pause of a rebuilt site, which holds schedules, heartbeats and writes to repositories.
+
+    Every server has this feature, since the state of an installation can move to any other.
+    """
 
     def __init__(self, core: Core) -> None:
         self._core = core

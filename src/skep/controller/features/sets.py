@@ -13,7 +13,7 @@ from skep.controller.sets.transfers import StackTransfers
 
 
 class SetFeature(Feature):
-    """It leaves live volumes and their services to the transfers of `backups`."""
+    """Backups, restores and drills of whole stacks. It leaves live volumes and their services to `backups`."""
 
     def __init__(self, core: Core, backups: BackupFeature) -> None:
         records = core.stack_records
@@ -27,7 +27,6 @@ class SetFeature(Feature):
         scratch = Scratch(core.jobs, core.node_engines.if_known, core.helper_image, clock)
         self._driver = StackTransferDriver(plans, apps, scratch, core.event_log, clock, supervisor)
         self._sweeps = Sweeps(plans, scratch, clock, supervisor)
-        core.pins.transfers.reservations = records.reservations
         self.transfers = StackTransfers(plans, core.event_log, clock)
         self._scheduler = core.scheduler(SetSchedules(backups.policies, self.transfers, core.maintenance_holds, clock))
 

@@ -15,13 +15,14 @@ from skep.controller.source.observation import StackObserver
 from skep.controller.source.records import SourceRecords
 from skep.controller.source.source import Source
 from skep.model.errors import RefusedError
+from skep.model.overview import ProblemView
 from skep.model.source import SourcePause
 from skep.model.spec import Key, Kind
 from skep.planner.source.reports import advised, problems
 
 
 class SourceFeature(Feature):
-    """Only an installed server with `[source]` has it."""
+    """Deploys from git. Only an installed server with `[source]` has this feature."""
 
     def __init__(self, core: Core, objects: Objects, servers: InstalledServers, observer: StackObserver) -> None:
         own = core.options.installed
@@ -38,11 +39,16 @@ class SourceFeature(Feature):
         parts = SourceParts(options, git, records, observer, changes, servers.expected, core.pause, core.clock)
         self._driver = SourceDriver(parts, core.supervisor)
         self.source = Source(parts, self._driver)
-        core.status.commit_of = self.source.commit_of
-        core.status.monitor.advise = lambda problem: advised(own.name, records.known, problem)
+
+    def advise(self, problem: ProblemView) -> ProblemView:
+        """Adapt a problem's advice to stacks that come from git."""
+        return advised(self._records.site, self._records.known, problem)
 
     async def begin(self, *, is_restored: bool) -> None:
-        """A restored record may lack a pause or a change by hand. The driver reports an unreadable one."""
+        """Pause the source if the store was restored, since its record may then lack a pause or a change by hand.
+
+        The driver reports an unreadable record.
+        """
         with suppress(RefusedError):
             await self._records.get()
             if is_restored:
@@ -62,7 +68,7 @@ class SourceFeature(Feature):
         return await self._driver.step()
 
     def _renew_views(self, _: str) -> None:
-        """A stack can get its commit without any change of its own, as in the first sync."""
+        """Drop the stacks' cached views. A stack can get its commit without changing, as in the first sync."""
         for name in self._records.known.stacks:
             self._core.status.cache.changed(Key(Kind.STACK, name))
 

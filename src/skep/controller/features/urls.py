@@ -6,7 +6,7 @@ from skep.controller.urls import URLS, Urls
 
 
 class UrlFeature(Feature):
-    """A follower shows the URLs, but probes none."""
+    """The probes of services' URLs. A follower shows the results, but probes nothing."""
 
     def __init__(self, core: Core) -> None:
         probes = core.world.url_probes
@@ -14,7 +14,6 @@ class UrlFeature(Feature):
         self.urls = Urls(
             probes, core.store, core.catalog, core.observations, status, core.supervisor, core.clock, core.pause
         )
-        status.url_of = self.urls.view
 
     async def begin(self, *, is_restored: bool) -> None:
         await self.urls.begin()

@@ -1,0 +1,150 @@
+"""Builds the features of a control plane, and declares every call that goes against their order.
+
+A feature gets the earlier ones through its constructor, so most dependencies are imports, and the contracts in
+`pyproject.toml` check them. A few earlier parts must also call a later one. Each of these has a typed attribute for the
+callback, with a default that does nothing. Only `_connect` sets such attributes; `tests/test_house.py` checks that.
+"""
+
+from dataclasses import dataclass
+
+from skep.controller.features.alerts import AlertFeature
+from skep.controller.features.backups import BackupFeature
+from skep.controller.features.core import Core, Feature
+from skep.controller.features.dependencies import Dependencies, Options
+from skep.controller.features.doctor import DoctorFeature
+from skep.controller.features.drains import DrainFeature
+from skep.controller.features.installation import InstallationFeature
+from skep.controller.features.maintenance import MaintenanceFeature
+from skep.controller.features.objects import Objects
+from skep.controller.features.pause import PauseFeature
+from skep.controller.features.sets import SetFeature
+from skep.controller.features.source import SourceFeature
+from skep.controller.features.urls import UrlFeature
+from skep.controller.source.observation import StackObserver
+from skep.controller.stacks.before_release import ReleaseBackups
+from skep.controller.stacks.deliveries import Deliveries
+from skep.planner.explain.installed_problems import in_installation
+
+
+@dataclass(frozen=True, slots=True)
+class Features:
+    """All features of one control plane.
+
+    `installation` is set on a server that `skep install` has set up, and `source` if that server also follows git.
+    """
+
+    core: Core
+    backups: BackupFeature
+    sets: SetFeature
+    drains: DrainFeature
+    doctor: DoctorFeature
+    urls: UrlFeature
+    maintenance: MaintenanceFeature
+    alerts: AlertFeature
+    objects: Objects
+    pause: PauseFeature
+    deliveries: Deliveries
+    installation: InstallationFeature | None
+    source: SourceFeature | None
+
+    def in_start_order(self) -> list[Feature]:
+        """The features that have background work. The seeds of the simulation depend on this order."""
+        features: tuple[Feature | None, ...] = (
+            self.core,
+            self.alerts,
+            self.backups,
+            self.drains,
+            self.doctor,
+            self.maintenance,
+            self.urls,
+            self.sets,
+            self.pause,
+            self.installation,
+            self.source,
+        )
+        return [feature for feature in features if feature]
+
+
+def build_features(world: Dependencies, options: Options) -> Features:
+    """Construct and connect the features. This does no I/O, and starts nothing."""
+
+    async def node_id(name: str, cluster: str) -> str:
+        """Find the target of a transfer. Drains need the backups, so they are built later."""
+        return (await drains.nodes.find_alive(name, cluster)).id
+
+    core = Core(world, options)
+    backups = BackupFeature(core, node_id)
+    sets = SetFeature(core, backups)
+    drains: DrainFeature = DrainFeature(core, backups)
+    doctor = DoctorFeature(core, backups)
+    urls = UrlFeature(core)
+    maintenance = MaintenanceFeature(core, drains, urls.urls)
+    alerts = AlertFeature(core)
+    objects = Objects(core, drains)
+    pause = PauseFeature(core)
+    installation = InstallationFeature(core, backups, sets, options.installed) if options.installed else None
+    deliveries = Deliveries(core.catalog, core.observations, backups.restored_keeps)
+    source = None
+    if installation and options.source:
+        observer = StackObserver(deliveries, core.status, urls.urls)
+        source = SourceFeature(core, objects, installation.servers, observer)
+    features = Features(
+        core, backups, sets, drains, doctor, urls, maintenance, alerts, objects, pause, deliveries, installation, source
+    )
+    _connect(features)
+    return features
+
+
+def _connect(features: Features) -> None:
+    _connect_clusters(features.core)
+    _connect_data(features)
+    _connect_deploy_gates(features)
+    _connect_status(features)
+
+
+def _connect_clusters(core: Core) -> None:
+    """Let the registry of clusters ask the stored groups. It outlives the term, so each term connects it anew."""
+    clusters = core.world.clusters
+    clusters.attach(core.formed_clusters, core.cluster_of_group)
+    clusters.elsewhere = core.homes.of_cluster
+    clusters.manager_group = core.manager_group
+
+
+def _connect_data(features: Features) -> None:
+    """Connect the safeguards of volumes."""
+    core = features.core
+    # A new volume must not start empty while a repository has a backup of it.
+    core.pins.search = features.backups.searches.start
+    # A volume's transfer must not take a volume or node that a stack's transfer needs.
+    core.pins.transfers.reservations = core.stack_records.reservations
+    # Retention that a restored store has put on hold goes on once a user applies the policy again.
+    features.objects.commands.on_applied.append(features.backups.restored_keeps.confirm)
+
+
+def _connect_deploy_gates(features: Features) -> None:
+    """List the work that a stack's deploy waits for, in order."""
+    core = features.core
+    gates = features.objects.stack_gates
+    sets = features.sets.transfers
+    if features.installation:
+        gates.append(features.installation.gate)  # a rebuild's restore
+    release_backups = ReleaseBackups(
+        features.objects.stacks, features.backups.policies, sets, core.pins.transfers, core.clock
+    )
+    gates.append(release_backups.gate)  # the backup before a release
+    gates.append(sets.gate)  # a running dump or restore
+
+
+def _connect_status(features: Features) -> None:
+    """Let views and problems show what later features know."""
+    core = features.core
+    status = core.status
+    status.url_of = features.urls.urls.view
+    status.monitor.last_backups = features.backups.last_good
+    # A background task that fails only because of a known outage is no problem of its own.
+    core.supervisor.has_outage = features.alerts.has_outage
+    if features.source:
+        status.commit_of = features.source.source.commit_of
+        status.monitor.advise = features.source.advise
+    elif features.installation:
+        status.monitor.advise = in_installation
