@@ -1,5 +1,5 @@
-"""Summarise the JUnit reports in a folder: test_report.py FOLDER prints the times of the files, the slowest tests, the
-tests that did not pass, counts, and whether a real Terraform or OpenTofu was tested.
+"""Summarise the JUnit reports in a folder: test_report.py FOLDER prints the tests that did not pass, counts, and whether
+a real Terraform or OpenTofu was tested. It writes the times of the files and the slowest tests to FOLDER/times.txt.
 
 Each report is named after its stage. Exits 1 if a test failed or was skipped, or if none ran.
 """
@@ -66,18 +66,22 @@ def file_times(cases: list[Case]) -> list[str]:
     return [heading, *(f"{wall_s:7.1f} s {cpu_s:7.1f} s  {name}" for wall_s, cpu_s, name in listed)]
 
 
+def times(cases: list[Case]) -> list[str]:
+    """The lines of times.txt."""
+    slowest = sorted(cases, key=lambda case: -case.seconds)[:SLOWEST]
+    lines = [*file_times(cases), f"The slowest {len(slowest)}:"]
+    return lines + [f"  {case.seconds:7.2f} s  {case.run}: {case.name}" for case in slowest]
+
+
 def report(runs: dict[str, list[Case]]) -> tuple[list[str], bool]:
     """Return the lines to print, and whether the suite passed."""
     cases = [case for run in runs.values() for case in run]
-    slowest = sorted(cases, key=lambda case: -case.seconds)[:SLOWEST]
     bad = [case for case in cases if case.outcome != "passed"]
-    lines = [*file_times(cases), f"The slowest {len(slowest)}:"]
-    lines += [f"  {case.seconds:7.2f} s  {case.run}: {case.name}" for case in slowest]
-    lines += [f"{case.outcome}: {case.run}: {case.name}: {case.why}" for case in bad]
+    lines = [f"{case.outcome}: {case.run}: {case.name}: {case.why}" for case in bad]
     for name, run in runs.items():
         counts = {kind: sum(case.outcome == kind for case in run) for kind in ("passed", *BAD)}
         told = ", ".join(f"{count} {kind}" for kind, count in counts.items() if count or kind == "passed")
-        lines.append(f"{name}: {told} in {sum(case.seconds for case in run):.0f} s of tests")
+        lines.append(f"{name}: {told}")
     if any(case.file.endswith(".test_terraform") for case in cases):
         real = sorted({found[1] for case in cases if (found := REAL.search(case.name))})
         lines.append(f"Terraform or OpenTofu: {' and '.join(real) or 'only the fake'} ran.")
@@ -86,10 +90,12 @@ def report(runs: dict[str, list[Case]]) -> tuple[list[str], bool]:
 
 def main() -> int:
     """Print the report of the folder named on the command line."""
-    runs = {path.stem: cases for path in sorted(Path(sys.argv[1]).glob("*.xml")) if (cases := read(path))}
+    folder = Path(sys.argv[1])
+    runs = {path.stem: cases for path in sorted(folder.glob("*.xml")) if (cases := read(path))}
     if not runs:
         print("No test ran.")
         return 1
+    (folder / "times.txt").write_text("\n".join(times([case for run in runs.values() for case in run])) + "\n")
     lines, well = report(runs)
     print("\n".join(lines))
     return 0 if well else 1

@@ -8,6 +8,8 @@ import signal
 import warnings
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -20,6 +22,7 @@ from tests.e2e.waiting import PHASES
 from tests.engines import newer
 from tests.engines.host import HostEngine, host_engine
 from tests.engines.ssh_hosts import SshHosts, ssh_hosts
+from tests.parts import QUICK
 from tests.workers import Groups, rank
 
 # The same examples in every run, and no time limit for each: a busy host is no fault. SKEP_EXAMPLES=2000 explores.
@@ -41,12 +44,25 @@ pytest.register_assert_rewrite(
 )
 
 BEGAN_CPU_S = pytest.StashKey[float]()
+QUICK_PATHS = frozenset(QUICK.paths())
 
 
 def pytest_configure() -> None:
     """A script that starts the suite in its background has it ignore SIGINT, and all that it starts with it."""
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Give the mark `quick` to the unmarked tests in the paths of scripts/test."""
+    is_marked = any(mark.name in ("docker", "slow", "ci") for mark in item.iter_markers())
+    if not is_marked and _is_in_quick_paths(item.path):
+        item.add_marker(pytest.mark.quick)
+
+
+@cache
+def _is_in_quick_paths(file: Path) -> bool:
+    return not QUICK_PATHS.isdisjoint((file, *file.parents))
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -1,6 +1,7 @@
 """The parts of the suite, for scripts/test. `python -m tests.parts [PART]` prints all parts, or the paths of one.
 
-A part has the folders of its name in tests/sim and tests/e2e, and the paths that are listed here.
+A part has the folders of its name in tests/sim and tests/e2e, and the paths that are listed here. `QUICK` has the paths
+of scripts/test itself.
 """
 
 import sys
@@ -45,7 +46,7 @@ PARTS = (
     Part("source", "Deploys from git", "source planner/source contract/test_source.py"),
     Part("releases", "Rollouts, rollbacks, images and drift"),
     Part("stacks", "Stack files and their deploys", "specs/compose planner/stacks contract/test_url_probes.py"),
-    Part("jobs", "Runs and schedules", "planner/runs"),
+    Part("runs", "Runs and schedules", "planner/runs"),
     Part("data", "Pins, backups, restores and moves", "planner/backups contract/test_restic.py"),
     Part("sets", "Backups, restores and drills of whole stacks", "planner/sets"),
     Part("operations", "Logs, shells, drains, problems and alerts", "planner/alerts notify"),
@@ -61,12 +62,24 @@ PARTS = (
 )
 """`pythons` has no tests of its own."""
 
+QUICK = Part(
+    "quick",
+    "scripts/test",
+    "model planner specs controller settings upgrades installation docker api/routes cli/test_commands.py "
+    "sim/core sim/stacks sim/data "
+    "e2e/machines/test_smoke.py e2e/containers/test_state_manager_document.py e2e/infrakit/test_flavor_walk.py",
+)
+"""A newcomer's first command must not depend on winning races, so list only tests whose results ignore timing.
+
+scripts/test runs the unmarked tests of these paths, and those on Docker that are marked `quick`.
+"""
+
 
 def main(names: list[str]) -> None:
-    for part in PARTS:
-        if not names:
-            print(part.name, part.subject)
-        elif part.name in names:
+    if not names:
+        print(*(f"{part.name} {part.subject}" for part in PARTS), sep="\n")
+    for part in (*PARTS, QUICK):
+        if part.name in names:
             print(*(path.relative_to(TESTS.parent) for path in part.paths()), sep="\n")
 
 

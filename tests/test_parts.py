@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.parts import PARTS, TESTS
+from tests.parts import PARTS, QUICK, TESTS
 
 ROOT = TESTS.parent
 
@@ -23,7 +23,14 @@ def test_every_test_file_belongs_to_a_part() -> None:
 
 def test_every_part_and_pattern_has_files() -> None:
     assert [part.name for part in PARTS if not part.paths()] == ["pythons"]
-    assert [pattern for part in PARTS for pattern in part.patterns.split() if not any(TESTS.glob(pattern))] == []
+    patterns = [pattern for part in (*PARTS, QUICK) for pattern in part.patterns.split()]
+    assert [pattern for pattern in patterns if not any(TESTS.glob(pattern))] == []
+
+
+def test_scripts_test_finds_every_test_that_is_marked_quick() -> None:
+    """Neither it nor .ci/run would run such a test in another place."""
+    marked = {file for file in TESTS.rglob("test_*.py") if "pytest.mark.quick" in file.read_text()} - {Path(__file__)}
+    assert marked == {path for path in QUICK.paths() if path.is_relative_to(TESTS / "e2e")}
 
 
 def test_the_guide_says_when_to_run_each_part() -> None:
@@ -33,7 +40,8 @@ def test_the_guide_says_when_to_run_each_part() -> None:
 
 TOY_PARTS = """
 import sys
-print({"first": "tests/first\\ntests/sim", "second": "tests/second"}[sys.argv[1]] if sys.argv[1:] else "first\\nsecond")
+paths = {"first": "tests/first tests/e2e tests/sim", "second": "tests/second", "quick": "tests/first tests/e2e/"}
+print(*(paths[sys.argv[1]].split() if sys.argv[1:] else ["first", "second"]), sep="\\n")
 """
 
 TOY_TEST = """
@@ -46,9 +54,10 @@ def test_it():
 """
 
 TOY_MARKS = {
-    "first/cheap": [],
+    "first/cheap": ["quick"],
+    "first/timed": [],
     "first/costly": ["slow"],
-    "first/swarm": ["docker", "smoke"],
+    "e2e/swarm": ["docker", "quick"],
     "first/site": ["docker", "alone", "ci"],
     "sim/seed": ["ci"],
     "second/real": ["docker"],
@@ -93,7 +102,11 @@ def checkout(tmp_path: Path) -> Checkout:
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "level", "ran"),
-    [("", "--test", "cheap swarm"), ("--ci", "--dev", "seed site"), ("first", "--dev", "cheap costly seed site swarm")],
+    [
+        ("", "--test", "cheap swarm"),
+        ("--ci", "--dev", "seed site timed"),
+        ("first", "--dev", "cheap costly seed site swarm timed"),
+    ],
 )
 def test_each_tier_runs_its_tests_once(checkout: Checkout, arguments: str, level: str, ran: str) -> None:
     assert checkout.run(*arguments.split(), PYTEST_ADDOPTS="-v -k seed") == (0, ran)
@@ -101,11 +114,26 @@ def test_each_tier_runs_its_tests_once(checkout: Checkout, arguments: str, level
 
 
 @pytest.mark.slow
+def test_only_a_failure_shows_the_output_of_tests(checkout: Checkout) -> None:
+    noise = "os.write(2, b'noi' + b'se')"
+    passed = checkout.call(cheap=noise)
+    assert passed.stdout.splitlines()[:-1] == [
+        "== quick, with Docker",
+        "== quick, in real time",
+        "in real time: 1 passed",
+        "with Docker: 1 passed",
+    ]
+    assert (passed.returncode, passed.stderr) == (0, "")
+    failed = checkout.call(cheap=f"{noise}; 1/0")
+    assert (failed.returncode, "noise" in failed.stdout, "ZeroDivisionError" in failed.stdout) == (1, True, True)
+
+
+@pytest.mark.slow
 def test_a_long_run_goes_on_after_a_failure_and_resumes(checkout: Checkout) -> None:
-    assert checkout.run("--long", costly="1/0", seed="1/0") == (1, "cheap costly real seed site swarm")
+    assert checkout.run("--long", costly="1/0", seed="1/0") == (1, "cheap costly real seed site swarm timed")
     assert [line.endswith(" -") for line in checkout.call("--list").stdout.splitlines()[1:]] == [True, False]
     assert checkout.run("--long", "--last-failed") == (0, "costly seed")
-    assert checkout.run("--long", "--resume") == (0, "cheap costly seed site swarm")
+    assert checkout.run("--long", "--resume") == (0, "cheap costly seed site swarm timed")
     assert checkout.run("--long", "--resume") == (0, "")
 
 

@@ -174,10 +174,9 @@ def test_a_process_is_stopped_by_its_pid_file(tmp_path: Path) -> None:
     assert (run.returncode, run.stdout) == (0, "")
 
 
-FOR_TESTS = (
-    "need docker.io client iptables iproute2 busybox-static age curl git openssl shellcheck openssh-server etcd-server"
-)
+FOR_TESTS = "need docker.io client iptables iproute2 busybox-static age curl git openssl"
 FOR_PARTS = (
+    "shellcheck openssh-server etcd-server "
     "mmdebstrap vagrant chromium fonts-inter fonts-dejavu-core libnss3-tools pebble pipx npm docker-registry postgresql"
 )
 
@@ -220,14 +219,14 @@ GOOD = '<testcase classname="tests.a" name="test_a" time="1.5"/>'
 
 def test_a_report_without_faults_is_well(tmp_path: Path) -> None:
     run = _report(tmp_path, GOOD)
-    assert run.returncode == 0
-    assert "python3.11: 1 passed in 2 s of tests" in run.stdout
+    assert (run.returncode, run.stdout) == (0, "python3.11: 1 passed\n")
 
 
 def test_a_report_sums_wall_and_cpu_time_for_each_file(tmp_path: Path) -> None:
     cpu = '<properties><property name="cpu_s" value="1.25"/></properties>'
     long = f'<testcase classname="tests.b" name="test_b" time="4">{cpu}</testcase>'
-    assert [line.split() for line in _report(tmp_path, GOOD + 2 * long).stdout.splitlines()[1:3]] == [
+    _report(tmp_path, GOOD + 2 * long)
+    assert [line.split() for line in (tmp_path / "times.txt").read_text().splitlines()[1:3]] == [
         ["8.0", "s", "2.5", "s", "python3.11:", "tests.b"],
         ["1.5", "s", "0.0", "s", "other", "files:", "1"],
     ]

@@ -16,7 +16,7 @@ ONE_WORLD = (
     "tests/e2e/operations/test_logs.py",
     "tests/e2e/machines/test_neighbours.py",
     "tests/e2e/releases/test_releases.py",
-    "tests/e2e/jobs/test_schedules.py",
+    "tests/e2e/runs/test_schedules.py",
     "tests/e2e/web/test_web.py",
     "tests/e2e/releases/test_rollout.py",
 )
@@ -53,7 +53,7 @@ LONGEST_FIRST = (
     "tests/e2e/recovery/test_lost_state.py",
     "tests/e2e/stacks/test_stacks_on_engine.py",
 )
-"""By the times that scripts/test prints. A long group that starts late keeps the other workers waiting."""
+"""By the times in reports/PART/times.txt. A long group that starts late keeps the other workers waiting."""
 
 IN_PARTS = frozenset(("tests/contract/test_workload.py", "tests/e2e/infrakit/test_infrakit_document.py"))
 """Long files whose functions share nothing but the engine."""

@@ -91,7 +91,7 @@ def run_jobs(seed: int) -> list[str]:
     """The history of the seed's world; AssertionError with what is wrong."""
     scenario = JobScenario(seed)
     run_kept(
-        scenario, scenario.main, f"seed {seed}; alone: SKEP_SIM_SEED={seed} pytest tests/sim/jobs/test_jobs_sim.py\n"
+        scenario, scenario.main, f"seed {seed}; alone: SKEP_SIM_SEED={seed} pytest tests/sim/runs/test_jobs_sim.py\n"
     )
     return scenario.sim.world.kernel.history
 

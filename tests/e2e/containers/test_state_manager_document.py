@@ -213,6 +213,14 @@ def test_the_document_command_for_command(on_site: OnSite, engines: TlsEngines, 
                 step(site)
 
 
+@pytest.mark.quick
+def test_a_submit_keeps_its_count_on_an_engine(engines: TlsEngines, home: Path) -> None:
+    """The short walk of scripts/test."""
+    with on_an_engine(engines, home) as site:
+        for step in (submitted, removed_by_hand, deleted):
+            step(site)
+
+
 def submitted(site: Site) -> None:
     """As printed, which is a form to curl, and as JSON."""
     program = site.program

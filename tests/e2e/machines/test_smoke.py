@@ -11,7 +11,7 @@ from tests.e2e.stacks.test_stacks import HOST_NETWORK, WAIT, Stack, service
 from tests.e2e.waiting import eventually
 from tests.e2e.world import World
 
-pytestmark = [pytest.mark.docker, pytest.mark.smoke]
+pytestmark = [pytest.mark.docker, pytest.mark.quick]
 
 STAY = "trap exit TERM; sleep 9999 & wait"
 

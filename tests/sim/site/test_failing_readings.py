@@ -6,7 +6,7 @@ import pytest
 
 from skep.controller.status.overview.readers import ClusterReader
 from tests.log_lines import capture_logs
-from tests.sim.jobs.schedule_run import Site, on_site
+from tests.sim.runs.schedule_run import Site, on_site
 
 
 @pytest.mark.parametrize("reading", ["_read_nodes", "_read_reservations", "_read_use"])

@@ -14,8 +14,8 @@ from skep.model.spec import Key, Kind
 from skep.model.views import Caller, DryRun
 from skep.specs.parse import SourceFile
 from tests.sim.controller import simulation, texts
-from tests.sim.jobs.schedule_run import DAY, HOUR, SLOW, Account, Site, job, on_site
 from tests.sim.processes import run_processes
+from tests.sim.runs.schedule_run import DAY, HOUR, SLOW, Account, Site, job, on_site
 from tests.sim.seeds import each
 from tests.sim.servers import Fleet, Server
 from tests.sim.stack_project import Project, changes, simulated

@@ -15,8 +15,8 @@ from tests.fakes.kernel import Faults
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_run import farm as new_farm
 from tests.sim.controller import workload
-from tests.sim.jobs.test_runs import FOREVER, result, start
 from tests.sim.loop import run as run_virtually
+from tests.sim.runs.test_runs import FOREVER, result, start
 from tests.sim.seeds import each
 
 DATA = [{"Type": "volume", "Source": "data", "Target": "/data"}]

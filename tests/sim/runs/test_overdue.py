@@ -5,7 +5,7 @@ import pytest
 from skep.model.runs import RunRequest
 from skep.model.spec import Key
 from skep.model.views import Caller
-from tests.sim.jobs.schedule_run import DAY, HOUR, SLOW, Site, job, on_site
+from tests.sim.runs.schedule_run import DAY, HOUR, SLOW, Site, job, on_site
 
 JOB, ANN = Key.parse("workload/job"), Caller("ann")
 

@@ -1,7 +1,7 @@
 """Jobs in trouble: nothing is run twice that completed, all of it is run, and what fails does so in a stable way (W38,
 W54).
 
-One seed alone: SKEP_SIM_SEED=17 pytest tests/sim/jobs/test_jobs_sim.py.
+One seed alone: SKEP_SIM_SEED=17 pytest tests/sim/runs/test_jobs_sim.py.
 """
 
 import os
