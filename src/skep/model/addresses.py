@@ -7,7 +7,10 @@ from skep.model.json import Json
 
 
 def normal_address(value: Json) -> Json:
-    """`2001:DB8:0::53` becomes `2001:db8::53`, and a subnet loses its host bits. Other values stay."""
+    """Normalise an IP address or subnet, and return any other value unchanged.
+
+    `2001:DB8:0::53` becomes `2001:db8::53`, and a subnet loses its host bits.
+    """
     if isinstance(value, str):
         with suppress(ValueError):
             return str(ip_network(value, strict=False) if "/" in value else ip_address(value))

@@ -5,7 +5,7 @@ from enum import StrEnum
 
 
 class Topic(StrEnum):
-    """What a receiver can ask for, with the setting `on`."""
+    """A kind of message to which a receiver can subscribe, with the setting `on`."""
 
     NEEDS_YOU = "needs-you"
     RESOLVED = "resolved"
@@ -23,12 +23,14 @@ class ReceiverKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Receiver:
-    """A table `[notify.NAME]`. The URL is a secret. The timings are Alertmanager's defaults.
+    """A destination of alerts, from a table `[notify.NAME]` of the settings.
+
+    The URL is a secret. The timings are Alertmanager's defaults.
 
     key: signs a webhook, if it is not empty.
-    wait_s: how long a problem must last to be told, and be gone to be resolved.
+    wait_s: how long a problem must last to be reported, and be gone to be resolved.
     update_s: the least time between two messages about problems that overlap, and between two about events.
-    repeat_s: the silence after which open problems are told again.
+    repeat_s: the silence after which open problems are reported again.
     """
 
     name: str
@@ -120,8 +122,10 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class Watched:
-    """A problem that has needed a user at `seen_s`. Its alert has an `ended_s` while it is gone.
+    """A problem that an outbox tracks for its receiver.
 
+    alert: has an `ended_s` while the problem is gone.
+    seen_s: a time at which the problem needed a user.
     has_lasted: it needed a user after the receiver's wait, so the receiver will hear of it.
     told: the reason that the receiver knows, or "".
     """
@@ -134,7 +138,7 @@ class Watched:
 
 @dataclass(frozen=True, slots=True)
 class Outbox:
-    """What one receiver knows, and what it is still to be told.
+    """The stored delivery state of one receiver: what it has been told, and what is still to be sent.
 
     message: is sent until the receiver accepts it. Meanwhile, the other fields collect the next one.
     problems_s, events_s: when the last message of each sort was written.

@@ -44,7 +44,7 @@ class Keep(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """An image that must stay, by any kind of reference."""
+    """A reference to an image that must not be removed, with the reason. `image` is any kind of reference."""
 
     image: str
     reason: Keep

@@ -11,7 +11,7 @@ _NO_BRANCH = re.compile(r"^-|^HEAD$|[ ~^:?*\[\\]|\.\.|@\{|\.$|(^|/)(\.|/|$)|\.lo
 
 
 def branch_fault(name: str) -> str:
-    """Empty for a name that git allows for a branch."""
+    """The reason why git does not allow this name for a branch, or ""."""
     is_valid = name.isprintable() and len(name) <= 255 and not _NO_BRANCH.search(name)
     return "" if is_valid else "must be the name of a branch, such as main"
 
@@ -34,7 +34,10 @@ class Remote:
 
 @dataclass(frozen=True, slots=True)
 class CommitInfo:
-    """`id` is the full hash. `author` (a name, which git does not verify) and `subject` are short printable lines."""
+    """The identity of a git commit.
+
+    `id` is the full hash. `author` (a name, which git does not verify) and `subject` are short printable lines.
+    """
 
     id: str
     author: str = ""
@@ -43,9 +46,11 @@ class CommitInfo:
 
 @dataclass(frozen=True, slots=True)
 class CommitStack:
-    """A stack that is ready to deploy. `mark` equals that of `skep install` for the same content.
+    """A stack of a commit that is ready to deploy.
 
-    file: relative to the installation's folder. locate: adds the file and line to a fault that a server has found.
+    file: relative to the installation's folder.
+    mark: a keyed hash of the rendered content. It equals that of `skep install` for the same content.
+    locate: adds the file and line to a fault that a server has found.
     """
 
     file: str

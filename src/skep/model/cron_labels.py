@@ -3,6 +3,6 @@
 PREFIX = "swarm.cronjob."
 ENABLE = f"{PREFIX}enable"
 
+# The values that Go's ParseBool accepts.
 TRUE = ("1", "t", "T", "true", "True", "TRUE")
 FALSE = ("0", "f", "F", "false", "False", "FALSE")
-"""The values that Go's ParseBool accepts."""

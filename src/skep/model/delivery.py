@@ -5,7 +5,9 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """Stored beside the stack's spec. It outlasts later deploys and rollbacks, and ends with the stack.
+    """A record of the content that was last sent for a stack.
+
+    It is stored beside the stack's spec. It outlasts later deploys and rollbacks, and ends with the stack.
 
     mark: the sender's keyed hash of the rendered content.
     contents: the hash of the stored contents, which shows later changes. It has no key, so no view has it.
@@ -19,7 +21,9 @@ class Delivery:
 
 @dataclass(frozen=True, slots=True)
 class DeliveryView:
-    """The last `mark` that a stack was applied with. `confirmed`: its sender has seen that deploy succeed.
+    """The version of a stack that an installation last sent.
+
+    `mark` is the sender's keyed hash of the content. `confirmed`: the sender has seen that deploy succeed.
 
     `replaced` describes the stack's newest generation if that has other contents. Otherwise it is empty.
     `restored`: the store has gone back in time, and the stack's services or retention wait for its current files.

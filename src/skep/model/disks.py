@@ -1,4 +1,4 @@
-"""How full the file systems are that hold a node's images and data."""
+"""The usage of the file systems that hold a node's images and data."""
 
 from dataclasses import dataclass
 
@@ -37,7 +37,10 @@ class DiskUse:
 
 @dataclass(frozen=True, slots=True)
 class NodeDisks:
-    """The file system of the images. `data` is the fullest other one that holds containers or volumes, if any."""
+    """The usage of a node's disks.
+
+    `images` is the file system of the images. `data` is the fullest other one that holds containers or volumes, if any.
+    """
 
     images: DiskUse
     data: DiskUse | None = None
@@ -48,5 +51,5 @@ class NodeDisks:
 
 
 def _percent(part: int, whole: int) -> int:
-    """Rounds up, as `df` does."""
+    """A share in percent, rounded up as `df` does."""
     return -(-100 * part // whole) if whole else 0

@@ -11,7 +11,7 @@ from skep.model.disks import DiskUse
 from skep.model.gaps import Gap
 
 PROBE_LABEL = "skep.doctor"
-"""On the services and networks of a checkup. They never outlast it for long."""
+"""The label of the temporary services and networks of a checkup. They never outlast it for long."""
 
 
 class Check(StrEnum):
@@ -72,9 +72,10 @@ class Finding:
 
 @dataclass(frozen=True, slots=True)
 class Checkup:
-    """All findings on a Swarm at the wall time `atSeconds`. It has `passed` unless one is `failed` or `unknown`.
+    """One run of `skep doctor` on a Swarm, with all findings at the wall time `atSeconds`.
 
-    `gaps` would not come back after the loss of all hosts. They fail nothing.
+    It has `passed` unless a finding is `failed` or `unknown`.
+    `gaps` lists the things that would not come back after the loss of all hosts. They fail nothing.
     """
 
     cluster: str
@@ -155,7 +156,7 @@ class HostNetwork:
 
 @dataclass(frozen=True, slots=True)
 class NodeReport:
-    """What a job has seen on its node. A field is None if the job could not find it out.
+    """The facts that a probe job has collected on its node. A field is None if the job could not find it out.
 
     disks: the file systems of the images, of the containers and of the volumes, which may be the same.
     clock_s: by how much its clock is certainly ahead of skep's. Negative if it is behind.

@@ -25,7 +25,8 @@ def parse_duration(text: str, units_s: dict[str, float] = UNITS_S) -> float | No
 def duration_text(seconds: float) -> str:
     """Write a duration as users give it, to the millisecond: `2m30s`, `1h`, `0.5s`."""
     minutes, milliseconds = divmod(round(seconds * 1000), 60_000)
-    parts = ((minutes // 60, "h"), (minutes % 60, "m"), (milliseconds / 1000, "s"))
+    hours, minutes = divmod(minutes, 60)
+    parts = ((hours, "h"), (minutes, "m"), (milliseconds / 1000, "s"))
     return "".join(f"{number:.12g}{unit}" for number, unit in parts if number) or "0s"
 
 

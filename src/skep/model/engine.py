@@ -24,7 +24,7 @@ NO_COMPUTE = Compute()
 
 @dataclass(frozen=True, slots=True)
 class EngineInfo:
-    """GET /info, which works on every node and needs no quorum (semantics.md 5.2).
+    """An engine's description of itself, from GET /info. That works on every node without a quorum (semantics.md 5.2).
 
     swarm_state: inactive, pending, active, error or locked.
     control: the engine is a manager that has a quorum.
@@ -67,7 +67,7 @@ NO_SWARM_ID = "none"
 
 @dataclass(frozen=True, slots=True)
 class JoinTokens:
-    """Secrets: never logged, never stored, read just before use (semantics.md N22)."""
+    """A Swarm's join tokens. They are never logged or stored, and are read just before use (semantics.md N22)."""
 
     worker: str = field(repr=False)
     manager: str = field(repr=False)
@@ -179,10 +179,16 @@ LIVE = frozenset({"running", "ready"})
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """A task of a service, in its current state since `since_s`. `ports` are host-mode (published, target) pairs.
-    `template` and `placement` are the service's hashes from when the task was created. `oom_killed` is not in a
-    manager's listing: the controller asks the task's node. `run` names the run that it belongs to, if any. `networks`
-    are the IDs of those that its spec names. `exit_code` is None until its node has reported its container's end."""
+    """A task of a Swarm service: one attempt to run a replica.
+
+    since_s: the time at which it entered its current state.
+    ports: its host-mode (published, target) pairs.
+    template, placement: the service's hashes from when the task was created.
+    oom_killed: not in a manager's listing, so the controller asks the task's node.
+    run: the name of the run that it belongs to, if any.
+    networks: the IDs of those that its spec names.
+    exit_code: None until its node has reported its container's end.
+    """
 
     id: str
     service_id: str
@@ -317,7 +323,10 @@ class DataVolume:
 
 @dataclass(frozen=True, slots=True)
 class Network:
-    """`subnets` in CIDR notation; `addresses` are those of the containers on it now, without prefix length."""
+    """A Docker network.
+
+    `subnets` are in CIDR notation. `addresses` are those of the containers on it now, without prefix length.
+    """
 
     id: str
     name: str
@@ -329,7 +338,7 @@ class Network:
 
 @dataclass(frozen=True, slots=True)
 class EngineEvent:
-    """One event. `type` is container, node, service, …; `action` is start, die, create, update, …"""
+    """An event from an engine. `type` is container, node, service, …; `action` is start, die, create, update, …"""
 
     type: str
     action: str
@@ -449,8 +458,8 @@ def platform(os_type: str, architecture: str) -> str:
 
 def hosts_for(platforms: Collection[str]) -> Iterator[tuple[str, str]]:
     """The (operating system, architecture) of every host that can run one of these platforms."""
-    for one in platforms:
-        os_type, _, made_for = one.partition("/")
+    for image_platform in platforms:
+        os_type, _, made_for = image_platform.partition("/")
         for name in _ALSO_ON.get(made_for, (made_for,)):
             yield os_type, name
 

@@ -16,7 +16,7 @@ def shortened(text: str, most: int = TEXT_MAX) -> str:
 
 def did_you_mean(name: str, known: Iterable[str]) -> str:
     """The end of an error about an unknown name: `; did you mean web?`. Empty if no known name is similar."""
-    spellings = {one.casefold(): one for one in known}
+    spellings = {spelling.casefold(): spelling for spelling in known}
     close = get_close_matches(name.casefold(), spellings, n=1)
     return f"; did you mean {spellings[close[0]]}?" if close else ""
 
@@ -24,7 +24,7 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
 def leaves(error: BaseException) -> list[BaseException]:
     """The errors in a group at any depth, or the error itself."""
     if isinstance(error, BaseExceptionGroup):
-        return [leaf for one in error.exceptions for leaf in leaves(one)]
+        return [leaf for inner in error.exceptions for leaf in leaves(inner)]
     return [error]
 
 
@@ -46,7 +46,8 @@ class Fault:
     line: int = 0
 
     def __str__(self) -> str:
-        place = ":".join(part for part in (self.file, str(self.line) if self.line else "") if part)
+        line = str(self.line) if self.line else ""
+        place = ":".join(part for part in (self.file, line) if part)
         return ": ".join(part for part in (place, self.path, self.message) if part)
 
 

@@ -5,15 +5,18 @@ from dataclasses import dataclass, field
 STDOUT = 1
 STDERR = 2
 
+# Exit codes, as in a shell.
 CANNOT_RUN = 126
 NOT_FOUND = 127
 KILLED = 137
-"""Exit codes, as in a shell."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExecRequest:
-    """`command` and `env` (NAME=VALUE) may hold secrets. `rows` and `columns` are the terminal's size, or 0."""
+    """A request to run a command in a container, as with `docker exec`.
+
+    `command` and `env` (NAME=VALUE) may hold secrets. `rows` and `columns` are the terminal's size, or 0.
+    """
 
     command: tuple[str, ...] = field(repr=False)
     tty: bool = False
@@ -36,7 +39,10 @@ class ExecTarget:
 
 @dataclass(frozen=True, slots=True)
 class ExecResult:
-    """`error` is empty if the command exited by itself. `detail` is the engine's message, which may quote secrets."""
+    """The end of a command, with its exit code.
+
+    `error` is empty if the command exited by itself. `detail` is the engine's message, which may quote secrets.
+    """
 
     code: int
     error: str = ""

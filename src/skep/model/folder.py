@@ -6,7 +6,7 @@ STACKS = "stacks"
 SECRETS = "secrets"
 
 SUFFIX = ".age"
-"""Of a secret's file."""
+"""The suffix of a secret's file."""
 
 STORE_KEY = "skep-store-key"
 """The secret that encrypts the servers' store. Only `skep init` makes it."""
@@ -15,4 +15,4 @@ KIND = "skep-installation"
 """Tells the marker from another program's file of that name."""
 
 FORMAT = 1
-"""Of the whole folder. Raise it if an older skep would misread the folder, or drop a new field of the marker."""
+"""The format version of the folder. Raise it if an older skep would misread it, or drop a new field of the marker."""

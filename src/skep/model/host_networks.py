@@ -5,16 +5,16 @@ from contextlib import suppress
 from ipaddress import IPv4Network, ip_interface
 
 POOLS = tuple(map(IPv4Network, ("10.0.0.0/8", "10.76.0.0/14", "10.212.0.0/14", "172.16.0.0/16", "198.19.0.0/16")))
-"""Docker's default, and then ranges that Docker's bridges never take, and that few networks use."""
+"""The candidate pools: Docker's default, then ranges that Docker's bridges never take and that few networks use."""
 
 POOL_PREFIX_MAX = 22
-"""Each network takes a /24, and so do the routing mesh and each probe of a checkup."""
+"""The prefix of the smallest pool. Each network takes a /24, as do the routing mesh and each probe of a checkup."""
 
 ROUTE_PREFIX_MIN = 8
-"""A wider route stands for the default route, such as a VPN's 0.0.0.0/1."""
+"""The prefix of the widest route that counts. A wider one, such as a VPN's 0.0.0.0/1, stands for the default route."""
 
 LIST_ROUTES = "ip -4 route show table all"
-"""VPNs keep their routes outside the main table."""
+"""The command that lists a host's routes. It reads all tables, because VPNs keep theirs outside the main one."""
 
 
 def own_addresses(words: Iterable[str]) -> tuple[str, ...]:
@@ -42,6 +42,10 @@ def routed(lines: Iterable[str]) -> tuple[IPv4Network, ...]:
 
 
 def free_pool(taken: Collection[IPv4Network]) -> str:
-    """The first pool with the fewest overlaps, or "" for Docker's default, which is too common to take unseen."""
-    pool = min(POOLS if taken else POOLS[1:], key=lambda pool: sum(map(pool.overlaps, taken)))
+    """Choose the first pool that has the fewest overlaps with the `taken` ranges. Returns "" for Docker's default.
+
+    If no ranges are known, the default is not chosen: too many networks use it.
+    """
+    candidates = POOLS if taken else POOLS[1:]
+    pool = min(candidates, key=lambda pool: sum(map(pool.overlaps, taken)))
     return "" if pool == POOLS[0] else str(pool)

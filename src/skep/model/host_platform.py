@@ -4,18 +4,21 @@ from dataclasses import dataclass
 
 PYTHON_MIN = (3, 11)
 GLIBC_MIN = (2, 28)
-"""The oldest for which all locked libraries have wheels."""
+"""The oldest glibc for which all locked libraries have wheels."""
 ARCHITECTURES = ("x86_64", "aarch64")
 
 
 def dotted(version: tuple[int, int]) -> str:
-    """`3.11`."""
+    """Write a version such as `3.11`."""
     return f"{version[0]}.{version[1]}"
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Platform:
-    """`architecture` is the output of `uname -m`. `glibc` is (0, 0) with another C library."""
+    """The Python, processor and C library of a host.
+
+    `architecture` is the output of `uname -m`. `glibc` is (0, 0) with another C library.
+    """
 
     python: tuple[int, int]
     architecture: str

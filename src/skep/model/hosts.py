@@ -29,7 +29,7 @@ class HostSpec:
 
 @dataclass(frozen=True, slots=True)
 class HostFacts:
-    """The result of a login.
+    """The facts about a host that skep has read over SSH.
 
     ahead_s: how far its clock is ahead of this server's.
     installable: skep can install Docker on its `system`.
@@ -123,7 +123,10 @@ class EngineVersions:
 
 
 class CommandState(StrEnum):
-    """CUT_OFF: the command began, and a reboot or a kill ended it before it had an exit code."""
+    """The state of a detached command on a host.
+
+    CUT_OFF: the command began, and a reboot or a kill ended it before it had an exit code.
+    """
 
     ABSENT = "absent"
     RUNNING = "running"

@@ -9,8 +9,11 @@ EXAMPLE_IMAGE = "skep/web:1"
 """busybox with a web server, as `skep image example` builds it."""
 
 ALIAS_PREFIX = "127.0.0.1:0/"
-"""A Swarm node pulls before each task, even if it has the image. Nothing can listen on port 0, so this pull fails at
-once, without a name look-up or any network traffic."""
+"""The start of an alias: a registry address at which every pull fails at once.
+
+A Swarm node pulls before each task, even if it has the image. Nothing can listen on port 0, so this pull needs no name
+look-up and causes no network traffic.
+"""
 
 _PORT = "__"
 """Replaces the colon before a registry's port in an alias. Host names contain no underscore."""
@@ -24,7 +27,10 @@ _PLAIN_HOST = re.compile(r"[a-z0-9.-]+(?::[0-9]+)?")
 def normal(image: str) -> str:
     """The form in which engines list an image: `docker.io/library/nginx` becomes `nginx:latest`."""
     image = _HUB_PREFIX.sub("", unaliased(image), count=1)
-    return image if not image or ":" in image.rpartition("/")[2] or is_id(image) else f"{image}:latest"
+    has_tag = ":" in image.rpartition("/")[2]
+    if not image or has_tag or is_id(image):
+        return image
+    return f"{image}:latest"
 
 
 def is_id(image: str) -> bool:
@@ -34,7 +40,8 @@ def is_id(image: str) -> bool:
 
 def build_of(image: str) -> str:
     """The first 12 digits of a reference's digest or ID, as Docker shows them. Empty for a bare tag."""
-    return image.rpartition(":")[2][:12] if "@" in image or image.startswith("sha256:") or is_id(image) else ""
+    names_build = "@" in image or image.startswith("sha256:") or is_id(image)
+    return image.rpartition(":")[2][:12] if names_build else ""
 
 
 def same_image(one: str, other: str) -> bool:
@@ -58,7 +65,7 @@ def with_tag(image: str, tag: str) -> str:
 
 
 def _untagged(image: str) -> str:
-    """A colon before the last slash is a registry's port."""
+    """The name without tag and digest. A colon before the last slash is a registry's port, and stays."""
     head, slash, last = image.partition("@")[0].rpartition("/")
     return head + slash + last.partition(":")[0]
 
@@ -66,7 +73,10 @@ def _untagged(image: str) -> str:
 def registry_host(image: str) -> str:
     """The host of an image's registry, with its port."""
     first, slash, _ = normal(image).partition("/")
-    return first if slash and ("." in first or ":" in first or first == "localhost" or first != first.lower()) else HUB
+    if not slash:
+        return HUB
+    is_host = "." in first or ":" in first or first == "localhost" or first != first.lower()
+    return first if is_host else HUB
 
 
 def alias(image: str) -> str:
@@ -88,3 +98,4 @@ def unaliased(image: str) -> str:
 
 
 ImageName = Literal["node", "example", "restic"]
+"""The names of the images that `skep image` can build."""

@@ -49,7 +49,7 @@ class Stamp:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Login:
-    """The servers' way into a host. Each host key is `TYPE BASE64`."""
+    """The SSH login with which the servers reach a host. Each host key is `TYPE BASE64`."""
 
     address: str
     user: str
@@ -66,7 +66,7 @@ class ManagerKey:
 
 
 class Database(StrEnum):
-    """A host's SQLite store. The servers of a store in the Swarm keep a CLOSED one."""
+    """The state of a host's SQLite store. The servers of a store in the Swarm keep a CLOSED one."""
 
     ABSENT = "absent"
     OPEN = "open"
@@ -75,7 +75,10 @@ class Database(StrEnum):
 
 
 class Membership(StrEnum):
-    """NONE includes a host without Docker. UNKNOWN: its Engine is silent, locked, or on its way into a Swarm."""
+    """A host's role in a Swarm.
+
+    NONE includes a host without Docker. UNKNOWN: its Engine is silent, locked, or on its way into a Swarm.
+    """
 
     NONE = "none"
     WORKER = "worker"
@@ -125,7 +128,7 @@ class ForeignSkep:
 
 @dataclass(frozen=True, slots=True)
 class HostState:
-    """The result of `Host.examine`.
+    """The state of a host's system, Swarm and skep server, as `Host.examine` finds it.
 
     python: its version, or the one that apt would install if `has_python` is false. None if there is neither.
     glibc: None for another C library.
@@ -185,7 +188,7 @@ class HostState:
 
 
 def why_not_up(view: LeaderView | None) -> str:
-    """Empty if the server has read the store, and sees a leader."""
+    """The reason why a server is not up, or "" if it has read the store and sees a leader."""
     if view is None:
         return "it does not respond"
     if view.store_error or view.store_age_s is None:

@@ -46,7 +46,7 @@ class ExpectedServers:
 
 @dataclass(frozen=True, slots=True)
 class RepositoryOffer:
-    """A repository as the folder has it. `secrets` are the contents by variable."""
+    """A backup repository as the installation's folder declares it. `secrets` are the contents by variable."""
 
     url: str = field(repr=False)
     env: Mapping[str, str] = field(repr=False)
@@ -56,7 +56,7 @@ class RepositoryOffer:
 
 @dataclass(frozen=True, slots=True)
 class RepositoryAccess:
-    """The address and the Swarm's secrets that have opened a repository together."""
+    """The address and the Swarm's secrets that have opened a backup repository together."""
 
     url: str = field(repr=False)
     env: Mapping[str, str] = field(repr=False)
@@ -65,7 +65,7 @@ class RepositoryAccess:
 
 
 class RepositoryChange(StrEnum):
-    """A plan has the first four. A delivery has the last four."""
+    """A change of a backup repository. A plan has one of the first four, and a delivery one of the last four."""
 
     ADD = "add"
     UPDATE = "update"

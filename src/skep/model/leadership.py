@@ -9,7 +9,7 @@ ON_ONE_HOST = frozenset({"instance-docker", "instance-file", "instance-terraform
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A server. Other servers reach it at `address`, as HOST:PORT. `process` differs after every start."""
+    """A server that may lead. Others reach it at `address`, as HOST:PORT. `process` differs after every start."""
 
     name: str
     address: str = ""

@@ -7,7 +7,10 @@ from skep.model.errors import SkepError
 
 
 class LookupFailure(StrEnum):
-    """Only MISSING is an answer. After the others, the tag may point anywhere."""
+    """The reason why a registry gave no digest for a tag.
+
+    Only MISSING is an answer. After the others, the tag may point anywhere.
+    """
 
     MISSING = "missing"
     REFUSED = "refused"

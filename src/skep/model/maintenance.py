@@ -11,19 +11,23 @@ from typing import Literal
 Reboot = Literal["never", "if-required", "always"]
 
 COMMAND_S = 3600.0
+"""The default timeout of the command on a host."""
+
 REBOOT_S = 900.0
+"""The default time for a host to return after a reboot."""
+
 WINDOW_S = 4 * 3600.0
-"""The default time for a command, for a host to return, and in which a scheduled round begins its nodes."""
+"""The default time after its due time in which a scheduled round begins its nodes."""
 
 COMMAND_MAX = 16_000
-"""Characters. A longer script belongs into a file on the hosts."""
+"""The longest command, in characters. A longer script belongs in a file on the hosts."""
 
 
 def command_fault(text: str) -> str:
     """The reason why a shell cannot get this command, or ""."""
     if text and not text.strip():
         return "must not be blank"
-    if "\0" in text or any("\ud800" <= one <= "\udfff" for one in text):
+    if "\0" in text or any("\ud800" <= character <= "\udfff" for character in text):
         return "must be text without NUL characters"
     return f"must have at most {COMMAND_MAX} characters" if len(text) > COMMAND_MAX else ""
 
@@ -86,7 +90,7 @@ class RoundStep(StrEnum):
 
 
 class RoundState(StrEnum):
-    """A stopped round has not ended: it can be resumed or cancelled."""
+    """The state of a round. A stopped round has not ended: it can be resumed or cancelled."""
 
     RUNNING = "running"
     STOPPED = "stopped"
@@ -186,7 +190,7 @@ class Round:
 
     @property
     def node(self) -> RoundNode | None:
-        return next((one for one in self.nodes if one.id == self.node_id), None)
+        return next((node for node in self.nodes if node.id == self.node_id), None)
 
 
 # --- What only the store has
@@ -237,7 +241,10 @@ class Visit:
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """One of the `replicas` that a service has on the node `source_id` leaves it, for one of the `target_ids`."""
+    """The move of one replica from the node `source_id` to one of `target_ids`, which spreads a service again.
+
+    replicas, replicas_there: the service's replicas on the source, and on all targets, before the move.
+    """
 
     service_id: str
     service: str
@@ -279,8 +286,10 @@ class PublishedPort:
 
 @dataclass(frozen=True, slots=True)
 class StoredRound:
-    """`unmoved` are the IDs of the services that are spread no further. `ports` are as they were before the turns.
+    """A round together with the progress that a new leader needs to resume it.
 
+    unmoved: the IDs of the services that are spread no further.
+    ports: the published ports, with the replies that they gave before the nodes' turns.
     urls: the names of the services whose URLs have answered before a turn.
     """
 
@@ -316,7 +325,7 @@ class Maintenance:
     dues: tuple[Due, ...] = ()
 
     def due(self, group: str) -> Due | None:
-        return next((one for one in self.dues if one.group == group), None)
+        return next((due for due in self.dues if due.group == group), None)
 
 
 @dataclass(frozen=True, slots=True)

@@ -83,7 +83,7 @@ class DataDrain:
 class MachineNode:
     """The Swarm node of a machine. `drain` is None unless the node was drained with `skep drain`.
 
-    `volumes` are those whose label it has. `fallbacks` have left it, and may still need its copies.
+    `volumes` are pinned to it by a node label. `fallbacks` have left it, and may still need its copies.
     """
 
     id: str
@@ -96,7 +96,10 @@ class MachineNode:
 
 
 def summary_of(node: Node) -> MachineNode:
-    """Omit the fields that change often, so that an idle group needs no new plan."""
+    """Summarise a node for its machine.
+
+    The summary omits the fields that change often, so that an idle group needs no new plan.
+    """
     fallbacks = tuple(volume for volume in marked(node, CopyState.FALLBACK) if volume not in volumes_on(node))
     return MachineNode(
         node.id, node.hostname, address_of(node), availability_of(node), drain_of(node), volumes_on(node), fallbacks
@@ -104,12 +107,15 @@ def summary_of(node: Node) -> MachineNode:
 
 
 def address_of(node: Node) -> str:
-    """Prefer a manager's advertised address, because a leader may report its own as 0.0.0.0 or 127.0.0.1."""
+    """The IP address of a node.
+
+    A manager's advertised address comes first, because a leader may report its own as 0.0.0.0 or 127.0.0.1.
+    """
     return node.manager_addr.rpartition(":")[0].strip("[]") or node.addr
 
 
 def availability_of(node: Node) -> Availability:
-    """A node is draining from `skep drain` until its replicas run elsewhere."""
+    """The availability that users see. A node is draining from `skep drain` until its replicas run elsewhere."""
     drain = drain_of(node)
     if drain is not None and not drain.done:
         return Availability.DRAINING
@@ -160,14 +166,18 @@ def relabelled(node: Node, wanted: Mapping[str, str]) -> Mapping[str, str]:
     before = set(node.labels.get(OWN_LABELS, "").split(","))
     own = sorted(name for name, value in wanted.items() if name in before or node.labels.get(name) != value)
     others = {name: value for name, value in node.labels.items() if name not in before and name != OWN_LABELS}
-    return {**others, **wanted, **({OWN_LABELS: ",".join(own)} if own else {})}
+    return {**others, **wanted, **_ownership_label(own)}
+
+
+def _ownership_label(names: list[str]) -> dict[str, str]:
+    return {OWN_LABELS: ",".join(names)} if names else {}
 
 
 def disowned(node: Node, wanted: Mapping[str, str]) -> Node:
     """Return the node with only the `wanted` ones of its labels marked as set by skep."""
     own = [name for name in node.labels.get(OWN_LABELS, "").split(",") if name in wanted]
     others = {name: value for name, value in node.labels.items() if name != OWN_LABELS}
-    return replace(node, labels=others | ({OWN_LABELS: ",".join(own)} if own else {}))
+    return replace(node, labels=others | _ownership_label(own))
 
 
 def label_drift(node: Node, wanted: Mapping[str, str]) -> tuple[str, ...]:

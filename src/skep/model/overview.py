@@ -13,7 +13,7 @@ from skep.model.views import UnmanagedStackView
 
 
 class Attention(StrEnum):
-    """Who acts next on a problem, most urgent first."""
+    """The urgency of a problem, by who acts next. The most urgent comes first."""
 
     NEEDS_YOU = "needs-you"
     """Waiting will not help, or has not helped for a long time."""

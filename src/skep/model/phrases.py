@@ -13,7 +13,10 @@ from string import Formatter
 
 @dataclass(frozen=True, slots=True)
 class Phrase:
-    """A text with `{fields}`. A field that is read is as short as possible, unless it ends the text."""
+    """A template with `{fields}` that both writes a text and parses it again.
+
+    A field that is read is as short as possible, unless it ends the text.
+    """
 
     template: str
 
@@ -33,8 +36,15 @@ class Phrase:
 
 @lru_cache
 def _pattern(template: str) -> re.Pattern[str]:
-    parts = (re.escape(text) + (f"(?P<{name}>.*?)" if name else "") for text, name, *_ in Formatter().parse(template))
-    return re.compile("".join(parts) + (r"\Z" if template.endswith("}") else ""), re.DOTALL)
+    """The regular expression for a template, with a named group for each field."""
+    pattern = ""
+    for text, name, *_ in Formatter().parse(template):
+        pattern += re.escape(text)
+        if name:
+            pattern += f"(?P<{name}>.*?)"
+    if template.endswith("}"):
+        pattern += r"\Z"
+    return re.compile(pattern, re.DOTALL)
 
 
 # --- Conditions
@@ -43,7 +53,7 @@ LIVES_ELSEWHERE = Phrase("group {group} lives on server {where}")
 """Part of every hold that is due to a group on another server's host."""
 
 NEXT_TRY = Phrase("next try at {time}")
-"""The time is in UTC, and clients convert it. web/core/time.js has a copy."""
+"""Announces a retry. The time is in UTC, and clients convert it. web/core/time.js has a copy."""
 
 SERVICE_FAILED = Phrase("service {service}: {why}")
 UNDONE = Phrase("generation {generation} failed: {why}")

@@ -13,7 +13,7 @@ TIMEOUT_S = 6 * 3600.0
 """The default deadline of a run. A user's command has it also if the workload has another."""
 
 RUN_LABEL = "skep.run"
-"""On a run's service and containers: its name. They have no label of a workload or a stack."""
+"""The label with a run's name, on its service and containers. They have no label of a workload or a stack."""
 
 
 class RunState(StrEnum):
@@ -130,7 +130,9 @@ class RunHistory:
 
 @dataclass(frozen=True, slots=True)
 class RunPlanView:
-    """What a run would use. `variables` are names without values. `node` is set if a volume or an engine decides it.
+    """The plan of a run: the image, settings and data that it would use.
+
+    `variables` are names without values. `node` is set if a volume or an engine decides it.
 
     `containers` is 0 for one on each node. `refusal` says why the run would be refused, or is empty. `needsSharing`:
     `shareVolumes` overrules that refusal.
@@ -245,7 +247,7 @@ class StoredRuns:
 
     @property
     def history(self) -> RunHistory:
-        return RunHistory(tuple(one.run for one in self.runs), self.last_due_s, self.suspended_s)
+        return RunHistory(tuple(stored.run for stored in self.runs), self.last_due_s, self.suspended_s)
 
     def named(self, name: str) -> StoredRun | None:
-        return next((one for one in self.runs if one.run.name == name), None)
+        return next((stored for stored in self.runs if stored.run.name == name), None)

@@ -1,7 +1,10 @@
-"""A service whose replicas leave a node before that is drained: pure.
+"""Rewrites a service's spec so that its replicas move off a node before the node is drained.
 
 A Swarm stops the tasks of a drained node before it starts their successors. A constraint that keeps a service off the
 node makes its update replace the replicas there, and no others, at the workload's pace (semantics.md N14).
+
+`leaving` adds the constraint and `returned` removes it. A label on the service records the nodes and the original
+UpdateConfig, so a move can be undone even after a crash. `skep.node_drain` sends the updates.
 """
 
 import json
@@ -13,16 +16,16 @@ from skep.model.runs import RUN_LABEL
 from skep.model.volumes import pins_of
 
 OWN_LABELS = frozenset({"skep.controller", "skep.workload"})
-"""What every service has that skep made."""
+"""The labels that every service of skep has."""
 
 LEAVING_LABEL = "skep.leaving"
-"""On such a service: the IDs of the nodes, and its own UpdateConfig, as JSON."""
+"""The label of a service that is leaving nodes. It holds their IDs and the original UpdateConfig, as JSON."""
 
 UNDONE_LABEL = "skep.undone"
-"""On a service that has its earlier template again: why the newest release failed."""
+"""The label of a service that has its earlier template again. It says why the newest release failed."""
 
 PAUSE_NS = 5_000_000_000
-"""As long as a Swarm watches a new task."""
+"""The delay between replicas that have no health check. It is as long as a Swarm watches a new task."""
 
 HALT_DELAY_NS = 1_000_000_000
 """Shortest delay in a move that halts on failure. Without one, Swarm may stop the next replica before it halts."""
@@ -36,15 +39,21 @@ ALONE_DELAY_NS = 3600_000_000_000
 _DEFAULT_PACE: JsonObject = {"Parallelism": 1}
 """Swarm's default, for the services of stacks that have no update_config."""
 
-_MOVABLE = ("", "completed")
-"""States of a service's last update after which its tasks are as its spec says. An update that was stopped or undone
-would be carried on, and nobody could tell any more that it was."""
+_SETTLED_STATES = ("", "completed")
+"""The states of a service's last update after which its tasks match its spec.
+
+A move would resume an update that was paused or rolled back, and erase the sign that it was.
+"""
 
 
 def is_moved(service: Service, replicas: int) -> bool:
-    """Whether an update takes so many `replicas` off a node more gently than a drain, which stops all at once."""
+    """Whether to move the service's `replicas` off a node with an update.
+
+    That helps if the update is gentler than a drain, which stops all of them at once.
+    """
     at_once = _pace(service.spec).get("Parallelism")
-    return may_go_first(service) or (_is_movable(service) and isinstance(at_once, int) and 0 < at_once < replicas)
+    is_gradual = isinstance(at_once, int) and 0 < at_once < replicas
+    return may_go_first(service) or (_is_movable(service) and is_gradual)
 
 
 def is_paced(service: Service) -> bool:
@@ -53,7 +62,10 @@ def is_paced(service: Service) -> bool:
 
 
 def may_go_first(service: Service) -> bool:
-    """Whether successors of its replicas may start while those run: for skep made it, and updates it so."""
+    """Whether a replacement may start before the replica stops: the service is skep's, and updates start-first.
+
+    A single replica that writes to a named volume or host path is excluded.
+    """
     replicas = object_at(object_at(service.spec.get("Mode")).get("Replicated")).get("Replicas")
     return (
         _is_movable(service)
@@ -63,7 +75,10 @@ def may_go_first(service: Service) -> bool:
 
 
 def _is_movable(service: Service) -> bool:
-    """Jobs, global services, pinned services and services of other tools are left to the drain."""
+    """Whether skep may move the service with an update.
+
+    Jobs, global services, pinned services and services of other tools are left to the drain.
+    """
     restart = object_at(object_at(service.spec.get("TaskTemplate")).get("RestartPolicy"))
     return (
         OWN_LABELS.issubset(service.labels)
@@ -75,19 +90,23 @@ def _is_movable(service: Service) -> bool:
 
 def _pace(spec: JsonObject) -> JsonObject:
     """The workload's own update settings. Undoing a release overwrites UpdateConfig; RollbackConfig still has them."""
-    own = object_at(_told(spec).get("UpdateConfig", spec.get("UpdateConfig"))) or _DEFAULT_PACE
-    return (object_at(spec, "RollbackConfig") or own) if UNDONE_LABEL in object_at(spec, "Labels") else own
+    own = object_at(_recorded_move(spec).get("UpdateConfig", spec.get("UpdateConfig"))) or _DEFAULT_PACE
+    if UNDONE_LABEL in object_at(spec, "Labels"):
+        return object_at(spec, "RollbackConfig") or own
+    return own
 
 
 def is_settled(service: Service) -> bool:
     """Whether its last update is over and was neither stopped nor undone."""
-    return service.update_state in _MOVABLE
+    return service.update_state in _SETTLED_STATES
 
 
 def is_updating(service: Service) -> bool:
     """Whether an update or its rollback is in progress.
 
-    skep's own jobs have no releases. Swarm reports a sealed one as `updating` for ever, because it fits no node.
+    skep's own jobs have no releases. Swarm reports a sealed one (planner/runs/copies.py) as `updating` for ever,
+    because
+    it fits no node.
     """
     return service.update_state in ("updating", "rollback_started") and RUN_LABEL not in service.labels
 
@@ -95,15 +114,15 @@ def is_updating(service: Service) -> bool:
 def written_mounts(service: Service) -> list[JsonObject]:
     """The volumes and host paths that its containers write to."""
     mounts = map(object_at, list_at(service.spec, "TaskTemplate", "ContainerSpec", "Mounts"))
-    return [m for m in mounts if not m.get("ReadOnly") and m.get("Type") != "tmpfs"]
+    return [mount for mount in mounts if not mount.get("ReadOnly") and mount.get("Type") != "tmpfs"]
 
 
 def nodes_left(spec: JsonObject) -> frozenset[str]:
     """The nodes that the replicas of a live service are kept off."""
-    nodes = _told(spec).get("Nodes")
-    return (
-        frozenset(str(n) for n in nodes) if isinstance(nodes, Sequence) and not isinstance(nodes, str) else frozenset()
-    )
+    nodes = _recorded_move(spec).get("Nodes")
+    if isinstance(nodes, Sequence) and not isinstance(nodes, str):
+        return frozenset(str(node) for node in nodes)
+    return frozenset()
 
 
 def halts_on_failure(spec: JsonObject) -> bool:
@@ -123,16 +142,16 @@ def leaving(spec: JsonObject, nodes: Collection[str], *, halt: bool = False) -> 
     """
     if not nodes:
         return spec
-    every = sorted(nodes_left(spec).union(nodes))
-    own = _told(spec).get("UpdateConfig", spec.get("UpdateConfig"))
-    update = {**_slowly(spec, _pace(spec)), "FailureAction": "continue"}
+    all_nodes = sorted(nodes_left(spec).union(nodes))
+    own = _recorded_move(spec).get("UpdateConfig", spec.get("UpdateConfig"))
+    update = {**_move_pace(spec, _pace(spec)), "FailureAction": "continue"}
     if halt:
         delay_ns = update.get("Delay")
         update["Delay"] = max(delay_ns if isinstance(delay_ns, int) else 0, HALT_DELAY_NS)
         update |= {"FailureAction": "pause", "MaxFailureRatio": 0, "Monitor": HALT_MONITOR_NS}
-    told = json.dumps({"Nodes": every, "UpdateConfig": own}, sort_keys=True)
-    labels = {**object_at(spec, "Labels"), LEAVING_LABEL: told}
-    return {**_constrained(spec, add=every), "UpdateConfig": update, "Labels": labels}
+    record = json.dumps({"Nodes": all_nodes, "UpdateConfig": own}, sort_keys=True)
+    labels = {**object_at(spec, "Labels"), LEAVING_LABEL: record}
+    return {**_constrained(spec, add=all_nodes), "UpdateConfig": update, "Labels": labels}
 
 
 def one_leaving(spec: JsonObject, node: str) -> JsonObject:
@@ -142,8 +161,11 @@ def one_leaving(spec: JsonObject, node: str) -> JsonObject:
     return {**halting, "UpdateConfig": update}
 
 
-def _slowly(spec: JsonObject, own: JsonObject) -> JsonObject:
-    """Without a health check nobody knows when a replica serves: the next one waits, unless it does so already."""
+def _move_pace(spec: JsonObject, own: JsonObject) -> JsonObject:
+    """The update settings for a move.
+
+    Without a health check, nobody knows when a replica serves. So the next one waits, unless there is a delay already.
+    """
     container = object_at(spec, "TaskTemplate", "ContainerSpec")
     if object_at(container, "Healthcheck").get("Test") or own.get("Delay"):
         return own
@@ -151,29 +173,31 @@ def _slowly(spec: JsonObject, own: JsonObject) -> JsonObject:
 
 
 def returned(spec: JsonObject, nodes: Collection[str]) -> JsonObject:
-    """The spec that keeps its replicas off these nodes no more."""
+    """Undo `leaving` for these nodes. The original UpdateConfig returns once no other node is excluded."""
     gone = nodes_left(spec).intersection(nodes)
     left = nodes_left(spec).difference(nodes)
     if not gone:
         return spec
     bare = _constrained(spec, remove=[*gone, *left])
     labels = {name: value for name, value in object_at(spec, "Labels").items() if name != LEAVING_LABEL}
-    own = {**bare, "UpdateConfig": _told(spec).get("UpdateConfig"), "Labels": labels}
+    own = {**bare, "UpdateConfig": _recorded_move(spec).get("UpdateConfig"), "Labels": labels}
     return leaving(own, left, halt=halts_on_failure(spec))
 
 
 def _constrained(spec: JsonObject, add: Iterable[str] = (), remove: Iterable[str] = ()) -> JsonObject:
+    """The spec with `node.id!=` constraints added and removed, for these node IDs."""
     template = object_at(spec, "TaskTemplate")
     placement = object_at(template, "Placement")
     before = placement.get("Constraints")
     constraints = list(before) if isinstance(before, Sequence) and not isinstance(before, str) else []
     added = [f"node.id!={node}" for node in add]
     removed = [f"node.id!={node}" for node in remove]
-    now = [c for c in constraints if c not in removed and c not in added] + added
+    now = [constraint for constraint in constraints if constraint not in removed and constraint not in added] + added
     return {**spec, "TaskTemplate": {**template, "Placement": {**placement, "Constraints": now}}}
 
 
-def _told(spec: JsonObject) -> JsonObject:
+def _recorded_move(spec: JsonObject) -> JsonObject:
+    """The content of LEAVING_LABEL. Empty if the label is missing or malformed."""
     text = object_at(spec, "Labels").get(LEAVING_LABEL)
     try:
         return object_at(json.loads(text)) if isinstance(text, str) else {}

@@ -1,4 +1,4 @@
-"""Stops a Swarm service without changing its template: pure.
+"""Rewrites a Swarm service's spec so that it runs no task, without changing its template.
 
 A stopped service has a constraint that no node meets. That stops global services and jobs, which have no count, and
 keeps other tools from starting a task by scaling. Like a drain's, the constraint is no part of a workload's spec.
@@ -21,23 +21,25 @@ def is_barred(service: Service, task: Task) -> bool:
 
 
 def wants_tasks(service: JsonObject) -> bool:
-    """Whether the spec lacks a part of the stop."""
+    """Whether the spec is not fully stopped: it lacks the constraint, or still asks for replicas."""
     return not is_stopped(service) or bool(value_at(service, "Mode", "Replicated", "Replicas"))
 
 
 def with_stop(service: JsonObject) -> JsonObject:
     """The spec that runs no task."""
-    return _changed(service, [*constraints_of(without_stop(service, 0)), NO_NODE], 0)
+    return _with_constraints_and_count(service, [*constraints_of(without_stop(service, 0)), NO_NODE], 0)
 
 
 def without_stop(service: JsonObject, count: int) -> JsonObject:
     """The spec as it would be if it were not stopped. A replicated service gets `count` replicas."""
     if not is_stopped(service):
         return service
-    return _changed(service, [one for one in constraints_of(service) if one != NO_NODE], count)
+    return _with_constraints_and_count(
+        service, [constraint for constraint in constraints_of(service) if constraint != NO_NODE], count
+    )
 
 
-def _changed(service: JsonObject, constraints: list[str], count: int) -> JsonObject:
+def _with_constraints_and_count(service: JsonObject, constraints: list[str], count: int) -> JsonObject:
     is_replicated = value_at(service, "Mode", "Replicated") is not None
     mode: JsonObject = {"Mode": {"Replicated": {"Replicas": count}}} if is_replicated else {}
     return {**with_constraints(service, constraints), **mode}

@@ -19,13 +19,13 @@ from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.service_drain import is_updating, nodes_left
 
 LOGIN_LABEL = "skep.login"
-"""On the service: a keyed hash of this host's login, as last sent."""
+"""The service label with a keyed hash of this host's login, as last sent."""
 
 CLIENT_LOGIN_LABEL = "skep.client-login"
-"""On the service: a keyed hash of the last login that a client sent for it."""
+"""The service label with a keyed hash of the last login that a client sent for it."""
 
 RENEWED_LABEL = "skep.login-after"
-"""On the service: the creation time of the newest task with an earlier login, by the Swarm's clock."""
+"""The service label with the creation time of the newest task with an earlier login, by the Swarm's clock."""
 
 LOGIN_LABELS = (LOGIN_LABEL, CLIENT_LOGIN_LABEL, RENEWED_LABEL)
 
@@ -63,14 +63,17 @@ class Update:
 def guarded(live: Service, tasks: Sequence[Task], spec: JsonObject, login: Login, *, may_rerun: bool) -> Update | None:
     """The update that gives `live` this spec, or None if that could run a job again and `may_rerun` is not set."""
     is_job = live.job_iteration is not None
-    is_moved = _differ(live.spec, spec, "TaskTemplate", "Placement")
+    changes_placement = _differ(live.spec, spec, "TaskTemplate", "Placement")
     replaces = is_job or replaces_tasks(live.spec, spec)
-    touches_tasks = replaces or is_moved or _differ(live.spec, spec, "Mode")
+    touches_tasks = replaces or changes_placement or _differ(live.spec, spec, "Mode")
     if not may_rerun and touches_tasks and (is_job or has_completed(live, tasks)):
         return None
     labels = {name: value for name, value in object_at(spec, "Labels").items() if name not in LOGIN_LABELS}
     labels |= {name: live.labels[name] for name in LOGIN_LABELS if name in live.labels}
-    if not replaces and not (wants_renewal(live, tasks, login) and (login.is_urgent or not is_moved)):
+    # A new login together with a new placement would replace all tasks. Only a failed pull is worth that.
+    may_renew = login.is_urgent or not changes_placement
+    sends_login = replaces or (wants_renewal(live, tasks, login) and may_renew)
+    if not sends_login:
         return Update({**spec, "Labels": labels}, "")
     if tasks and login.is_new_to(live):
         labels[RENEWED_LABEL] = repr(max(task.created_s for task in tasks))
@@ -89,7 +92,7 @@ def wants_renewal(service: Service, tasks: Sequence[Task], login: Login) -> bool
 
 
 def may_disturb(service: Service, node: str) -> bool:
-    """Whether `disturbs_others` depends on the tasks. A move that has begun goes on."""
+    """Whether `disturbs_others` can be true, so that the tasks are worth listing. A move that has begun goes on."""
     return node not in nodes_left(service.spec) and (RENEWED_LABEL in service.labels or may_complete(service))
 
 
@@ -131,17 +134,18 @@ def last_tasks(service: Service, tasks: Sequence[Task]) -> Sequence[Task]:
 
 def replaces_tasks(live: JsonObject, spec: JsonObject) -> bool:
     """Whether the Swarm replaces all tasks for this change, wherever they run."""
-    old, new = ({**object_at(one, "TaskTemplate"), "Placement": None} for one in (live, spec))
-    return _meaning(old) != _meaning(new) or _differ(live, spec, "EndpointSpec")
+    old = {**object_at(live, "TaskTemplate"), "Placement": None}
+    new = {**object_at(spec, "TaskTemplate"), "Placement": None}
+    return _normalised(old) != _normalised(new) or _differ(live, spec, "EndpointSpec")
 
 
 def _differ(live: JsonObject, spec: JsonObject, *path: str) -> bool:
-    return _meaning(value_at(live, *path)) != _meaning(value_at(spec, *path))
+    return _normalised(value_at(live, *path)) != _normalised(value_at(spec, *path))
 
 
-def _meaning(value: Json) -> Json:
+def _normalised(value: Json) -> Json:
     """The value without the empty parts and defaults that the engine drops or adds."""
     if isinstance(value, Mapping):
-        parts = {name: _meaning(part) for name, part in value.items() if part != _ENGINE_DEFAULTS.get(name)}
+        parts = {name: _normalised(part) for name, part in value.items() if part != _ENGINE_DEFAULTS.get(name)}
         return {name: part for name, part in parts.items() if part} or None
-    return [_meaning(item) for item in value] if isinstance(value, list | tuple) else value
+    return [_normalised(item) for item in value] if isinstance(value, list | tuple) else value

@@ -14,11 +14,15 @@ IMAGE_WAIT_S = 1800.0
 """A stack waits this long for a missing image, since a push often comes before its build."""
 
 EARLIER_MAX = 20
+"""The number of earlier commits whose IDs are remembered."""
 
 
 @dataclass(frozen=True, slots=True)
 class SourceOptions:
-    """`url` is shown to viewers, so it has no login. `path` is the folder in the repository, or empty for its root."""
+    """The settings of the source.
+
+    `url` is shown to viewers, so it has no login. `path` is the folder in the repository, or empty for its root.
+    """
 
     url: str
     branch: str = "main"
@@ -28,7 +32,9 @@ class SourceOptions:
 
 
 class SourceState(StrEnum):
-    """`synced`: skep has seen each stack of the commit succeed. `failed`: only a commit or a user changes that.
+    """The state of the source as a whole.
+
+    `synced`: skep has seen each stack of the commit succeed. `failed`: only a commit or a user changes that.
 
     `syncing` includes the retries of stacks. `unreachable`: the last poll has failed, and is retried.
     """
@@ -79,7 +85,9 @@ class SourceStackView:
 
 @dataclass(frozen=True, slots=True)
 class SourceView:
-    """The `state` of the newest `commit` that skep has read, which is null at first. `detail` explains the state.
+    """The status of the git branch from which an installation deploys.
+
+    `state` is that of the newest `commit` that skep has read, which is null at first. `detail` explains the state.
 
     After a request to sync, the state is `syncing` until the branch has been read again.
     `earlier` are the IDs of the last 20 commits that skep read before it, newest first.
@@ -105,7 +113,10 @@ class SourceView:
 
 
 class SyncAction(StrEnum):
-    """`keep`: the stack differs from the commit, and stays. `fail`: its deploy or removal would not start now."""
+    """The action that a sync would take on a stack.
+
+    `keep`: the stack differs from the commit, and stays. `fail`: its deploy or removal would not start now.
+    """
 
     DEPLOY = "deploy"
     REMOVE = "remove"
@@ -142,8 +153,9 @@ class SourcePlanView:
 
 @dataclass(frozen=True, slots=True)
 class StackSync:
-    """The way of a stack to the content with `mark`, which is empty if `commit` lacks the stack or cannot read it.
+    """The stored progress of one stack towards its version in `commit`.
 
+    mark: the keyed hash of that version. Empty if the commit lacks the stack, or the stack is unreadable.
     generation: of the stack when the commit came, or 0. A later change by hand wins over a commit that waits.
     is_sent: the stack has had this content. is_by_hand: a user has changed the stack since the commit.
     since_s: the start of the wait for an image, for the URLs once it is sent, or for the end of its removal.
@@ -169,7 +181,9 @@ class StackSync:
 
 @dataclass(frozen=True, slots=True)
 class SourceRecord:
-    """All that the next leader needs. With a `refusal` or `held` removals, the `stacks` are those of earlier commits.
+    """The stored state of the source, from which the next leader continues.
+
+    With a `refusal` or `held` removals, the `stacks` are those of earlier commits.
 
     requests, served: count users' requests for a poll, and those that a poll has followed.
     retries: a user has asked to try the failed stacks again.

@@ -82,7 +82,9 @@ def share(amount: Amount, count: int, *, up: bool) -> int:
     if isinstance(amount, int):
         return amount
     hundredths = int(amount[:-1]) * count
-    return -(-hundredths // 100) if up else hundredths // 100
+    if up:
+        return -(-hundredths // 100)  # ceiling division
+    return hundredths // 100
 
 
 FailureAction = Literal["pause", "rollback", "continue"]
@@ -195,7 +197,7 @@ class NetworkAttachment:
 
 @dataclass(frozen=True, slots=True)
 class Resources:
-    """Nano-CPUs (1e9 is a core), bytes and processes; 0 is no limit and no reservation."""
+    """A container's limits and reservations, in nano-CPUs (1e9 is a core), bytes and processes. 0 is none."""
 
     limit_nano_cpus: int = 0
     limit_memory_bytes: int = 0
@@ -344,7 +346,7 @@ Isolation = Literal["default", "process", "hyperv"]
 
 @dataclass(frozen=True, slots=True)
 class WorkloadSpec:
-    """`count` containers of `image` on a cluster: a cluster state object, as /submit takes it.
+    """A workload: `count` containers of `image` on a cluster. For /submit, this is a cluster state object.
 
     `cluster` is empty where there is only one. `command` replaces the image's entrypoint, `args` its command.
     With `mode` global there is one container on each node and `count` is not used.

@@ -14,10 +14,10 @@ IMAGE_LABEL = "com.docker.stack.image"
 """A service's image as written in the stack file."""
 
 UNSUPPORTED = "Unsupported"
-"""In `engine_only`: the reason for each key of the file that a Swarm ignores and a plain Engine must refuse."""
+"""A key of `engine_only`, with the reason for each file key that a Swarm ignores and a plain Engine must refuse."""
 
 CREATED_SOURCES = "CreatedSources"
-"""In `engine_only`: the targets of the bind mounts whose source a plain Engine creates if it is missing."""
+"""A key of `engine_only`, with the targets of the bind mounts whose missing source a plain Engine creates."""
 
 ResolveImage = Literal["always", "changed", "never"]
 
@@ -46,7 +46,7 @@ class ServiceOptions:
     disposable: the full names of the volumes whose data may be lost.
     backups: the policies of its volumes, by their full names.
     url, connect_to, ca, expect_status: as in `UrlCheck`. Without a URL, nothing is probed.
-    whiles: the volumes that have their own `while` in the stack's set, by their full names.
+    whiles: the volumes that have their own `while` in the stack's set (its backup as a whole), by their full names.
     dump_of: the full name of the volume that the output of `dump` replaces in the set.
     dump, load, verify: shell commands. They are hidden like variables.
 

@@ -18,7 +18,11 @@ VERSION_LABEL = "skep.version-of"
 
 @dataclass(frozen=True, slots=True)
 class ClusterObject:
-    """A network, config or secret. `spec` has the fields of its create request, except for a secret's `Data`."""
+    """A network, config or secret on a cluster.
+
+    spec: the fields of its create request, except for a secret's `Data`.
+    fixed_labels: its labels cannot be changed, as on a plain Engine, where a volume holds the content.
+    """
 
     kind: ObjectKind
     name: str

@@ -1,5 +1,9 @@
 """The planner's inputs (desired state, observed members, ledger) and the stored records.
 
+A member is a machine of a group, or a container or Swarm service of a workload. Its fingerprint is a hash of the
+template that it was created from, and shows whether it is outdated. A source is an engine that lists members. The
+ledger stores each action before it starts, so that a restarted controller resumes the action and does not repeat it.
+
 Records are stored under their field names, so renaming a field breaks existing state.
 """
 
@@ -16,10 +20,10 @@ from skep.model.plan import ActionKind, Cause, HostChange, NoteKind, Reason
 from skep.model.spec import Key
 
 EVERYTHING = "every source"
-"""In `Observed.silent`: the members could not be listed. Engine names have no spaces, so this cannot clash."""
+"""An entry of `Observed.silent`: no members could be listed. It cannot clash, since engine names have no spaces."""
 
 HEALTH = "every health"
-"""In `Observed.silent`: the members are known, their health is not."""
+"""An entry of `Observed.silent`: the members are known, their health is not."""
 
 
 class Life(StrEnum):
@@ -89,8 +93,9 @@ class CrashHistory:
 
 @dataclass(frozen=True, slots=True)
 class MoveAdvice:
-    """A node that suits a volume and that no group is about to remove. `node` is empty if there is none.
+    """A suggested destination for a volume that keeps its machine from being removed.
 
+    node: one that suits the volume, and that no group is about to remove. Empty if there is none.
     obstacle: why no node suits it, whether that stays or not.
     """
 
@@ -182,7 +187,7 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All members of an object at one moment.
+    """An observation: the members of an object at one moment, and the gaps in that knowledge.
 
     silent: unreachable sources, or EVERYTHING or HEALTH. Members of an unreachable source are listed as last seen, with
         life UNKNOWN unless they had exited.

@@ -17,7 +17,7 @@ _NO_IMAGE = re.compile(
     r"|(Get|Head) \"?https?://\S+/v2/|received unexpected HTTP status",
     re.IGNORECASE,
 )
-"""Engines before 29.7 report only the first; later ones pass on the cause."""
+"""The errors of a failed pull. Engines before 29.7 report only the first; later ones pass on the cause."""
 
 _START_FAILED = "starting container failed"
 
@@ -28,8 +28,10 @@ _NODE_FAULTS = ("No such container", "node no longer meets constraints")
 _EXIT = re.compile(r"non-zero exit \((-?\d+)\)")
 
 STOPPED_CODE = 143
+"""The exit code after SIGTERM."""
+
 NODE_DIED_CODE = 255
-"""The exit codes after SIGTERM, and of containers that died with their engine."""
+"""The exit code of containers that died with their engine."""
 
 
 def exit_code(error: str) -> int | None:

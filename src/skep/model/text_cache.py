@@ -9,7 +9,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 RECENT_BYTES = 512 * 1024
-"""The texts of one cache. A parsed text takes about ten times its size."""
+"""The most bytes of texts in one cache. A parsed text takes about ten times its size."""
 
 ENTRY_BYTES = 100
 """Charged for each entry, so that short texts count too."""
@@ -23,7 +23,7 @@ def recent(function: Callable[P, T]) -> Callable[P, T]:
     @wraps(function)
     def cached(*arguments: Any, **named: Any) -> T:
         nonlocal size
-        added = ENTRY_BYTES + sum(len(one) for one in arguments if isinstance(one, bytes | str))
+        added = ENTRY_BYTES + sum(len(argument) for argument in arguments if isinstance(argument, bytes | str))
         if size + added > RECENT_BYTES:
             cached.cache_clear()
             size = 0

@@ -20,7 +20,7 @@ from skep.model.durations import parse_duration
 from skep.model.zones import known_zone, zone_fault
 
 SCHEDULE_MAX = 500
-"""Characters. Enough to list every second and every minute."""
+"""The longest schedule, in characters. It is enough to list every second and every minute."""
 
 INTERVAL_MAX_S = 366 * 86_400
 
@@ -60,19 +60,27 @@ class Timetable(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class _Interval:
-    """Counts from 1970, so that neither a deploy nor a restart moves the due times."""
+    """The timetable of `@every`.
+
+    It counts from 1970, so that neither a deploy nor a restart moves the due times.
+    """
 
     every_s: int
 
     def after(self, time_s: float) -> Iterator[int]:
         due_s = math.floor(time_s) // self.every_s * self.every_s
         while True:
-            yield (due_s := due_s + self.every_s)
+            due_s += self.every_s
+            yield due_s
 
 
 @dataclass(frozen=True, slots=True)
 class _Calendar:
-    """cronsim gets five fields. With six, it would skip or repeat a time of day when the clocks change."""
+    """The timetable of a cron expression.
+
+    cronsim gets only the five fields in `minutes`. With the seconds as a sixth, it would skip or repeat a time
+    of day when the clocks change.
+    """
 
     minutes: str
     seconds: tuple[int, ...]
@@ -158,7 +166,8 @@ def _calendar(words: list[str], zone: str) -> _Calendar:
             'must have 5 fields (minute, hour, day, month, day of the week) as in "30 2 * * *", or 6 with seconds '
             f"first, or be like @daily or @every 10m; it has {len(words)}"
         )
-    second, minute, hour, day, month, weekday = (word.replace("?", "*") for word in ["0", *words][-6:])
+    with_seconds = words if len(words) == 6 else ["0", *words]
+    second, minute, hour, day, month, weekday = (word.replace("?", "*") for word in with_seconds)
     weekday = re.sub(r"(?<![^,])(\w+)/", lambda start: f"{start[1]}-6/", weekday)  # cronsim would go on to 7
     weekday = ",".join(map(_over_sunday, weekday.split(",")))
     fields = [second, minute, hour, _days(day, "1-31"), month, _days(weekday, "0-6")]
@@ -182,11 +191,16 @@ def _over_sunday(term: str) -> str:
 
 
 def _days(field: str, whole: str) -> str:
-    """If both fields of days restrict, either one may match. cronsim takes `*/2` for no restriction."""
-    return "*" if {"*", "*/1"} & {*field.split(",")} else field.replace("*/", f"{whole}/")
+    """Rewrite a field of days so that cronsim sees whether it restricts. `whole` is the field's full range.
+
+    If both fields of days restrict, either one may match. cronsim takes `*/2` for no restriction.
+    """
+    is_every_day = any(term in ("*", "*/1") for term in field.split(","))
+    return "*" if is_every_day else field.replace("*/", f"{whole}/")
 
 
 def _field_faults(fields: list[str]) -> Iterator[str]:
+    """A message for each invalid field. Each one is tried alone, with `*` in all others."""
     for index, (name, values) in enumerate(_RANGES.items()):
         try:
             CronSim(" ".join(field if at == index else "*" for at, field in enumerate(fields)), _ORIGIN)

@@ -50,7 +50,10 @@ class UrlFault(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class UrlReply:
-    """An HTTP `status`, or else a `fault`. `valid_s` has the wall times between which the certificate is valid."""
+    """The result of a probe: an HTTP `status`, or else a `fault`.
+
+    `valid_s` has the wall times between which the certificate is valid.
+    """
 
     detail: str
     status: int = 0
@@ -59,8 +62,9 @@ class UrlReply:
 
 
 class UrlState(StrEnum):
-    """`stopped`: a user has stopped the service, or one that it may need. `halted`: a backup, restore or move has.
+    """The state of a service's URL.
 
+    `stopped`: a user has stopped the service, or one that it may need. `halted`: a backup, restore or move has.
     `paused`: it is not probed until `skep resume`, because it may lead to the site that this one was rebuilt from.
     """
 
@@ -90,7 +94,7 @@ class UrlView:
 
 @dataclass(frozen=True, slots=True)
 class UrlRecord:
-    """What the next leader must know of a service's URL. It changes rarely. Times are wall times, or 0.
+    """The stored state of a service's URL, for the next leader. It changes rarely. Times are wall times, or 0.
 
     labels: a digest of the service's labels with which the URL was last confirmed.
     harmless: the IDs of the present disruptions during which it has answered.

@@ -16,6 +16,7 @@ def decode(content: bytes, errors: str = "strict") -> str:
 
     UTF-16 without a mark must begin with two ASCII characters. Raises UnicodeDecodeError.
     """
+    # Without a mark, the zeros among the first four bytes give the byte order.
     unmarked = {(True, False, True, False): "utf-16-le", (False, True, False, True): "utf-16-be"}
     encoding = next((name for mark, name in _MARKS if content.startswith(mark)), "")
     encoding = encoding or unmarked.get(tuple(map(bool, content[:4])), "utf-8")  # type: ignore[arg-type]
@@ -24,7 +25,7 @@ def decode(content: bytes, errors: str = "strict") -> str:
 
 def plain(text: str) -> str:
     """Reduce untrusted text to one line without control characters."""
-    return " ".join("".join(one if one.isprintable() else " " for one in text).split())
+    return " ".join("".join(character if character.isprintable() else " " for character in text).split())
 
 
 def no_break_line(text: str) -> int:

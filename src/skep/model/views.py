@@ -16,7 +16,9 @@ from skep.model.urls import UrlView
 
 @dataclass(frozen=True, slots=True)
 class MemberView:
-    """A member. If it does not exist yet, `id` is empty and `life` is missing or creating.
+    """A machine of a group, a replica of a workload, or a service of a stack.
+
+    If it does not exist yet, `id` is empty and `life` is missing or creating.
 
     `slot` is the logical ID or replica name, if any. `doing` describes the action in progress. `restarts` counts
     consecutive exits in the slot, and `lastError` describes the last exit or failure. `next` describes the next step,
@@ -112,7 +114,7 @@ class KeyView:
 
 @dataclass(frozen=True, slots=True)
 class Listed:
-    """Views and their observation ages (negative if never observed), which override `observed_age_s`.
+    """A list of views with their observation ages (negative if never observed), which override `observed_age_s`.
 
     A view stays the same object while only its age changes. Two sequences avoid ten thousand pairs in each response,
     which would keep the garbage collector busy.

@@ -1,4 +1,4 @@
-"""What the API says about volumes."""
+"""The API's views of volumes and their backups, and requests to change a volume."""
 
 from dataclasses import dataclass
 
@@ -60,7 +60,9 @@ class VolumeView:
 
 @dataclass(frozen=True, slots=True)
 class VolumeListView:
-    """`errors` has a line for each unreachable Swarm. Its stored volumes are listed with the state `unknown`.
+    """The list of volumes.
+
+    `errors` has a line for each unreachable Swarm. Its stored volumes are listed with the state `unknown`.
 
     `unsaved` is the other data that services mount and that has no backup, such as paths of nodes.
     """
@@ -109,6 +111,7 @@ class VolumeChangeView:
 
 
 def view_of(site: VolumeSite, cluster: str) -> VolumeView:
-    """A site as the API shows it."""
-    node, node_id = (site.pin.node_name, site.pin.node_id) if site.pin else ("", "")
+    """The view of a volume with only its location and services filled in."""
+    node = site.pin.node_name if site.pin else ""
+    node_id = site.pin.node_id if site.pin else ""
     return VolumeView(site.volume, cluster, site.state, node, node_id, site.services)

@@ -24,7 +24,7 @@ _OFFSET = re.compile(r"(?:gmt|utc)? ?([+-][0-9]{1,2})(?::?00)?")
 
 TYPO_LETTERS_MIN = 5
 TYPO_LIKENESS = 0.87
-"""About one wrong letter in a city. Names that are merely alike lie hours apart."""
+"""The least similarity for a suggestion: about one wrong letter. Cities that are merely alike lie hours apart."""
 
 
 def known_zone(name: str) -> str:
@@ -36,14 +36,17 @@ def zone_fault(name: str) -> str:
     """The reason why a time zone is invalid, or ""."""
     if known_zone(name):
         return ""
-    meant = _meant(name[:64].lower())
-    return "must be a time zone such as UTC or Europe/Berlin" + (meant and f"; did you mean {meant}?")
+    meant = _suggested_zone(name[:64].lower())
+    hint = f"; did you mean {meant}?" if meant else ""
+    return f"must be a time zone such as UTC or Europe/Berlin{hint}"
 
 
-def _meant(name: str) -> str:
+def _suggested_zone(name: str) -> str:
+    """The zone that an offset, an abbreviation or a misspelled city probably stands for, or ""."""
     if offset := _OFFSET.fullmatch(name):
-        zone = known_zone(f"Etc/GMT{-int(offset[1]):+d}")
-        return zone and f"{zone}, which is UTC{int(offset[1]):+d} all year"
+        hours = int(offset[1])
+        zone = known_zone(f"Etc/GMT{-hours:+d}")  # these names have the opposite sign
+        return f"{zone}, which is UTC{hours:+d} all year" if zone else ""
     if zones := [zone for zone, words in _ABBREVIATIONS.items() if name.upper() in words.split()]:
         return zones[0]
     cities = {key.rpartition("/")[2]: zone for key, zone in _zones().items() if re.fullmatch(r"\D+/\D+", key)}
@@ -54,5 +57,8 @@ def _meant(name: str) -> str:
 
 @cache
 def _zones() -> dict[str, str]:
-    """Those of the package tzdata, by their names in lower case. A host may know none, or its own `localtime`."""
+    """The zones of the package tzdata, by their names in lower case.
+
+    The host's zones are not used: it may have none, or add its own `localtime`.
+    """
     return {name.lower(): name for name in sorted(files("tzdata").joinpath("zones").read_text().split(), key=len)}
